@@ -23,16 +23,17 @@ pub(crate) type Lost = BTreeMap<NodeId, Option<u64>>;
 
 /// Response timeout. It is longer than a member's own timeout for a membership change.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to retry an undecided membership change, and how long to tolerate unresponsive members
-/// while waiting for replicas to move.
+/// How long to retry a membership change that is neither committed nor rejected, and how long to
+/// tolerate unresponsive members while waiting for replicas to move.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a change waits while no member can be reached, as during a restart of the whole
 /// cluster.
 const RESTART_GRACE: Duration = Duration::from_secs(10);
 /// Polling interval for progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Number of retries, and the delay between them, for a change that the cluster's feature level
-/// does not allow yet. The level rises shortly after the last member has started.
+/// Number of retries, and the delay between them, for a membership change that needs a feature that
+/// the cluster has not enabled yet. The cluster raises its feature level, which enables such
+/// features, shortly after the last member has started.
 const FEATURE_LEVEL_RETRIES: u32 = 4;
 const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -40,7 +41,7 @@ const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct OperatorClient<N: Net> {
     net: N,
     identity: Identity,
-    /// The members to try. `current` is the index of the current one.
+    /// The cluster members to try in turn. Requests go to the member at index `current`.
     members: Vec<(NodeId, Address)>,
     current: usize,
     connection: Option<N::Stream>,
@@ -386,8 +387,8 @@ where
         timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
     match decode(&frame) {
         None | Some(AdminResponse::NotUnderstood) => Err(AdminError::NotUnderstood),
-        // Reject the directory of a non-member: it is empty if the node has not joined yet, and
-        // stale if the node has left.
+        // Reject the cluster directory (members and replica placement) of a non-member: it is empty
+        // if the node has not joined yet, and stale if the node has left.
         Some(AdminResponse::Members(directory))
             if directory.version() == 0 || (node != ANY_NODE && !directory.members().contains_key(&node)) =>
         {

@@ -42,7 +42,8 @@ pub(super) enum ApiError {
 pub(super) struct Cluster<N: Net> {
     node: SharedNode<N::Stream>,
     own: NodeId,
-    /// The cluster configuration, and the client from which per-member clients are derived.
+    /// The `[cluster]` options, and the admin client that is the template for the client of each
+    /// member. `None` for a standalone node.
     membership: Option<(ClusterOptions, OperatorClient<N>)>,
     /// Pool of idle connections, at most one per member.
     connections: RefCell<BTreeMap<NodeId, OperatorClient<N>>>,
@@ -111,7 +112,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         Ok(merge::topics(responses, limit, is_complete))
     }
 
-    /// The log lines after `cursors`; see [`parse_cursors`].
+    /// The log lines of all nodes after `cursors`, which gives the sequence number of the last line
+    /// read from each node, as in `1:881,3:200`.
     pub(super) async fn events(&self, cursors: &str) -> Result<types::Events, ApiError> {
         let after = parse_cursors(cursors);
         let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));

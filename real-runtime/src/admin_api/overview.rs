@@ -28,7 +28,8 @@ pub(super) fn merged_health(own: Health, responses: &Responses<NodeStatus>) -> H
     Health::merge(&[vec![own], others].concat())
 }
 
-/// Whether the responses cover all sessions and messages of the cluster.
+/// Whether every shard's leader has responded or, without quorums, every member. Only then do the
+/// responses cover all sessions and messages of the cluster.
 pub(super) fn is_complete<T>(health: &Health, responses: &Responses<T>) -> bool {
     match health.has_quorums() {
         true => {
@@ -64,8 +65,8 @@ pub(super) fn nodes(
             MemberState::Draining => "drained",
             MemberState::Leaving => "leaving",
         };
-        // Until this node has joined, `health` does not list the configured members, so fall back
-        // to the state of the link.
+        // Until this node has joined the cluster, `health` does not list the configured members.
+        // Such a member counts as up if this node has a connection to it.
         let is_up =
             if health.members.contains(node) { health.reachable.contains(node) } else { link.is_connected };
         Node {
@@ -129,7 +130,7 @@ fn reported_stats(responses: &Responses<NodeStatus>, leader: NodeId, index: usiz
     responses.get(&leader)?.shards.get(index)?.stats.as_ref()
 }
 
-/// A row in which only the statistics are set.
+/// A row of the shard list with the counts from `stats`. All other fields have their defaults.
 fn with_stats(stats: Option<&ShardStats>) -> Shard {
     stats.map_or_else(Shard::default, |stats| Shard {
         sessions: stats.sessions,

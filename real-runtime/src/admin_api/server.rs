@@ -31,7 +31,8 @@ const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(trace_stream::TRACE_
 /// The delay after `accept` fails with an operating system error.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The access control of the monitoring server.
+/// The access control of the monitoring server, which decides whether an HTTP request is
+/// authorized.
 pub(crate) struct Access(Guard);
 
 impl Access {

@@ -82,7 +82,8 @@ impl<N: Net + Clone + 'static> TraceReader<N> {
         None
     }
 
-    /// Encodes the packets of `node`, and advances that node's cursor.
+    /// Encodes the traced packets in `page` as JSON lines, and records the sequence number of the
+    /// last one, so that the next poll of `node` continues after it.
     fn lines(&mut self, node: NodeId, page: TracePage<Verbatim<()>>) -> String {
         self.after.extend(page.last.map(|last| (node, last)));
         let dropped =

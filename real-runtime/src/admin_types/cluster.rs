@@ -61,7 +61,7 @@ pub(crate) struct HealthSummary {
     pub(crate) meta_group: Option<GroupState>,
     pub(crate) problems: Vec<Problem>,
     pub(crate) missing_links: Vec<(u32, u32)>,
-    /// Whether the responses cover all sessions and messages of the cluster.
+    /// Whether enough nodes responded to cover all sessions and messages of the cluster.
     pub(crate) is_complete: bool,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct Node {
     pub(crate) state: String,
     /// Whether the node has a problem that keeps it from serving.
     pub(crate) is_broken: bool,
-    /// `serves`, `drained` or `leaving`.
+    /// The member's lifecycle state: `serves` (in normal operation), `drained` or `leaving`.
     #[serde(rename = "standing")]
     pub(crate) member_state: String,
     pub(crate) weight: u8,
@@ -84,7 +84,7 @@ pub(crate) struct Node {
     /// Seconds since the node became unreachable, if known.
     #[serde(rename = "silent_s")]
     pub(crate) down_s: Option<u64>,
-    /// `None` if the node did not respond.
+    /// The node's own statistics. `None` if the node did not respond.
     pub(crate) report: Option<Verbatim<Report>>,
 }
 
@@ -149,7 +149,8 @@ pub(crate) struct Session {
     pub(crate) client: String,
     pub(crate) messages: u64,
     pub(crate) bytes: u64,
-    /// All fields are `None` if the leader of the home shard did not respond.
+    /// The session's details from its home shard, the shard that stores the session itself. All
+    /// fields are `None` if the leader of that shard did not respond.
     #[serde(flatten)]
     pub(crate) home: SessionHome,
 }
@@ -177,7 +178,7 @@ pub(crate) struct Events {
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 pub(crate) enum TraceLine {
-    /// A packet, as its node reported it.
+    /// A traced MQTT packet, as JSON relayed from the node that recorded it.
     Packet(FromNode<()>),
     /// The node dropped `left_out` packets from its trace buffer.
     Dropped { node: u32, left_out: u64 },

@@ -1,4 +1,4 @@
-//! The responses of a single node.
+//! The admin API responses of a single node, before they are merged into cluster-wide responses.
 
 use super::{Verbatim, none_if_invalid};
 use broker_core::view::health::Health;
@@ -43,7 +43,8 @@ pub(crate) struct Report {
     pub(crate) disk_used_bytes: Option<u64>,
 }
 
-/// The totals of [`view::Counters`].
+/// A node's cumulative counters, such as the messages received and sent, taken from
+/// [`view::Counters`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Counters {
@@ -74,7 +75,7 @@ impl From<&view::Counters> for Counters {
     }
 }
 
-/// The histograms of [`view::Latencies`], and that of the fsync latency.
+/// A node's latency histograms: those of [`view::Latencies`], and one for fsync.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Latencies {
@@ -105,7 +106,7 @@ impl From<&view::Latency> for Histogram {
     }
 }
 
-/// The part of a [`view::ShardView`] that the server reads.
+/// A node's report on one shard: the fields of [`view::ShardView`] that the HTTP server reads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ShardReport {
@@ -114,7 +115,8 @@ pub(crate) struct ShardReport {
     pub(crate) stats: Option<ShardStats>,
 }
 
-/// The part of [`view::ShardStats`] that the server reads. An unreported number is `None`.
+/// A shard's statistics: the fields of [`view::ShardStats`] that the HTTP server reads. A number
+/// that the node did not report is `None`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ShardStats {
@@ -204,12 +206,14 @@ impl From<ClientView> for Client {
     }
 }
 
-/// The part of a session that is stored in the shards that one node leads.
+/// One node's share of a session, whose queues may be spread over several shards. It covers only
+/// the shards that this node leads.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SessionPart {
     pub(crate) client: String,
-    /// `None` if another node leads the session's home shard.
+    /// The session's details from its home shard, the shard that stores the session itself. `None`
+    /// if another node leads that shard.
     pub(crate) home: Option<SessionHome>,
     /// The number of queued messages.
     pub(crate) messages: u64,
@@ -217,7 +221,8 @@ pub(crate) struct SessionPart {
     pub(crate) bytes: u64,
 }
 
-/// The state of a session in its home shard.
+/// The details of a session that are kept in its home shard, the shard that stores the session
+/// itself.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SessionHome {

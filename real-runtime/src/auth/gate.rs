@@ -219,7 +219,8 @@ mod tests {
         let (right, wrong) =
             (credentials(Some("alice"), Some("one")), credentials(Some("alice"), Some("two")));
         assert!(gate.is_slow(&right));
-        // Checks run on other threads, each with a clone of the gate.
+        // In production, password checks run on other threads, each with a clone of `gate`. The
+        // clones must share the password cache.
         let mut elsewhere = gate.clone();
         assert!(matches!(elsewhere.authenticate(&wrong), Decision::BadUserNameOrPassword));
         assert!(matches!(elsewhere.authenticate(&right), Decision::Allowed(_)));

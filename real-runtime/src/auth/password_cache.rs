@@ -14,7 +14,7 @@ type Tag = Hmac<Sha256>;
 
 /// An HMAC tag of each user's most recently verified password.
 pub(super) struct PasswordCache {
-    /// `None` if no random key could be generated, which disables the cache.
+    /// The random HMAC key. `None` if no key could be generated, which disables the cache.
     key: Option<[u8; 32]>,
     tags: Mutex<BTreeMap<String, [u8; 32]>>,
 }

@@ -29,8 +29,8 @@ const MODE: u32 = 0o600;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passwords {
     hashes: BTreeMap<String, String>,
-    /// A dummy hash to verify against if the file has no users. Its random salt is also the secret
-    /// key that selects the substitute hash for each unknown user.
+    /// A dummy hash to verify against if the file has no users. Its random salt also serves as the
+    /// secret that selects which real user's hash an unknown user's password is checked against.
     dummy_hash: String,
     /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, the
     /// fake ones must be stable across restarts, so the secret is the stored verifier of a real
@@ -45,14 +45,14 @@ pub enum PasswordFileError {
     Io {
         /// The operation: "read" or "write".
         doing: &'static str,
-        /// The file.
+        /// The path of the password file.
         path: PathBuf,
         /// The underlying error.
         error: io::Error,
     },
     /// A line is not `USER:HASH`.
     BadLine {
-        /// The file.
+        /// The path of the password file.
         path: PathBuf,
         /// The line number, starting at 1.
         line: usize,

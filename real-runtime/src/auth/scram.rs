@@ -98,8 +98,8 @@ pub(super) struct Verifier {
 #[derive(Debug)]
 pub struct Exchange {
     user: String,
-    /// `None` if the user is unknown or has no SCRAM verifier. The client learns this only at the
-    /// end of the exchange.
+    /// The user's stored SCRAM credentials. `None` if the user is unknown or has none, which the
+    /// client learns only at the end of the exchange.
     verifier: Option<Verifier>,
     /// The signed transcript so far: the start of the `AuthMessage` of RFC 5802.
     transcript: String,
@@ -148,7 +148,7 @@ impl fmt::Display for Verifier {
 }
 
 impl fmt::Debug for Verifier {
-    /// Omits the keys and the salt.
+    /// Formats the verifier without its keys and salt, to keep them out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Verifier").field("iterations", &self.iterations).finish_non_exhaustive()
     }

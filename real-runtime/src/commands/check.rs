@@ -113,7 +113,8 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
         directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());
     let (replicas, source) = match assigned {
         Some(replicas) => (replicas, ""),
-        // The configuration of a joining node does not give the size of the cluster.
+        // A joining node's configuration may list only some members, so the cluster size is
+        // unknown.
         None if cluster.joins => (cluster.replicas.into(), ", according to the configuration"),
         None => (cluster.members.len().min(cluster.replicas.into()), ", according to the configuration"),
     };

@@ -33,9 +33,9 @@ use tokio::task::LocalSet;
 use toml::Table;
 
 const CONFIG_FILE: &str = "quorate.toml";
-/// The name of the configuration file until the join is committed. An interrupted attempt is
-/// retried with the node ID in this file, because the cluster may have committed the join and would
-/// otherwise wait for that member forever.
+/// The name of the configuration file until the cluster has committed this node's join. An
+/// interrupted `quorate join` is retried with the node ID in this file, because the cluster may
+/// have added that ID already and would otherwise wait for the member forever.
 const PENDING_CONFIG_FILE: &str = "quorate.toml.asked";
 
 /// Arguments of `quorate join`.
@@ -161,7 +161,8 @@ fn join_cluster(
     old: Option<NodeId>,
 ) -> Result<NodeId, Failure> {
     let tasks = LocalSet::new();
-    // The real node ID is not known yet. This placeholder is never sent to a member.
+    // The real node ID is not known yet, but the configuration needs one. This placeholder is never
+    // sent to a member.
     let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
     let config = checked(template(token, host, provisional, ""))?;
     let (bundle, settings) = tasks.block_on(runtime, fetch_bundle(token, &config))?;
@@ -252,7 +253,8 @@ fn choose_node_id(address: &str, pending: Option<NodeId>, directory: &Directory)
 fn template(token: &Token, host: &Host, node: u32, sections: &str) -> String {
     let mut text = node_config_text(host, token.ports, node, &token.cluster, sections);
     text += &format!("joins = true\nshards = {}\nreplicas = {}\nmembers = [\n", token.shards, token.replicas);
-    // Skip this node's own address, which may be listed for the member that it replaces.
+    // Omit this node's own address from the members to contact. The token lists that address if
+    // this node replaces a member on the same host.
     let own = host.at(token.ports.members);
     for (node, address) in token.members.iter().filter(|(_, address)| *address != own) {
         text += &format!("    {{ node = {node}, address = \"{address}\" }},\n");

@@ -21,7 +21,7 @@ pub mod prepare;
 pub mod serve;
 mod top;
 
-// Shared by several subcommands.
+// Helper modules that several subcommands share.
 mod args;
 mod invitation;
 mod node_selector;

@@ -138,7 +138,8 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
         u64::from(limits.client_id_bytes_max),
         23..=u64::from(u16::MAX),
     )?;
-    // A message larger than the outbox would block its session forever. A message larger than the
+    // The socket's send buffer (outbox) and the session's queue must each fit the largest packet. A
+    // message larger than the outbox would block its session forever, and a message larger than the
     // queue would be acknowledged but never delivered.
     check_range(
         "limits.outbox_bytes_max",

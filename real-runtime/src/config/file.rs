@@ -48,7 +48,7 @@ impl Source {
         Source { path: path.to_owned(), text, resolves_paths: false }
     }
 
-    /// Leaves relative paths as they are written.
+    /// Disables path resolution, so that parsing leaves relative paths as they are written.
     #[cfg(not(madsim))]
     pub(crate) fn without_resolving_paths(self) -> Self {
         Source { resolves_paths: false, ..self }

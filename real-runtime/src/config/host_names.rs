@@ -24,7 +24,7 @@ pub struct MemberNames {
 pub(super) struct HostNames {
     listen: Vec<Address>,
     cluster_listen: Option<Address>,
-    /// Each named address in `cluster.members`, with its index in that list.
+    /// Each address in `cluster.members` that has a host name, with its index in that list.
     members: Vec<(usize, Address)>,
 }
 
@@ -73,7 +73,8 @@ impl HostNames {
         Ok(names)
     }
 
-    /// Stores the extracted names in `config`.
+    /// Stores in `config` the host names that were removed from the TOML table before
+    /// deserialization.
     pub(super) fn apply(self, config: &mut Config) {
         config.listen_names = self.listen;
         let Some(cluster) = &mut config.cluster else { return };

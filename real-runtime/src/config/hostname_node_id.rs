@@ -7,7 +7,7 @@ use std::io;
 use toml::Spanned;
 use toml::de::{DeInteger, DeTable, DeValue};
 
-/// The value of `cluster.node` that selects this behavior.
+/// The value of `cluster.node` that derives the node ID from the host name.
 const FROM_HOST_NAME: &str = "hostname";
 
 /// The node ID derived from the host name, if the configuration asks for that.
@@ -72,7 +72,8 @@ mod tests {
     use serde::Deserialize as _;
     use toml::de::DeTable;
 
-    /// The node ID and `joins` flag that result on a host named `host`.
+    /// Parses a configuration with `cluster.node = node` as if on a host named `host`. Returns the
+    /// resulting node ID and the value of `cluster.joins`.
     fn on(host: &str, node: &str) -> Result<(u32, bool), String> {
         let text = format!(
             "[cluster]\nname = \"lab\"\nnode = {node}\nlisten = \"127.0.0.1:1\"\n\

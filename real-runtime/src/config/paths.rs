@@ -57,7 +57,8 @@ fn resolve_in(config: &mut Config, mut directories: Vec<PathBuf>) {
     inputs.retain(|(_, path)| path.is_relative());
     let found = |directory: &Path| inputs.iter().filter(|(_, path)| directory.join(path).exists()).count();
     if found(&directories[0]) < inputs.len() {
-        // Move the working directory to the end, so that it loses ties in the stable sort.
+        // Prefer the directory that holds the most input files. The working directory is first
+        // moved to the end, so that it loses ties in the stable sort.
         directories.rotate_left(1);
         directories.sort_by_key(|directory| Reverse(found(directory)));
     }

@@ -1,5 +1,4 @@
-//! The replica count as operators see it: its default, and the number of node failures that it
-//! tolerates.
+//! The number of replicas per shard: its default, and how many node failures it tolerates.
 
 use crate::config::ClusterOptions;
 use crate::error::Failure;

@@ -27,9 +27,9 @@ pub(super) struct OptionDoc {
 /// The value that the documentation shows for an option.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ShownValue {
-    /// The serialized default.
+    /// The option's default value, serialized as TOML.
     Default,
-    /// The default, in TOML that is shorter than its serialized form.
+    /// The option's default value, as TOML text that is shorter than the serialized form.
     Shorthand(&'static str),
     /// An example in TOML, for an option that has no default.
     Example(&'static str),

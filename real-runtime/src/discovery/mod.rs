@@ -65,7 +65,8 @@ pub(crate) async fn discover<N: Net>(
         // Give the members time to answer the mDNS query.
         sleep(RETRY_INTERVAL).await;
     }
-    // Only changes of the outcome are logged.
+    // The previous outcome of discovery. An outcome is logged only if it differs from the previous
+    // one.
     let mut was_found = None;
     while !node.borrow().knows_members() {
         let found = match (&cluster.discover, &mut browser) {

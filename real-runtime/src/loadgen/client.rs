@@ -46,7 +46,7 @@ pub(crate) enum Refusal {
     Connect(ReasonCode),
     /// SUBSCRIBE was refused.
     Subscribe,
-    /// The broker granted a lower QoS than this requested one.
+    /// The broker granted a lower QoS than requested. Holds the requested QoS.
     Qos(QoS),
 }
 

@@ -28,8 +28,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the measurement publishers may still send overdue messages.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// After the measurement, outstanding messages count as lost if nothing arrives for this long: for
-/// QoS 0, and for QoS 1 and 2.
+/// After the measurement, outstanding messages count as lost if nothing arrives for this long. The
+/// first value applies to QoS 0, the second to QoS 1 and 2.
 const DRAIN_IDLE_TIMEOUT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
 /// Maximum total time to wait for outstanding messages, even if they keep arriving.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,8 +1,9 @@
 //! Computes the send times for a fixed message rate. Messages are assigned to publishers
 //! round-robin.
 
-/// Send times are rounded down to multiples of this, in nanoseconds. This bounds the wake-up rate
-/// of publishers without adding the batching delay to the measured latency.
+/// The granularity of scheduled send times, in nanoseconds. Rounding them down to multiples of this
+/// value limits how often publishers wake up, without adding a batching delay to the measured
+/// latency.
 const GRID: u64 = 250_000;
 const SECOND: u128 = 1_000_000_000;
 
@@ -25,7 +26,7 @@ impl Schedule {
         (self.total(elapsed) + u64::from(self.publishers - 1 - publisher)) / u64::from(self.publishers)
     }
 
-    /// How many messages of all publishers are due after `elapsed` nanoseconds.
+    /// How many messages all publishers together should have sent after `elapsed` nanoseconds.
     pub(crate) fn total(self, elapsed: u64) -> u64 {
         // All messages in the same `GRID` slot are due at the start of the slot.
         let until = u128::from(elapsed / GRID * GRID + GRID);

@@ -24,7 +24,8 @@ impl ScheduleTimer {
         let (reader, mut writer) = io::pipe()?;
         thread::Builder::new().name("schedule-timer".to_owned()).spawn(move || {
             let mut total = 0;
-            // The write fails, and ends the thread, once the receiver is dropped.
+            // Write one byte to the pipe whenever messages are due. Once the read end is dropped,
+            // the write fails and the thread ends.
             loop {
                 let due = begin + Duration::from_nanos(schedule.due_of(total));
                 thread::sleep(due.saturating_duration_since(Instant::now()));

@@ -91,8 +91,8 @@ impl Audit {
                 });
                 self.record("connected", details);
             }
-            // No client was accepted on this connection. It was either a probe by a load balancer
-            // or monitor, or a refused client, which already has a line.
+            // No client was accepted on this connection, so record nothing. It was either a probe
+            // by a load balancer or monitor, or a client whose refusal is already in the audit log.
             Event::Disconnected { client_id: None, .. } => {}
             Event::Disconnected { conn, client_id, code, why } => {
                 let details =
@@ -103,7 +103,8 @@ impl Audit {
                 let event = match trouble {
                     IncidentKind::Refused => "refused",
                     IncidentKind::Denied => "denied",
-                    // The `Disconnected` event that follows is recorded instead.
+                    // A forced disconnect is recorded once, for the `Disconnected` event that
+                    // follows.
                     IncidentKind::CutOff => return,
                 };
                 let details = json!({

@@ -13,9 +13,10 @@ const REFUSAL_RESERVE: u64 = 64;
 /// The number of file descriptors available for client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FdBudget {
-    /// Maximum number of connections that are served.
+    /// Maximum number of client connections that the node accepts and serves.
     pub served: u32,
-    /// Maximum number of additional connections held open while they are refused.
+    /// Maximum number of additional connections that are accepted only to send the client a
+    /// refusal.
     pub refused: u32,
 }
 
@@ -23,7 +24,8 @@ impl FdBudget {
     /// Computes the clients' share of a limit of `files` descriptors.
     pub fn new(files: u64, is_member: bool) -> Self {
         let own = if is_member { NODE_RESERVE + MEMBER_RESERVE } else { NODE_RESERVE };
-        // With a low limit, cap the node's reserve so that clients get at least a quarter.
+        // If the file limit is low, cap the descriptors reserved for the node itself, so that
+        // clients get at least a quarter.
         let left = files - own.min(files / 4 * 3);
         let refused = REFUSAL_RESERVE.min(left / 4);
         let narrow = |files| u32::try_from(files).unwrap_or(u32::MAX);

@@ -16,7 +16,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[derive(Debug)]
 pub struct ReloadSignal {
     signal: Signal,
-    /// Marks the reload for the last signal as in progress, until `next` is called again.
+    /// A guard that reports the reload for the last SIGHUP to systemd as in progress, until `next`
+    /// is called again.
     reload: Option<Reload>,
 }
 

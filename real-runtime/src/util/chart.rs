@@ -17,7 +17,7 @@ const CHAR_WIDTH: f64 = 8.0;
 /// Where an SVG image is displayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Medium {
-    /// A file of its own, with a white background and narrow panels.
+    /// A standalone SVG file, with a white background and narrow charts.
     File,
     /// Inside an HTML page, in the page's text colour and with wide panels.
     Html,

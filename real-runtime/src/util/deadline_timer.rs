@@ -42,7 +42,8 @@ impl DeadlineTimer {
                 self.armed = Some((self.sleep.deadline(), context.waker().clone()));
                 return Poll::Pending;
             }
-            // The timer fired for a deadline that has moved since.
+            // The timer fired for an earlier deadline, which has since been postponed. Arm it
+            // again.
             self.armed = None;
         }
     }

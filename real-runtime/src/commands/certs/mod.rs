@@ -301,7 +301,8 @@ fn authority(folder: &Path, progress: &Progress) -> Result<Authority, Failure> {
     match (certificate, key) {
         (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
         (None, None) => new_authority(folder, progress),
-        // An earlier run was interrupted between writing the key and writing the certificate.
+        // A CA key without a CA certificate: an earlier run was interrupted between writing the two
+        // files. Nothing has been issued yet, so create a new CA.
         (None, Some(_)) if !has_certificates(folder) => new_authority(folder, progress),
         (found, _) => {
             let (present, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };

@@ -44,22 +44,23 @@ const CONFIG_FILE: &str = "quorate.toml";
 const NODE_PREFIX: &str = "node-";
 const DATA: &str = "data";
 
-/// A node to launch.
+/// A node that `quorate dev` launches as a child process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DevNode {
     pub(super) number: u16,
     pub(super) config: PathBuf,
-    /// The node's peer address if it joins the cluster later; `None` for a founder.
+    /// The node's peer address if it joins an existing cluster; `None` for a founding member.
     pub(super) joins_at: Option<SocketAddr>,
     /// Whether the node is a standalone broker.
     pub(super) is_standalone: bool,
 }
 
-/// A cluster directory that is locked and holds the configuration of each node.
+/// The locked file system directory of a `quorate dev` cluster, with each node's configuration
+/// written.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) nodes: Vec<DevNode>,
-    /// Held for as long as the nodes run.
+    /// The lock on the cluster's file system directory, held for as long as the nodes run.
     pub(super) lock: DirLock,
 }
 
@@ -101,8 +102,8 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
         return Err(Failure::usage("the centralized architecture has exactly one node; omit --nodes"));
     }
     let founders = founders(args, &folder)?;
-    // All founders must start with the same replica count, so the configurations of an existing
-    // cluster keep their original count.
+    // All founding members must be configured with the same replica count, so an existing cluster
+    // keeps the count from the previous configuration of node 1.
     let replicas =
         read_config(&folder, 1)?.and_then(|config| config.cluster).map_or(replicas, |old| old.replicas);
     check_joined(args, &folder, found.iter().filter(|node| !founders.contains(node)))?;
@@ -143,7 +144,7 @@ pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, 
 /// The founding members of the existing cluster, or all nodes if the cluster is new.
 fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
     if args.architecture.federation(Forward::default(), PartitionPolicy::default()).is_some() {
-        // A federation has no join procedure, so every node counts as a founder.
+        // The federated architectures cannot add members later, so every node is a founding member.
         return Ok((1..=args.nodes).collect());
     }
     let cluster = read_config(folder, 1)?.and_then(|config| config.cluster);
@@ -300,7 +301,7 @@ mod tests {
         super::prepare(args, None)
     }
 
-    /// Arguments with ports that were free a moment ago.
+    /// Arguments for `quorate dev` whose first port was free a moment ago.
     fn args(folder: &Path, nodes: u16) -> DevArgs {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let port = listener.local_addr().expect("bound").port().min(65_000);

@@ -19,7 +19,7 @@ const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// The shutdown timeout. Nodes that are still running after it are killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A task that runs concurrently with the nodes.
+/// A background task that the supervisor runs alongside the node processes.
 pub(super) type Task = Pin<Box<dyn Future<Output = ()>>>;
 
 /// A future that supervises the node processes and completes when all have exited.
@@ -29,7 +29,8 @@ pub(super) struct Supervisor {
     restart: bool,
     signals: StopSignals,
     joining: JoinState,
-    /// The task to start when the founders are ready.
+    /// The task that adds the joining nodes to the cluster. It starts when the founding members are
+    /// ready.
     join_task: Option<Task>,
     /// The output line with the dashboard URL, held back until the cluster is ready.
     dashboard: Option<String>,
@@ -38,17 +39,17 @@ pub(super) struct Supervisor {
 
 /// The progress of the task that adds the joining nodes to the cluster.
 enum JoinState {
-    /// The founders are not ready yet.
+    /// The task has not started, because the founding members are not ready yet.
     Waiting,
     Running(Task),
     Done,
 }
 
-/// A node and its state.
+/// A supervised node and the state of its child process.
 struct Supervised {
     node: DevNode,
     state: ChildState,
-    /// Whether the node has ever reported its MQTT listener.
+    /// Whether any process of this node has printed that it is listening for MQTT clients.
     has_listened: bool,
     ready: bool,
 }
@@ -99,7 +100,8 @@ impl Supervisor {
         Ok(ChildState::Running(Box::new(child)))
     }
 
-    /// Handles the output and exit of the node at `index`, and restarts it when that is due.
+    /// Handles the output and exit of the node at `index`, and restarts an exited node once its
+    /// restart delay has passed.
     fn poll_node(&mut self, index: usize, context: &mut Context<'_>) -> Result<(), Failure> {
         loop {
             let supervised = &mut self.nodes[index];

@@ -5,7 +5,8 @@ use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// The error returned when a join bundle cannot be built or its settings cannot be decoded.
+/// The error returned when the secrets and settings for a joining node (the join bundle) cannot be
+/// collected or decoded.
 #[derive(Debug)]
 pub(crate) enum BundleError {
     /// A file cannot be read, or its content is malformed.

@@ -41,21 +41,23 @@ const LOCAL: [&str; 16] = [
     "net",
     "storage",
     "protection.memory_max_mib",
-    // These are transferred in the token and in the other fields of `JoinBundle`.
+    // A new member receives these options in the invitation token and in dedicated fields of
+    // `JoinBundle`, so they are not part of the inherited settings.
     "cluster",
     "monitoring",
     "password_file",
 ];
 
-/// The prefix of the first line, which holds the settings as JSON.
+/// The prefix of the first line of the encoded settings. The rest of that line holds the settings
+/// as JSON.
 const JSON_PREFIX: &str = "# inherited: ";
-/// A deliberately unknown option. It makes an older version reject settings that it would apply
-/// only in part.
+/// A configuration line with a deliberately unknown option. It makes a joining node of an older
+/// version reject inherited settings that it could apply only in part.
 const NEEDS_UPGRADE: &str = "upgrade_quorate_to_join = true\n";
 
 const CLIENT_CA: &str = "tls.client_ca";
-/// This option's file is inherited although [`LOCAL`] lists its section, because the file may
-/// contain revocation lists.
+/// The key of the cluster's CA option. A new member inherits the file that it names, although
+/// [`LOCAL`] excludes the rest of `[cluster]`, because the file may contain revocation lists.
 const CLUSTER_CA: &str = "cluster.ca";
 
 /// The options and files that a new member inherits.
@@ -65,7 +67,8 @@ pub(crate) struct Settings {
     options: Table,
     /// The contents of each input file, keyed by the option that names it.
     files: BTreeMap<String, String>,
-    /// Set if the sender runs an older version and sent only its access rules.
+    /// Whether these settings are incomplete, because the member that sent them runs an older
+    /// version and sends only its access rules.
     #[serde(skip)]
     pub(crate) is_partial: bool,
 }
@@ -95,9 +98,10 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
-        // An older version cannot inherit [tls]. It writes a default section, which trusts the
-        // cluster's CA for clients, so it may join only if this member's section is equivalent. The
-        // comparison ignores `tls.connections_max`, which does not affect who may connect.
+        // A joining node of an older version cannot inherit `[tls]`. It writes a default section,
+        // which trusts the cluster's CA for clients, so it may join only if this member's section
+        // is equivalent. The comparison ignores `tls.connections_max`, which does not affect who
+        // may connect.
         let mut legacy = options.clone();
         remove(&mut legacy, "tls.connections_max");
         let has_default_tls =
@@ -204,8 +208,8 @@ mod tests {
         audit_file = './audit.log'\n[limits]\npacket_bytes_max = 999\n[protection]\nconnects_per_second_max = 7\n\
         [proxy]\nfrom = ['192.0.2.0/24']\n[websocket]\norigins = ['https://lab.example']\n";
 
-    /// The configuration of a new member, with `legacy` inserted where older versions paste the
-    /// rules.
+    /// The configuration text of a new member, with `legacy` inserted at the position where older
+    /// versions paste the access rules that they receive.
     fn text(legacy: &str) -> String {
         let host = "192.0.2.4".parse().expect("an address");
         node_config_text(&host, DEFAULT_PORTS, 4, "lab", legacy)

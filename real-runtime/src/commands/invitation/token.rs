@@ -15,8 +15,8 @@ const PREFIX: &str = "quorate1-";
 pub(crate) struct Token {
     /// Expiry time, in seconds since the Unix epoch.
     pub(crate) expires_at_s: u64,
-    /// Derived from the cluster secret. Proves to members that the issuer of the token knows the
-    /// secret.
+    /// The key with which the joining node authenticates to the members. It is derived from the
+    /// cluster secret, which proves that the issuer of the token knows that secret.
     pub(crate) key: Vec<u8>,
     /// The value of `cluster.name`.
     pub(crate) cluster: String,
@@ -26,7 +26,7 @@ pub(crate) struct Token {
     pub(crate) members: Vec<(u32, Address)>,
     /// The ports for the new node, copied from an existing member's configuration.
     pub(crate) ports: Ports,
-    /// The new host, as named in its certificate.
+    /// The host name or IP address of the joining node, as it appears in the node's certificate.
     pub(crate) host: String,
     /// The CA certificate in PEM. The next two fields hold the new host's certificate and key.
     pub(crate) ca_certificate: String,

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Response timeout. A running member responds within this time.
+/// Timeout for a member's response to a health query. A slower member is treated as not responding.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Grace period before a leader transfer or a link that is being established is reported as a
 /// fault.
@@ -24,11 +24,13 @@ pub(super) struct HealthReport {
     health: Health,
     /// For each unreachable member, the seconds since any member last had a link to it, if known.
     unreachable_s: BTreeMap<NodeId, u64>,
-    /// The addresses in the configuration, which override those in the cluster directory.
+    /// The member addresses in the configuration file. They override the addresses that the cluster
+    /// has recorded.
     configured: BTreeMap<NodeId, Address>,
 }
 
-/// The response of one member. Older versions provide only `lost`, or neither field.
+/// One member's response to a health query: the peers to which it has no connection (`lost`), and
+/// its view of the cluster's health. Older versions provide only `lost`, or neither.
 #[derive(Clone, Debug, Default)]
 struct Response {
     lost: Option<Lost>,
@@ -58,15 +60,16 @@ impl HealthReport {
             response.health.clone().unwrap_or_else(|| Health::from_links(*node, directory, is_linked))
         };
         let mut observations: Vec<Health> = responses.iter().map(observe).collect();
-        // The first observation supplies the member list, so sort the observations that agree with
-        // the cluster directory first.
+        // The merged report takes its member list from the first observation, so put first the
+        // observations whose member list equals the one in `directory`.
         observations.sort_by_key(|one| !one.members.iter().eq(directory.members().keys()));
         if observations.is_empty() {
             observations.push(Health::from_links(NodeId::default(), directory, |_| false));
         }
         let mut unreachable_s: BTreeMap<NodeId, u64> = BTreeMap::new();
         for (node, seconds) in responses.values().filter_map(|response| response.lost.as_ref()).flatten() {
-            // Use the minimum, which comes from the member that had a link most recently.
+            // Several members may report how long `node` has been unreachable. Use the shortest
+            // time, from the member that was connected to it most recently.
             if let Some(seconds) = *seconds {
                 unreachable_s
                     .entry(*node)
@@ -154,7 +157,8 @@ async fn query_all<N: Net + Clone + 'static>(
         let mut one = client.for_one(node, address);
         let ask = async move {
             let lost = one.links().await.ok()?;
-            // Older versions reject this request.
+            // Older versions reject the `/health` request, so an error only means that `health` is
+            // missing.
             let health = one.inspect("/health").await.ok().flatten();
             Some((node, Response { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
         };
@@ -175,7 +179,8 @@ mod tests {
         HealthReport::merge(&Directory::bootstrap(16, 3, members), &responses.collect())
     }
 
-    /// The response of a version that reports only its lost links.
+    /// The response of an older member, which reports only the `nodes` to which it has no
+    /// connection.
     fn lost(nodes: &[u32]) -> Option<Response> {
         Some(Response {
             lost: Some(nodes.iter().map(|node| (NodeId(*node), Some(8))).collect()),

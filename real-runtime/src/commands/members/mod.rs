@@ -97,7 +97,7 @@ async fn operate<N: Net + Clone + 'static>(
     if let Some(change) = &args.change {
         check_address_is_free(change, &before, client.configured())?;
         if let Change::Leave(old) | Change::Replace { old, .. } = change {
-            // Avoid the departing node, which may be the last to learn of the change.
+            // Send no requests to the departing node, which may be the last to learn of the change.
             client.avoid(*old);
         }
         version = client.decide(change, print_line).await?;
@@ -122,9 +122,9 @@ async fn operate<N: Net + Clone + 'static>(
     if faults.is_empty() || !current.is_at_rest() { print_line(&progress(&current)) } else { Ok(()) }
 }
 
-/// The members at `address`, except leaving ones. An address in `configured` takes precedence,
-/// because the cluster directory still lists a founder's original address after the founder has
-/// moved.
+/// The members whose peer address is `address`, except those that are leaving. An address in
+/// `configured` takes precedence, because `directory` still lists a founding member's original
+/// address after that member has moved.
 pub(crate) fn members_at(
     address: &Address,
     directory: &Directory,
@@ -149,7 +149,8 @@ fn check_address_is_free(
         Change::Replace { old, new, address } => (new, address, Some(*old)),
         Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return Ok(()),
     };
-    // The cluster itself rejects an invalid address, and a node ID that has been used before.
+    // Skip this check for an invalid address or a node ID that has been used before, because the
+    // cluster itself rejects those changes.
     let is_new = !directory.members().contains_key(new) && !directory.is_former(*new);
     let Some(address) = address.parse::<Address>().ok().filter(|_| is_new) else { return Ok(()) };
     match members_at(&address, directory, configured).find(|other| Some(*other) != replaced) {

@@ -40,7 +40,8 @@ fn row(directory: &Directory, report: &HealthReport, node: NodeId, member: &Memb
     ]
 }
 
-/// The member's share of all replicas by weight, to a tenth of a replica.
+/// The ideal number of replicas for `member`, in proportion to its weight, formatted with one
+/// decimal place.
 fn share(directory: &Directory, member: &Member) -> String {
     let weight = |member: &Member| match member.standing {
         MemberState::Serving => usize::from(member.weight.0),

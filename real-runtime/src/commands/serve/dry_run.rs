@@ -61,7 +61,8 @@ pub(crate) fn dry_run(config: &Config) -> Result<DryRunReport, Failure> {
 }
 
 async fn run_startup(config: &Config) -> Result<DryRunReport, Failure> {
-    // The lock is released at once, so that a node can start while a long log is checked.
+    // Test the data directory's lock to detect a running node. The lock is released at once, so
+    // that a node can start while this dry run reads a long write-ahead log.
     let is_running = match config.data.is_dir().then(|| DirLock::lock_existing(&config.data).map(drop)) {
         None | Some(Ok(())) => false,
         Some(Err(DataDirError::InUse { .. })) => true,

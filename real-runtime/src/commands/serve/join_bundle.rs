@@ -11,9 +11,9 @@ use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
-/// Returns the loader of the secrets and settings for a joining node. The settings are those this
-/// node started with, but anything that SIGHUP reloads is reread on each call. `None` without
-/// cluster TLS, since an eavesdropper could then read the secret.
+/// Returns a function that loads the secrets and settings to send to a joining node. It uses this
+/// node's startup configuration, but each call rereads everything that SIGHUP reloads. `None`
+/// without cluster TLS, since an eavesdropper could then read the secret.
 pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<JoinBundleSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
     let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
@@ -27,8 +27,8 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
         if let Some(path) = &config_path {
             config.acl =
                 Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?.acl;
-            // An empty list would allow everything on the new node. A reload on SIGHUP refuses it
-            // for the same reason.
+            // Refuse if all access rules have disappeared since startup, as a reload on SIGHUP
+            // does. An empty rule list would allow everything on the new node.
             if config.acl.is_empty() && !started_with.acl.is_empty() {
                 return Err(BundleError::RulesRemoved(path.clone()));
             }

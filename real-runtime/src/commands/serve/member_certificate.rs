@@ -52,8 +52,8 @@ pub(super) fn verify(config: &Config) -> Result<(), MemberCertificateError> {
     let Some(ca) = &cluster.ca else { return Ok(()) };
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates(ca)?);
-    // A joining node's configuration does not list its own address, so the name is not checked
-    // then.
+    // A joining node's configuration does not list its own address. `host` is then `None`, and the
+    // certificate's host name is not checked.
     let host = cluster.member_addresses().get(&NodeId(cluster.node)).map(|address| address.host());
     verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|source| {
         MemberCertificateError::Rejected { certificate: tls.certificate.clone(), ca: ca.clone(), source }

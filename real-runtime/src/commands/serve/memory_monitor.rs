@@ -12,7 +12,8 @@ use tokio::time::sleep;
 
 /// Shortest polling interval, used near the memory limit.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Longest polling interval. It is long because an idle node has no other reason to wake up.
+/// Longest interval between checks of the memory usage. It is long so that these checks rarely wake
+/// an idle node.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Assumed upper bound on memory growth, in bytes per second.
 const GROWTH_PER_SECOND_MAX: u64 = 4 << 30;

@@ -75,8 +75,8 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let mut config = load_config(args)?;
     log::start(&config.log);
-    // Capture the configuration for invited nodes before its limits are lowered to fit this
-    // process.
+    // Joining nodes must inherit the configured limits, so copy the configuration before the limits
+    // are lowered to fit this process's file descriptor limit.
     let bundle_source = join_bundle::source(&config, args.config.as_deref());
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
@@ -100,10 +100,10 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
 
 /// File descriptor budgets for connections beyond `connections_max`.
 struct ReservedDescriptors {
-    /// Connections that may be open while their clients are being refused. `None` if open files are
-    /// not limited.
+    /// Maximum number of connections above the limit that are accepted only to send a refusal.
+    /// `None` if open files are not limited.
     refused: Option<u32>,
-    /// Concurrent handshakes per listener.
+    /// Maximum number of concurrent handshakes per listener.
     handshakes: usize,
 }
 

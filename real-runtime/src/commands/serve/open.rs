@@ -22,11 +22,12 @@ use std::time::Duration;
 /// The node ID of a standalone node.
 const STANDALONE_NODE: NodeId = NodeId(1);
 
-/// A node that is ready to serve.
+/// A node whose data directory is open and whose disk thread is running.
 pub(super) struct Opened<S> {
     pub(super) node: SharedNode<S>,
     pub(super) disk: DiskThread,
-    /// The node's boot epoch. 0 for a standalone node.
+    /// The node's boot epoch, a number that increases at each start on the same data. 0 for a
+    /// standalone node.
     pub(super) boot_epoch: u64,
 }
 
@@ -36,8 +37,8 @@ pub(super) struct Identified {
     identity: PendingIdentity,
 }
 
-/// The core with its recovered state. Nothing on disk has changed yet, so data that this version
-/// cannot read remains usable by another version.
+/// The broker core with the state recovered from the write-ahead log. Nothing on disk has changed
+/// yet, so after a failed start the previous version can still use the data.
 pub(super) struct Loaded {
     broker: broker::Node,
     scanned: ScannedWal<FileDisk>,

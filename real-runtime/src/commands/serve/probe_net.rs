@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use tokio::net::TcpStream;
 
-/// Binds each address and releases it at once.
+/// A `Net` for dry runs, which tests each address by binding it and releasing it at once.
 #[derive(Clone)]
 pub(super) struct ProbeNet {
     /// Whether a node is running on this data directory. If so, bind errors for addresses in use or

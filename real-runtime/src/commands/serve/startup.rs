@@ -24,19 +24,21 @@ use tokio::task::spawn_local;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.
 pub(super) enum Mode<'a> {
-    /// Waits for missing addresses until a signal arrives, and locks the data directory.
+    /// `quorate serve`: waits until the host has all listen addresses or a stop signal arrives, and
+    /// locks the data directory.
     Serve(&'a mut StopSignals),
-    /// Waits for nothing and locks nothing.
+    /// `quorate check`: neither waits for missing listen addresses nor locks the data directory.
     Check {
         /// Whether a running node holds the data directory. Its log is changing, so it is not read.
         is_running: bool,
     },
 }
 
-/// Spawns a task that needs the node.
+/// A callback that spawns a background task once the node has been created.
 pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>)>;
 
-/// Everything that a node needs to serve.
+/// The result of the read-only phase of startup: the secrets, listeners and recovered state that a
+/// node needs in order to run.
 pub(super) struct Prepared<N: Net> {
     pub(super) net: SecureNet<N>,
     pub(super) secret: Secret,

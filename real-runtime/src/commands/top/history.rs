@@ -76,7 +76,8 @@ impl History<Cluster> {
         p99(&Histogram { bounds_us: bounds.to_vec(), counts, sum_us: 0 })
     }
 
-    /// The oldest and the newest report of `node` since its last restart.
+    /// The oldest and the newest statistics sample of `node` in this history, ignoring samples from
+    /// before the node's last restart.
     fn span(&self, node: u32) -> Option<(&Report, &Report)> {
         let new = report(self.newest()?, node)?;
         self.0

@@ -51,7 +51,8 @@ pub(super) fn draw(frame: &mut Frame<'_>, state: &State, theme: Theme) {
     let connecting = || format!("connecting to {}", plain(&state.address));
     frame.render_widget(Line::styled(summary::status(state).unwrap_or_else(connecting), style), status);
     frame.render_widget(Line::raw(summary::load(state).unwrap_or_default()), load);
-    // A stale fault tolerance would mislead, so a polling error replaces that line.
+    // After a failed poll, show the error in place of the fault tolerance line, whose value may be
+    // out of date.
     let tolerance = || Line::raw(summary::tolerance(state).unwrap_or_default());
     frame.render_widget(
         summary::poll_error(state).map_or_else(tolerance, |error| Line::styled(error, theme.error())),

@@ -95,7 +95,7 @@ pub(super) enum List {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Redraw,
-    /// The query has changed, so poll again.
+    /// The list request (view, search or sort order) has changed, so poll the node again.
     Poll,
     Quit,
 }
@@ -237,7 +237,8 @@ impl State {
         Action::Redraw
     }
 
-    /// Moves the sort column `columns` columns to the right, wrapping around.
+    /// Sorts the list by the column that is `columns` positions to the right of the current sort
+    /// column, wrapping around.
     fn sort_by(&mut self, columns: usize) {
         let column = (self.sorting().column + columns) % self.view.columns().len();
         self.sortings[self.view as usize] = Sorting { column, is_reversed: false };

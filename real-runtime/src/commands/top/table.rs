@@ -14,7 +14,8 @@ pub(super) struct Column {
     /// Whether the column gets a share of the spare width.
     pub(super) grows: bool,
     pub(super) is_text: bool,
-    /// The API field that the node sorts by before it truncates the list.
+    /// The API field for this column, by which the polled node sorts the list before truncating it
+    /// to the row limit.
     pub(super) field: Option<&'static str>,
 }
 
@@ -22,7 +23,7 @@ const fn text(title: &'static str, width: u16) -> Column {
     Column { title, width, grows: false, is_text: true, field: None }
 }
 
-/// A growing column, for client-supplied text.
+/// A column for client-supplied text, which widens to take a share of the spare terminal width.
 const fn name(title: &'static str, width: u16) -> Column {
     Column { title, width, grows: true, is_text: true, field: None }
 }

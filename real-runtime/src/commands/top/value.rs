@@ -10,7 +10,7 @@ const TEXT_MAX: usize = 200;
 /// The value of a table cell.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Value {
-    /// Unknown or absent.
+    /// The cell's value is unknown or absent.
     Missing,
     /// Text in which control characters are escaped.
     Text(String),

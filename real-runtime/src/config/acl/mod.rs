@@ -221,7 +221,8 @@ impl AclRule {
             if name.is_empty() {
                 return Ok(None);
             }
-            // Otherwise a client named "+" would gain access to every other client's topics.
+            // Reject wildcards and separators in the substituted name. Otherwise a client named "+"
+            // would gain access to every other client's topics.
             if name.contains(['+', '#', '/']) {
                 return Err(UnsafeName);
             }

@@ -18,7 +18,7 @@ fn every_option_is_documented_and_every_documented_option_exists() {
             None => drop(existing.insert(("", key.as_str()))),
         }
     }
-    // A rule is serialized with either `user` or `anonymous`.
+    // A serialized rule has either `user` or `anonymous`, never both, so add the missing key.
     existing.insert(("acl", "anonymous"));
     assert_eq!(all().collect::<BTreeSet<_>>(), existing);
 }

@@ -242,7 +242,8 @@ impl ClusterOptions {
         if self.federation().is_some() {
             return None;
         }
-        // The configuration of a joining node does not give the size of the cluster.
+        // A joining node's configuration may list only some members, so the cluster size is
+        // unknown.
         let members = if self.joins { usize::MAX } else { self.members.len() };
         let replicas = members.min(usize::from(self.replicas));
         (replicas < FAULT_TOLERANT_REPLICAS_MIN).then(|| {

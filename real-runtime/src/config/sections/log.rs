@@ -39,12 +39,12 @@ pub enum LogLevel {
     Error,
     /// Problems that an operator should investigate.
     Warn,
-    /// Starts, stops and refused clients.
+    /// Also logs node startup, shutdown and refused clients.
     #[default]
     Info,
-    /// Every connection and every message that was not delivered.
+    /// Also logs every connection and every message that was not delivered.
     Debug,
-    /// Every disk write.
+    /// Also logs every disk write.
     Trace,
     /// A default level with per-area overrides.
     ByArea(AreaLevels),
@@ -99,7 +99,7 @@ impl LogLevel {
         })
     }
 
-    /// The default level, for areas without an override.
+    /// The default log level, which applies to the log areas that have no level of their own.
     pub(crate) fn rest(self) -> LevelFilter {
         match self {
             LogLevel::ByArea(levels) => levels.rest,
@@ -125,7 +125,8 @@ impl LogLevel {
 pub(crate) enum ParseLogLevelError {
     UnknownLevel(String),
     UnknownArea(String),
-    /// This part sets the default level, or the level of an area, a second time.
+    /// The given part of the comma-separated value sets the default level, or the level of an area,
+    /// a second time.
     Duplicate(String),
 }
 

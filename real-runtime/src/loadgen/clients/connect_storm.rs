@@ -8,7 +8,8 @@ use tokio::time::sleep;
 /// The delay after a failed connection.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Connects and disconnects once per credit, until the run ends.
+/// Repeatedly connects and disconnects as client `index`, until the benchmark run ends. Each
+/// connection consumes one send credit, which sets the pace.
 pub(crate) async fn storm(run: &Run, index: u32) {
     let credit = &run.credits[index as usize];
     for attempt in 0.. {

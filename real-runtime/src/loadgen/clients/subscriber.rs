@@ -16,7 +16,8 @@ use std::pin::pin;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How long a subscriber with a persistent session stays connected. `OFFLINE_TIME` is its time offline.
+/// How long a subscriber with a persistent session stays connected before it disconnects for
+/// `OFFLINE_TIME`.
 const ONLINE_TIME: Duration = Duration::from_secs(2);
 const OFFLINE_TIME: Duration = Duration::from_millis(500);
 
@@ -156,8 +157,9 @@ impl<'a> Subscriber<'a> {
             _ => *newest = sequence,
         }
         stats.deliver(due, due.max(self.reconnected_at), now);
-        // Members of a shared subscription progress at different speeds, so a skipped sequence
-        // number may still be in flight to another member.
+        // Count the deliveries that earn the publisher new send credit. Skipped sequence numbers
+        // count as lost and earn credit too, except in a shared subscription, where they may still
+        // be in flight to another member.
         let settled = match arrival {
             _ if is_shared => 1,
             Arrival::Next(advanced) => advanced,

@@ -188,7 +188,8 @@ impl BrokerProcess {
         let _ = self.child.wait();
     }
 
-    /// Starts a killed broker again on the same data, with an empty log.
+    /// Restarts a killed broker on the same data directory. Its standard error goes to a new, empty
+    /// log file.
     pub(super) fn restart(&mut self) -> Result<(), Failure> {
         self.child = spawn_logged(self.name, &mut self.command, self.dir.path())?;
         Ok(())

@@ -15,7 +15,8 @@ use tokio::runtime::LocalRuntime;
 /// down.
 const TRACED_DELIVERIES: u64 = 5_000;
 
-/// The one-by-one workload is slow, so its number of deliveries is divided by this.
+/// The workload with a single message in flight is slow, so its number of deliveries is divided by
+/// this value.
 const ONE_BY_ONE_DIVISOR: u64 = 10;
 
 /// The results of the broker comparison.
@@ -111,7 +112,8 @@ fn syscalls(runtime: &LocalRuntime, cost: &Cost) -> Result<Option<f64>, Failure>
     })
 }
 
-/// CPU time until a connection is established, in microseconds, and its resident memory in bytes.
+/// Opens `connections` idle connections. Returns the broker's cost per connection: the CPU time to
+/// establish it, in microseconds, and the resident memory, in bytes.
 fn idle_cost(runtime: &LocalRuntime, kind: BrokerKind, connections: usize) -> Result<(f64, f64), Failure> {
     let broker = kind.start()?;
     runtime.block_on(async {

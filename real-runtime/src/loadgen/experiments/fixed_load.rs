@@ -102,7 +102,7 @@ impl Case {
     }
 }
 
-/// A case whose clients are connected and subscribed.
+/// A benchmark workload that is ready to run: its clients are connected and subscribed.
 pub(super) struct Load {
     case: Case,
     payload: Bytes,

@@ -25,20 +25,21 @@ use std::path::PathBuf;
 /// The number of bytes in a mebibyte.
 const MIB: f64 = 1_048_576.0;
 
-/// The subject of a measurement.
+/// The benchmark experiment to run.
 #[derive(Clone, Debug)]
 pub enum Experiment {
     /// The cost per message and per idle connection, in Quorate and in other brokers.
     Comparison,
     /// The cost per message in each of Quorate's architectures.
     Architectures,
-    /// The effect of misbehaving clients.
+    /// Measures how misbehaving clients affect the broker and a well-behaved client.
     Misuse,
     /// The memory and disk usage of cluster members.
     Members,
     /// The throughput gain from a second I/O thread.
     Cores,
-    /// The cost of storing each of these numbers of messages.
+    /// Measures the cost of a large broker state, once for each of the given numbers of stored
+    /// messages.
     LargeState(Vec<u32>),
 }
 

@@ -8,7 +8,8 @@ use crate::util::chart::{Axis, Chart, Line, Medium, escape, svg};
 
 /// The highest percentile in the latency chart, as a number of nines (4 is 99.99%).
 const NINES: u32 = 4;
-/// The number of plotted points per nine.
+/// The number of points that the latency chart plots per additional nine of the percentile, for
+/// example between 99% and 99.9%.
 const POINTS: u32 = 20;
 
 /// The colour and dash pattern of each broker's lines. The dashes distinguish them without colour.

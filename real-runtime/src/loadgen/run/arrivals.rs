@@ -12,16 +12,18 @@ pub(crate) struct Arrivals {
     next: u64,
     /// The missing ranges below `next`, as a map from start (inclusive) to end (exclusive).
     gaps: BTreeMap<u64, u64>,
-    /// The number of messages in gaps that were evicted from `gaps`.
+    /// The number of missing messages whose ranges were dropped from `gaps` to bound its size. They
+    /// count as lost.
     evicted: u64,
 }
 
 /// How a message relates to the messages received before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Arrival {
-    /// The highest sequence number so far. The value counts this message and those it skipped.
+    /// The message has the highest sequence number so far. Holds the number of skipped sequence
+    /// numbers plus one.
     Next(u64),
-    /// Out of order: the message fills a gap.
+    /// The message arrived out of order, after one with a higher sequence number.
     Late,
     /// A duplicate.
     Duplicate,

@@ -28,7 +28,7 @@ pub(crate) enum Stage {
     CatchingUp,
     /// Publishers have stopped, and subscribers wait for in-flight messages.
     Draining,
-    /// Subscribers disconnect.
+    /// The run is over, and the subscribers disconnect.
     Finished,
 }
 
@@ -36,7 +36,7 @@ pub(crate) enum Stage {
 /// A publisher has no entry until its first message arrives.
 pub(crate) type Received = Rc<RefCell<HashMap<u32, Arrivals>>>;
 
-/// One run, on one broker or cluster.
+/// The state shared by all clients during one benchmark run against a broker or cluster.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) plan: Plan,
@@ -49,9 +49,10 @@ pub(crate) struct Run {
     started: Instant,
     /// When the `Publishing` stage began, in nanoseconds since the start of the run.
     publishing_since: Cell<u64>,
-    /// The send credit of each publisher.
+    /// For each publisher, its send credit: how many messages it is allowed to send.
     pub(crate) credits: Vec<SendCredit>,
-    /// The received messages of each subscriber, or a single entry for a shared subscription.
+    /// The sequence numbers that each subscriber has received. The members of a shared subscription
+    /// share a single entry.
     pub(crate) received: Vec<Received>,
     /// The number of publisher-subscriber pairs that have not had a delivery yet.
     pub(crate) unconfirmed_streams: Cell<u64>,
@@ -96,7 +97,7 @@ impl Run {
         self.enter(Stage::Publishing);
     }
 
-    /// When the first message is due.
+    /// The scheduled send time of the run's first message.
     pub(crate) fn first_due(&self) -> Instant {
         self.started + Duration::from_nanos(self.publishing_since.get())
     }
@@ -140,7 +141,8 @@ impl Run {
         }
     }
 
-    /// The last moment of the run, in nanoseconds since the first message was due.
+    /// The last nanosecond of the measurement window, counted from the scheduled send time of the
+    /// first message.
     fn last_due(&self) -> u64 {
         (self.stats.borrow().window.end - self.publishing_since.get()).saturating_sub(1)
     }
@@ -175,15 +177,16 @@ impl Run {
         &self.endpoints[(index as usize + attempt as usize) % self.endpoints.len()]
     }
 
-    /// The endpoint for connection number `attempt` of subscriber `index`. The offset puts some
-    /// publisher-subscriber pairs on the same node, and most on different nodes.
+    /// The endpoint for connection number `attempt` of subscriber `index`. Subscribers are spread
+    /// over the nodes in a different order than publishers, so that some publisher-subscriber pairs
+    /// share a node and most do not.
     pub(crate) fn subscriber_endpoint(&self, index: u32, attempt: u32) -> &Endpoint {
         let round = index as usize / self.endpoints.len();
         &self.endpoints[(index as usize + round + 1 + attempt as usize) % self.endpoints.len()]
     }
 
-    /// In a closed loop, credits publisher `index` for `copies` deliveries that arrived or were
-    /// skipped.
+    /// Grants publisher `index` send credit for `copies` deliveries that arrived or are presumed
+    /// lost. Applies only in a closed loop, where deliveries set the pace instead of a fixed rate.
     pub(crate) fn settle(&self, index: u32, copies: u64) {
         if matches!(self.plan.speed, Speed::Window(_))
             && self.stage() == Stage::Publishing

@@ -1,4 +1,4 @@
-//! Credit-based flow control for a publisher: how many messages it may have sent so far.
+//! Credit-based flow control for a benchmark publisher. Each credit allows it to send one message.
 
 use std::cell::Cell;
 use tokio::sync::Notify;
@@ -10,7 +10,8 @@ pub(crate) struct SendCredit {
     allowed: Cell<u64>,
     /// The value of `allowed` at the previous stall check, in `grant_if_stalled`.
     allowed_at_last_check: Cell<u64>,
-    /// Settled deliveries that do not yet add up to the credit for one message.
+    /// Deliveries (arrived or presumed lost) that have not earned credit yet. One credit takes as
+    /// many deliveries as a message has recipients.
     copies: Cell<u64>,
     probe_requested: Cell<bool>,
     changed: Notify,
@@ -45,7 +46,8 @@ impl SendCredit {
         }
     }
 
-    /// Records `copies` settled deliveries, and grants one credit for every `copies_per_message` of them.
+    /// Records `copies` deliveries that arrived or are presumed lost, and grants credit for one
+    /// message for every `copies_per_message` of them.
     pub(crate) fn settle(&self, copies: u64, copies_per_message: u64) {
         let copies = self.copies.get() + copies;
         self.copies.set(copies % copies_per_message);
@@ -61,7 +63,8 @@ impl SendCredit {
         }
     }
 
-    /// Requests a probe message, which is not counted in the results.
+    /// Asks the publisher to send a probe message, which checks that its subscribers are reachable
+    /// and is not counted in the results.
     pub(crate) fn request_probe(&self) {
         self.probe_requested.set(true);
         self.changed.notify_one();

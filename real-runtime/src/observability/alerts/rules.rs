@@ -24,7 +24,7 @@ pub(super) struct Condition {
     pub(super) is_shared: bool,
 }
 
-/// The input of the alert rules.
+/// The node state from which the alert rules derive their conditions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RuleInput {
     pub(super) health: Health,
@@ -90,8 +90,8 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let max_lag = behind.entry(*node).or_default();
         *max_lag = entries.unwrap_or_default().max(*max_lag);
     }
-    // One alert per replica. With a single alert, two replicas that alternate as the slowest would
-    // mask each other.
+    // Raise one alert per lagging replica. A single alert for the slowest replica would never fire
+    // if two replicas took turns at being the slowest.
     for (node, entries) in
         behind.into_iter().filter(|(_, max_lag)| *max_lag > u64::from(options.replica_behind_max))
     {

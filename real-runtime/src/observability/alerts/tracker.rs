@@ -21,7 +21,7 @@ struct Entry {
     since_ms: u64,
     /// The node that reports this alert. `None` until the alert is active.
     reporter: Option<NodeId>,
-    /// When the condition cleared.
+    /// When the alert's condition stopped holding. `None` while it holds.
     cleared_at: Option<Instant>,
 }
 

@@ -25,7 +25,8 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// The node on which the alert rules are evaluated.
 pub(crate) trait AlertHost {
-    /// The metrics that the rules need, without those that are expensive to collect.
+    /// The node's metrics and cluster health for the alert rules. Omits metrics that are expensive
+    /// to collect.
     fn alert_metrics(&self) -> (NodeView, Health);
     /// The current time on the core's clock.
     fn now(&self) -> Instant;

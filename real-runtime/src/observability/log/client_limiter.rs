@@ -10,7 +10,7 @@ use broker_core::event::IncidentKind;
 use broker_core::time::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The period over which lines are counted.
+/// The period over which log lines about clients are counted for rate limiting.
 const PERIOD: Duration = Duration::from_secs(60);
 /// Maximum lines per IP address and period, counted separately for accepted and refused clients.
 const LINES_PER_ADDRESS_MAX: u32 = 60;
@@ -45,8 +45,8 @@ impl ClientLogLimiter {
         }
         let address = peer.rsplit_once(':').map_or(peer, |(address, _)| address);
         let subject = if client.is_empty() && user.is_empty() { address } else { client };
-        // A client can trigger denials for arbitrarily many topics, so all denials count as one
-        // cause.
+        // Ignore the reason of an access denial when looking for repeated log lines. A client can
+        // trigger denials for arbitrarily many topics, and each would otherwise get a line.
         let cause = if kind == IncidentKind::Denied { "" } else { reason };
         let key = (subject.to_owned(), user.to_owned(), cause.to_owned());
         let was_accepted = kind != IncidentKind::Refused;

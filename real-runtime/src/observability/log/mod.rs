@@ -88,7 +88,8 @@ impl EventLog {
                 );
             }
             Event::ClientTrouble { conn, who, trouble, code, why } => {
-                // The `disk_full` line has already explained these refusals.
+                // While the disk is full, do not log each Quota Exceeded refusal. The `disk_full`
+                // log line has already given the cause.
                 if self.is_disk_full && *code == ReasonCode::QuotaExceeded.code() {
                     return;
                 }
@@ -129,7 +130,8 @@ impl EventLog {
             }
             Event::Dropped { client_id, topic, payload, reason } => {
                 let client = client_id.as_deref().unwrap_or_default();
-                // Enough of the payload for the publisher to recognize the message.
+                // Log only the start of the payload, enough for the publisher to recognize the
+                // message.
                 let begins = payload[..payload.len().min(PAYLOAD_PREFIX_BYTES)].escape_ascii();
                 let bytes = payload.len();
                 debug!(

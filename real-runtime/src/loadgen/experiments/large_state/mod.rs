@@ -34,7 +34,7 @@ const FILLER_BATCH: usize = 8;
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// Upper bound on the delay in detecting that a snapshot has started.
 const DETECTION_DELAY_MAX: Duration = Duration::from_millis(20);
-/// How long the bystander's baseline latency is measured, without snapshots or other load.
+/// How long the baseline acknowledgement latency is measured, without snapshots or other load.
 const BASELINE_DURATION: Duration = Duration::from_secs(3);
 
 /// The results for one cluster size and message count.
@@ -43,7 +43,7 @@ struct Results {
     resident: u64,
     disk: u64,
     snapshot: Duration,
-    /// The bystander's latency during snapshots.
+    /// The acknowledgement latency of the measuring client during snapshots.
     latency: Percentiles,
     baseline_latency: Percentiles,
     restart: Duration,
@@ -168,8 +168,9 @@ async fn run_bystander(nodes: &Nodes) -> io::Result<(Duration, Percentiles, Perc
             if now.taken > before.taken {
                 started.get_or_insert_with(Instant::now);
             }
-            // Compare with the previous snapshot taken, which may not have been persisted yet at
-            // that time.
+            // Detect that the new snapshot is on disk. Compare with `before.taken_upto`, not
+            // `before.stored_upto`, because the previous snapshot may not have been on disk yet
+            // when `before` was read.
             if now.stored_upto > before.taken_upto {
                 stored.get_or_insert_with(Instant::now);
             }

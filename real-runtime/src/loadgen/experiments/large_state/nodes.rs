@@ -20,7 +20,8 @@ pub(super) struct Nodes {
 pub(super) struct Snapshots {
     /// The number of snapshots taken since the process started.
     pub(super) taken: usize,
-    /// The last log record that the latest snapshot covers.
+    /// The number of the last write-ahead log record that the latest snapshot covers, whether or
+    /// not that snapshot is on disk yet.
     pub(super) taken_upto: u64,
     /// The last log record that the latest persisted snapshot covers.
     pub(super) stored_upto: u64,

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-/// The number of bytes that a node encodes per step.
+/// The number of bytes that a node encodes in one step of an incremental snapshot.
 const STEP_BYTES: usize = 128 << 10;
 /// Each step is timed this many times, and the minimum is used.
 const ROUNDS: usize = 7;

@@ -232,7 +232,7 @@ where
         tokio::task::spawn_local(async move {
             let mut count = 0;
             while Instant::now() < end {
-                // Ignore errors, because the broker is right to close the connection.
+                // Ignore errors, because the broker is expected to disconnect a misbehaving client.
                 let _ = timeout_at(end.into(), misbehave(client + count * CONCURRENT_CLIENTS)).await;
                 count += 1;
             }

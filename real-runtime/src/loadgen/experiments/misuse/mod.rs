@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 
 /// The duration of each misuse scenario.
 const SCENARIO_TIME: Duration = Duration::from_secs(5);
-/// The delay between the bystander's messages.
+/// The delay between messages of the bystander, the well-behaved client that measures latency.
 const BYSTANDER_DELAY: Duration = Duration::from_millis(5);
 /// The timeout for a message. After it, the message counts as lost and the benchmark fails.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,7 +35,7 @@ const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 struct Impact {
     /// The number of abusive operations that the clients performed.
     operations: u64,
-    /// The round-trip time of the bystander's messages.
+    /// The round-trip time of the well-behaved client's messages.
     latency: Percentiles,
     /// The broker's peak resident memory, in bytes.
     peak_bytes: u64,
@@ -80,7 +80,8 @@ fn measure(runtime: &LocalRuntime, misuse: Option<Misuse>) -> Result<Impact, Fai
         runtime.block_on(BenchClient::connect(target.broker.endpoint(), "liveness-check".to_owned(), true));
     connecting.map_err(|error| failed("connect after the scenario", error))?;
     if latencies.is_empty() {
-        // The bystander needed the whole scenario to connect.
+        // The well-behaved client took the whole scenario to connect and measured nothing, so
+        // record the timeout as its latency.
         latencies.push(MESSAGE_TIMEOUT);
     }
     Ok(Impact { operations, latency: Percentiles::from_samples(latencies), peak_bytes })

@@ -16,7 +16,7 @@ const REDIRECTS_MAX: usize = 5;
 /// Why the webhook has not accepted an alert.
 #[derive(Debug)]
 pub(super) enum PostError {
-    /// The same request would fail again.
+    /// A permanent failure: retrying the request would fail in the same way.
     Permanent(AttemptError),
     /// A later attempt may succeed. `retry_after` is zero unless the server asks for a pause.
     Temporary { cause: AttemptError, retry_after: Duration },
@@ -116,7 +116,7 @@ fn send(
         request = request.header(AUTHORIZATION, authorization);
     }
     request.send(body).map_err(|error| match error {
-        // The text of this error contains the URL.
+        // Discard this error's text, because it contains the webhook URL, which is a secret.
         ureq::Error::BadUri(_) => AttemptError::InvalidUrl,
         error => AttemptError::Request { host: url.host().to_owned(), is_proxied, cause: Box::new(error) },
     })

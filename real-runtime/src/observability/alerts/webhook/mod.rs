@@ -64,7 +64,8 @@ impl Webhook {
         let text = format!("{}: {}", self.sender, alert.text);
         let body = to_json(&Payload { alert: Alert { text, ..alert.clone() }, sender: &self.sender });
         let mut queue = self.queue.borrow_mut();
-        // The delivery task runs exactly as long as the queue has entries.
+        // The delivery task exits when the queue becomes empty, so start it again for the first new
+        // entry.
         if queue.is_empty() {
             spawn_local(self.clone().deliver_all());
         }
@@ -83,7 +84,8 @@ impl Webhook {
             if delivery.due <= Instant::now() {
                 self.attempt(&delivery).await;
             } else {
-                // After either a timeout or a new alert, the loop selects the next delivery again.
+                // Wait until the delivery is due or a new alert is queued. In both cases the loop
+                // then selects the next delivery again.
                 let _ = timeout_at(delivery.due, self.enqueued.notified()).await;
             }
         }

@@ -1,18 +1,19 @@
-//! Schedules the deliveries to the webhook.
+//! Schedules the deliveries of alert notifications to the webhook.
 //!
 //! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the
-//! same alert keep their order: the notification that it is resolved never overtakes the one that
-//! it fired.
+//! same alert keep their order: the notification that resolves an alert never overtakes the
+//! notification that raised it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The delays between attempts, in seconds. When they are exhausted, the delivery is dropped.
+/// The delays between attempts to post a notification to the webhook, in seconds. If the last
+/// attempt fails too, the notification is dropped.
 const RETRY_DELAYS_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
 /// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
-/// Maximum number of queued deliveries. Further deliveries are rejected.
+/// Maximum number of notifications queued for the webhook. Further notifications are dropped.
 const QUEUED_MAX: usize = 100;
 
 /// A notification that is queued for the webhook.
@@ -26,7 +27,8 @@ pub(super) struct Delivery {
     failures: usize,
 }
 
-/// The waiting deliveries, oldest first. Only the oldest of each key is ever attempted.
+/// The notifications waiting to be posted to the webhook, oldest first. Of those for the same alert
+/// and node, only the oldest is attempted, which keeps them in order.
 #[derive(Debug, Default)]
 pub(super) struct Queue(Vec<Delivery>);
 
@@ -58,8 +60,8 @@ impl Queue {
         }
     }
 
-    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the
-    /// pause. `None` if no attempt is left.
+    /// Schedules another attempt of a delivery that [`Queue::next`] returned, and returns the delay
+    /// until that attempt. `None` if no attempt is left.
     pub(super) fn retry(
         &mut self,
         delivery: &Delivery,
