@@ -33,9 +33,9 @@ pub struct Authenticator {
 /// Limits on password checks.
 #[derive(Clone, Copy, Debug)]
 pub struct AuthLimits {
-    /// Maximum number of concurrent checks.
+    /// Maximum number of concurrent password checks.
     pub at_once_max: u32,
-    /// Maximum number of running and queued checks combined.
+    /// Maximum number of running and queued password checks combined.
     pub waiting_max: u32,
 }
 
@@ -115,8 +115,8 @@ impl Authenticator {
         }
     }
 
-    /// Decides immediately unless a slow password check is needed. `certified_user` is the user
-    /// authenticated by the transport, without a password.
+    /// Authenticates a client immediately, unless its password must be hashed. `certified_user` is
+    /// the user that the transport has authenticated, such as by a TLS client certificate.
     fn try_decide(&mut self, credentials: &Credentials, certified_user: Option<&str>) -> FastPath {
         if certified_user.is_some() {
             return FastPath::Decided(decision(self.permissions(
@@ -181,8 +181,9 @@ impl Authenticator {
         }
     }
 
-    /// Called once a client is connected. Returns its user name if the broker assigned its client
-    /// identifier.
+    /// Removes and returns the user name recorded for a client that connected with an empty client
+    /// identifier. Returns `None` if there is no record, and `Some(None)` if the client gave no
+    /// user name.
     pub(super) fn take_user_without_client_id(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
         self.users_without_client_id.remove(&conn)
     }
@@ -254,7 +255,8 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
         {
             let mut node = shared.borrow_mut();
             node.authenticator.running -= 1;
-            // Users and rules may have been reloaded since the check began.
+            // Look up the permissions again, because users and access rules may have been reloaded
+            // during the password check.
             let answer = match answer {
                 Decision::Allowed(_) => {
                     decision(node.authenticator.permissions(&client_id, user.as_deref(), None))

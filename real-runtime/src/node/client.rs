@@ -37,7 +37,7 @@ pub(super) const USES_BEFORE_OFFLOAD: u8 = 8;
 /// A connection's activity since the last idle check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Activity {
-    /// The connection has not been checked yet.
+    /// The connection is new and has had no idle check yet.
     New,
     /// Bytes were received or sent.
     Active,
@@ -60,7 +60,7 @@ struct Io<S> {
     read_budget: ReadBudget,
     /// Whether the core allows reading (flow control).
     reading: bool,
-    /// Whether this connection is already on the current turn's flush list.
+    /// Whether this connection is already listed for flushing at the end of this event-loop turn.
     is_to_flush: bool,
     /// Whether reads are paused by storage backpressure.
     stalled: bool,
@@ -68,7 +68,7 @@ struct Io<S> {
     has_sent_disconnect: bool,
     /// Activity since the last idle check.
     activity: Activity,
-    /// Number of reads and writes, saturating at [`USES_BEFORE_OFFLOAD`].
+    /// Number of reads and writes on this connection, saturating at [`USES_BEFORE_OFFLOAD`].
     uses: u8,
     /// Whether the task should park the socket at its next poll.
     should_park: bool,
@@ -147,8 +147,8 @@ impl<S: Stream> ClientConnection<S> {
         !std::mem::replace(&mut io.is_to_flush, true)
     }
 
-    /// Returns and resets the activity since the last idle check. If there was none, asks the task
-    /// to park the socket.
+    /// Returns and resets the activity since the last idle check. If there was none, asks the
+    /// connection's task to hand its socket to the store of idle sockets (parking).
     pub(super) fn take_activity(&self) -> Activity {
         let mut io = self.io.borrow_mut();
         let activity = std::mem::replace(&mut io.activity, Activity::Idle);
@@ -215,13 +215,14 @@ impl<S: Stream> ClientConnection<S> {
             if io.phase == Phase::Open {
                 io.phase = Phase::WriteFailed;
             }
-            // In `Closing`, the phase need not change: the woken task retries the write and gets
-            // the same error.
+            // Wake the connection's task to handle the write error. In `Phase::Closing`, the task
+            // retries the write and sees the error itself.
             io.waker.wake_by_ref();
         }
         // QoS 0 subscribers rarely send anything, so writes must trigger offloading too.
         if io.phase == Phase::Open && io.outbox.is_empty() && io.offer(threads) {
-            // The task is still registered with the old socket and must poll the new stream.
+            // The socket was replaced by a proxy for an I/O thread. Wake the connection's task so
+            // that it polls the new stream.
             io.waker.wake_by_ref();
         }
         match io.phase {
@@ -235,7 +236,7 @@ impl<S: Stream> ClientConnection<S> {
 /// The task of one client connection. Kept small, because idle clients have one too until they are
 /// parked.
 pub(super) struct ClientTask<S: Stream> {
-    /// `None` once the socket is parked.
+    /// The connection. `None` once its idle socket has been parked, that is, stored without a task.
     client: Option<Rc<ClientConnection<S>>>,
     node: SharedNode<S>,
     /// The close timeout, set when closing starts.
@@ -361,7 +362,8 @@ impl<S: Stream> Future for ClientTask<S> {
         match io.phase {
             Phase::Open | Phase::WriteFailed => Self::poll_open(io, client, &task.node, context),
             Phase::HalfClosed => {
-                // Send the bytes that a turn could not write. A write error is ignored here.
+                // Keep sending the output that is still queued for this half-closed connection. A
+                // write error is ignored here.
                 let _ = io.outbox.poll_send(&mut io.stream, context, &mut 0);
                 Poll::Pending
             }

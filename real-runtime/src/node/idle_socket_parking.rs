@@ -28,11 +28,11 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Interval of idle checks for new connections, which can be parked at the second check. In a burst
-/// of connects, this determines how many connections use their full memory at once.
+/// Interval between idle checks of a new connection. The second check can park its socket, which
+/// frees its task. So during a burst of connects, this interval bounds the memory in use.
 const NEW_IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Interval of idle checks for all other connections.
+/// Interval between idle checks of a connection that is no longer new.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A node's parked sockets, and the idle-check schedule of its active connections.
@@ -153,7 +153,8 @@ impl<S: Stream> Node<S> {
                     Rc::new(ClientConnection::new(conn, stream))
                 }
             },
-            // The connection is still referenced elsewhere and about to be used.
+            // Do not park the socket: another reference to the connection exists, so it is about to
+            // be used.
             Err(client) => {
                 self.parking.established.push_back((conn, self.clock.now()));
                 client

@@ -89,7 +89,7 @@ pub struct NodeParts {
     pub storage: Box<dyn Storage>,
     /// Authenticates connecting clients.
     pub authenticator: Authenticator,
-    /// The clock the core was opened with.
+    /// The clock that supplied the core's start time.
     pub clock: Clock,
     /// Limits of the event loop.
     pub bounds: EventLoopLimits,
@@ -278,7 +278,7 @@ impl<S: Stream> Node<S> {
         self.refresh_permissions();
     }
 
-    /// The cluster's directory, as far as the core knows it.
+    /// The cluster directory (members and shard placement), as far as the core knows it.
     pub(crate) fn directory(&self) -> Option<&Directory> {
         self.broker.directory()
     }
@@ -419,7 +419,8 @@ impl<S: Stream> Node<S> {
         self.flush_peers();
         self.flush_clients();
         if self.stopping && !self.idle {
-            // Shutdown completes only after a turn without output, so schedule another.
+            // Schedule another event-loop turn, because shutdown completes only after a turn in
+            // which the core produces no output.
             self.schedule_turn();
         }
         Ok(())
@@ -442,7 +443,7 @@ impl<S: Stream> Node<S> {
     fn execute(&mut self, now: Instant, output: Output) {
         match output {
             Output::SendClient { conn, bytes } => {
-                // If the connection is gone, the core has been notified or is about to be.
+                // Drop the bytes if the socket is gone; the core learns of the close separately.
                 if let Some(client) = self.client(conn)
                     && client.push(bytes)
                 {

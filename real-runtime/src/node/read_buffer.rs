@@ -10,7 +10,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Maximum number of bytes per read.
 const READ_BYTES: usize = 64 << 10;
-/// The buffer is replenished when its spare capacity falls below this.
+/// More buffer space is reserved when the spare capacity falls below this many bytes.
 const SPARE_CAPACITY_MIN: usize = 16 << 10;
 /// Reads smaller than this are copied, so that a long-lived message does not pin the whole buffer
 /// in memory.

@@ -4,9 +4,9 @@ use super::Node;
 use crate::transport::Stream;
 
 impl<S: Stream> Node<S> {
-    /// Returns a closure that disconnects the client that the next [`Node::open_as`] call
-    /// registers. The client is disconnected as not authorized, like a user removed from the
-    /// password file. Call the closure only while that client's stream exists.
+    /// Returns a closure that disconnects one client: the one registered by the next call to
+    /// [`Node::open_as`]. The disconnect reason is "not authorized". Call the closure only while
+    /// that client's stream exists.
     pub(crate) fn next_client_disconnector(&self) -> impl FnOnce() + use<S> {
         let (node, conn) = (self.weak_self.clone(), self.last_conn.next());
         move || {

@@ -39,12 +39,12 @@ pub enum AdminRequest {
 /// A member's response to an admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminResponse {
-    /// The cluster's directory, as far as this member knows it.
+    /// The cluster directory (members and shard placement), as far as this member knows it.
     Members(Box<Directory>),
-    /// The outcome of a change: the version of the directory that contains it, or the reason why it
-    /// was refused.
+    /// The outcome of a membership change: the version of the cluster directory that includes the
+    /// change, or the reason why it was refused.
     Changed(Result<u64, Refusal>),
-    /// The change was not decided in time. It may still be decided later.
+    /// The membership change timed out. It may still take effect later.
     Undecided,
     /// The member cannot decode the request or does not support it.
     NotUnderstood,
@@ -105,8 +105,8 @@ pub fn is_valid_change(change: &Change) -> bool {
     }
 }
 
-/// Whether `change` gives a member a host name rather than an IP address. Members at the first
-/// feature level would not accept such a member.
+/// Whether `change` gives a member a host name rather than an IP address. Members that support only
+/// the first cluster feature level (the oldest release) cannot dial host names.
 pub fn uses_host_name(change: &Change) -> bool {
     let address = match change {
         Change::Join { member, .. } => &member.address,

@@ -121,7 +121,8 @@ impl Splitter {
         Ok(Some(take_all(&mut self.partial)))
     }
 
-    /// Moves bytes to the incomplete frame until it has `wanted` bytes, or `bytes` is empty.
+    /// Moves bytes from `bytes` to the buffered partial frame, until that frame is `wanted` bytes
+    /// long or `bytes` is empty.
     fn add(&mut self, bytes: &mut Bytes, wanted: usize) {
         let missing = wanted - self.partial.len();
         self.partial.extend_from_slice(&bytes.split_to(missing.min(bytes.len())));

@@ -59,7 +59,7 @@ pub(super) struct Challenge {
 pub(super) enum Message {
     Hello(Hello),
     Challenge(Challenge),
-    /// The dialler's proof.
+    /// The dialler's HMAC, which proves that it knows the cluster secret.
     Proof([u8; PROOF_BYTES]),
     /// The handshake is done. From here on, the connection carries frames.
     Welcome,
@@ -86,7 +86,8 @@ impl Header {
         (body_bytes <= BODY_BYTES_MAX).then_some(Header { version, kind, body_bytes })
     }
 
-    /// Whether this version can decode the body that follows.
+    /// Whether this node can decode the message body: either the sender uses the same protocol
+    /// version, or the message is a refusal, which all versions can decode.
     pub(super) fn is_known(&self) -> bool {
         self.version == VERSION || self.kind == REFUSED
     }
@@ -117,7 +118,7 @@ impl Message {
             }),
             PROOF => Message::Proof(take(&mut body)?),
             WELCOME => Message::Welcome,
-            // Later versions may add to the body.
+            // Ignore any bytes after the reason code, because later versions may append fields.
             REFUSED => return Some(Message::Refused(Refusal::from_code(*body.first()?))),
             _ => return None,
         };

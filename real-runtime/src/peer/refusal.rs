@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// Why one side refuses the other.
+/// The reason why a node refuses the handshake of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Refusal {
     /// The other side uses an unsupported version of the link protocol.
@@ -15,7 +15,8 @@ pub enum Refusal {
     SameNode,
     /// The dialler is not a member.
     NotMember,
-    /// A higher boot epoch of the same node has already been seen.
+    /// The other side is an outdated process: a higher boot epoch (restart counter) has already
+    /// been seen from its node ID.
     OlderLife,
     /// The other side does not know the secret.
     WrongSecret,

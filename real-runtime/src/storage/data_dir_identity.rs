@@ -16,11 +16,11 @@ use std::path::Path;
 const NAME: &str = "member.toml";
 const TEMPORARY: &str = "member.toml.new";
 
-/// Latest version of the file format. Version 1 has no `version` key. Version 2 adds the
-/// architecture, and version 1 is still written if there is no architecture to record.
+/// Latest format version of the identity file. Version 1 has no `version` key. Version 2 adds the
+/// `architecture` key; a file that does not need that key is still written as version 1.
 const VERSION: u16 = 2;
 
-/// The part of the file that is common to all versions.
+/// The version field of the identity file, which can be parsed in every format version.
 #[derive(Deserialize)]
 struct Versioned {
     #[serde(default = "first_version")]
@@ -43,7 +43,8 @@ struct DataDirIdentity {
     /// The replica count at the first start. Never compared, because a running cluster can change
     /// it.
     replicas: u8,
-    /// `None` unless the architecture is federated, that is, does not replicate shards.
+    /// The cluster architecture. Recorded only for federated architectures, in which shards are not
+    /// replicated; otherwise `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     architecture: Option<ArchitectureOption>,
 }

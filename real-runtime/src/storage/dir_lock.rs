@@ -89,8 +89,8 @@ impl DirLock {
         let folder = &self.folder;
         if self.file.is_none() {
             let mut options = OpenOptions::new();
-            // If another process has created the file in the meantime, anything read from the
-            // directory so far may be stale.
+            // Fail if another process has created the lock file since this process opened the
+            // directory, because anything read from the directory so far may then be stale.
             options.read(true).write(true).create_new(true).mode(0o600);
             self.file = match options.open(folder.join(NAME)) {
                 Ok(file) => Some(locked(folder, file)?),

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
-/// A timeout that no passing test reaches.
+/// A timeout so long that only a failing test reaches it.
 const LONG: Duration = Duration::from_secs(10);
 
 /// An in-memory disk that counts syncs, and can block or fail them.
@@ -20,7 +20,7 @@ pub(crate) struct Memory {
     pub(super) sync_gate: Arc<SyncGate>,
 }
 
-/// A gate that blocks syncs.
+/// Lets a test block the mock disk's syncs and release them later.
 #[derive(Default)]
 pub(crate) struct SyncGate {
     /// Whether syncs must wait, and whether one is waiting.

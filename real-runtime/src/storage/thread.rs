@@ -68,9 +68,10 @@ struct ThreadState {
     urgent: bool,
     /// The deadline for syncing the oldest of `writes`.
     due: Option<Instant>,
-    /// Bytes in `writes`, and bytes that the thread has taken but not written yet.
+    /// Total size of the unwritten records: those in `writes`, plus those that the disk thread has
+    /// dequeued but not written yet.
     bytes: u64,
-    /// The log's available space at the last check, before subtracting `bytes`.
+    /// The disk space available to the log at the last check. Queued writes are not subtracted.
     disk_space: DiskSpace,
     abandoned_snapshot: Option<Lsn>,
     full: bool,
@@ -169,7 +170,8 @@ impl Storage for DiskQueue {
         if first && !state.urgent {
             state.due = Some(Instant::now() + limits.sync_delay_max);
         }
-        // Notify only if the thread's deadline changes, because each wake-up is a system call.
+        // Wake the disk thread only for an urgent write or a new sync deadline, because each
+        // wake-up is a system call.
         if state.is_waiting && (state.urgent || first) {
             state.is_waiting = false;
             self.shared.work.notify_one();
@@ -213,8 +215,8 @@ impl Storage for DiskQueue {
 }
 
 impl Shared {
-    /// A panic of the thread leaves the state intact, because the lock is never held across a call
-    /// to the disk.
+    /// Locks the shared state, ignoring poisoning. A panic of the disk thread leaves the state
+    /// intact, because the lock is never held across a call to the disk.
     fn lock(&self) -> MutexGuard<'_, ThreadState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -293,7 +295,8 @@ fn wake(state: MutexGuard<'_, ThreadState>) {
     waker.wake();
 }
 
-/// A guard that wakes the event loop when the thread exits, and reports a panic as a failure.
+/// A guard that wakes the event loop when the disk thread exits, and reports a panic as a storage
+/// error.
 struct ExitGuard(Arc<Shared>);
 
 impl Drop for ExitGuard {
@@ -312,7 +315,8 @@ struct Writer<'a, D> {
     /// Writes that are waiting for disk space.
     waiting: Backlog,
     job: Option<(SnapshotJob, Lsn)>,
-    /// Whether nothing has been written since the last idle maintenance.
+    /// Whether idle maintenance (marking the log as durable and preallocating its next segment) has
+    /// run since the last write.
     is_maintained: bool,
     /// When to check the free disk space again. Set while space is low.
     space_check_at: Option<Instant>,
@@ -380,7 +384,8 @@ impl<D: Disk> Writer<'_, D> {
 
     fn begin_snapshot(&mut self, snapshot: Snapshot) -> Result<(), StorageError> {
         let upto = snapshot.upto;
-        // The snapshot may cover records that are still waiting for disk space.
+        // Abandon the snapshot if writes are waiting for disk space, because it may cover records
+        // that are not on disk yet.
         if !self.waiting.is_empty() {
             self.abandon_snapshot(upto);
             return Ok(());

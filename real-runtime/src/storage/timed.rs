@@ -28,9 +28,9 @@ pub struct TimedStorage<D> {
     in_progress: Option<(TimedWork, Instant)>,
     /// The latest appended write that no sync covers yet.
     waiting: Option<WriteId>,
-    /// Whether the writes up to `waiting` must be synced immediately.
+    /// Whether the appended but unsynced writes must be synced immediately.
     urgent: bool,
-    /// When the oldest write up to `waiting` must be synced.
+    /// The deadline for syncing the oldest unsynced write.
     due: Option<Instant>,
     /// Bytes that are not synced yet.
     bytes: u64,
@@ -55,8 +55,8 @@ enum TimedWork {
 }
 
 impl<D: Disk> TimedStorage<D> {
-    /// Writes to `wal`. `sync_latency` returns how long the next sync, or the next part of a
-    /// snapshot, takes.
+    /// Creates a storage that writes to `wal`. `sync_latency` returns the simulated duration of the
+    /// next sync, or of writing the next part of a snapshot.
     pub fn new(
         wal: Wal<D>,
         limits: DiskQueueLimits,
@@ -132,7 +132,8 @@ impl<D: Disk> TimedStorage<D> {
             && let Some(snapshot) = self.snapshots.pop_front()
         {
             let upto = snapshot.upto;
-            // The snapshot may cover records that are still waiting for disk space.
+            // Begin the snapshot only if no writes are waiting for disk space, because it may cover
+            // their records. Otherwise abandon it.
             if self.backlog.is_empty() {
                 let begun = self.wal.begin_snapshot(snapshot);
                 self.job = self.unless_disk_full(begun, upto)?.map(|job| (job, upto));

@@ -21,7 +21,7 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// Plaintext. The admission control is `None` on the cluster port.
+    /// A plaintext listener and its connection limits, which are `None` on the cluster port.
     Plain(ProxyListener<L>, Option<Admission>),
     /// TLS.
     Tls(Handshakes<L>),

@@ -155,7 +155,7 @@ impl<S: Stream> AsyncRead for WebSocketTransport<S> {
             }
             match ready!(Pin::new(&mut self.socket).poll_next(context)) {
                 Some(Ok(Message::Binary(bytes))) => self.unread = bytes,
-                // [MQTT-6.0.0-1]
+                // MQTT packets must be sent in binary WebSocket frames [MQTT-6.0.0-1].
                 Some(Ok(Message::Text(_))) => {
                     let why = "received a WebSocket text message, but MQTT requires binary messages";
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));

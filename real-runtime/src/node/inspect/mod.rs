@@ -136,7 +136,8 @@ impl<S: Stream> Node<S> {
         Ok(to_json(&response))
     }
 
-    /// Stores the trace events of this turn.
+    /// Moves the packets that the core traced in this event-loop turn into the trace buffers.
+    /// Updates the core's trace filters if a trace has expired.
     pub(super) fn collect_traces(&mut self, now: Instant) {
         let traces = &mut self.inspect_state.traces;
         if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {

@@ -26,7 +26,7 @@ pub(crate) enum ApiRequest {
     Sessions(ListQuery),
     /// Retained messages and subscriptions.
     Topics(ListQuery),
-    /// The events after this sequence number.
+    /// The recent log events after this sequence number.
     Events(u64),
     /// The traced packets of a client or topic filter, after this sequence number.
     Trace(TraceFilter, u64),

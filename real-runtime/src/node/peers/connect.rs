@@ -60,7 +60,8 @@ impl<S: Stream> Node<S> {
         N: Net<Stream = S> + Clone + 'static,
     {
         let Membership { identity, addresses, shards, queue_bytes_max, seed } = membership;
-        // A task may already be waiting in `leaders_known`, so keep its waker.
+        // `peers` is replaced below. Keep the waker of any task that is already waiting in
+        // `leaders_known` for this node to become ready.
         let readiness_waker = shared.borrow().peers.readiness_waker.clone();
         let mut addresses: BTreeMap<NodeId, Address> =
             addresses.into_iter().map(|(node, address)| (node, address.into())).collect();

@@ -26,7 +26,8 @@ const READS_PER_POLL: usize = 4;
 
 /// The I/O state of one connection with a member.
 pub(super) struct Connection<S> {
-    /// `None` until a dial has connected, and after [`Release::Abort`].
+    /// The socket. `None` while an outbound connection is still connecting, and after
+    /// [`Release::Abort`].
     stream: Option<S>,
     /// The remote address of an accepted connection.
     from: Option<SocketAddr>,
@@ -153,7 +154,8 @@ pub(super) async fn serve<S: Stream>(node: SharedNode<S>, id: ConnectionId) {
         Ok(())
     })
     .await;
-    // A refusal has already been logged locally, so a failure to deliver it is ignored.
+    // Ignore a failure to send a handshake refusal, because this node has already logged it. Only
+    // an admin connection needs further handling.
     if let (Release::Operator(peer_id), Some(from)) = (release, from) {
         match flushed {
             Ok(()) => serve_admin(stream, from, peer_id, node.clone()).await,

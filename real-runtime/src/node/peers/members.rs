@@ -51,7 +51,7 @@ impl<S> Peers<S> {
 }
 
 impl Member {
-    /// A member that was never connected.
+    /// Creates the entry for a member at `address` that has never been connected.
     fn at(address: Address) -> Self {
         Member { address, lost_at: None }
     }
@@ -80,7 +80,8 @@ impl<S: Stream> Node<S> {
         self.set_dial_addresses(wanted);
     }
 
-    /// Whether the core knows the membership, as opposed to only the configured list.
+    /// Whether the core has a member list from the cluster, rather than only the list in this
+    /// node's configuration.
     pub(crate) fn knows_members(&self) -> bool {
         self.broker.directory().is_some_and(|directory| directory.version() > 0)
     }

@@ -41,11 +41,11 @@ pub(super) struct Peers<S> {
     has_left: bool,
     /// Open connections. Only a connection's own task removes its entry.
     connections: BTreeMap<ConnectionId, Connection<S>>,
-    /// Dials that have no task yet.
+    /// Requested outbound connections for which no connect task has been spawned yet.
     dials: VecDeque<(ConnectionId, Address)>,
     /// Wakes the task that starts dials and runs the timer of `links`.
     dial_waker: Waker,
-    /// Number of inbound connections that `links` has released but that are still open, mostly
+    /// Number of inbound connections that are still open but no longer managed by `links`, mostly
     /// admin connections.
     released_inbound: usize,
     queue_bytes_max: usize,
@@ -63,7 +63,7 @@ pub(super) struct Peers<S> {
     readiness_waker: Waker,
 }
 
-/// Another member.
+/// The address of another cluster member, and when its link was last lost.
 struct Member {
     address: Address,
     /// When the link was last lost. `None` if that has never happened.

@@ -57,7 +57,8 @@ fn node<S: Stream>() -> SharedNode<S> {
     })
 }
 
-/// A shutdown trigger that fires once its client has connected, and keeps that connection open.
+/// A shutdown trigger for tests: fires once the test's client has connected, and keeps the client's
+/// connection open during the shutdown.
 enum Client<S> {
     Connecting(JoinHandle<S>),
     Connected(S),

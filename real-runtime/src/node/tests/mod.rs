@@ -363,7 +363,7 @@ fn core_can_pause_and_resume_reading() {
         assert!(fixture.open(far));
         near.write_all(b"first").await.expect("the buffer has space");
         fixture.until("the first is read", |observed| observed.received == 5).await;
-        // The pause takes effect at the end of the turn.
+        // Let the current event-loop turn finish, because reading is paused only at its end.
         tokio::task::yield_now().await;
         near.write_all(b"second").await.expect("the buffer has space");
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -9,7 +9,8 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// A mock pool that swaps its own stream with the first one offered, and keeps the latter open.
+/// A mock offload pool that replaces the first stream offered to it with `stream`. It keeps the
+/// replaced stream open.
 struct Exchange {
     stream: DuplexStream,
     is_done: bool,
@@ -49,8 +50,8 @@ fn receive_only_client_is_offloaded_and_still_read() {
     });
 }
 
-/// A mock pool that claims every second stream. Records which clients have readable data when it is
-/// woken.
+/// A mock offload pool that reports every second stream as offloaded. Each call to `wake` records
+/// which clients have already received data.
 struct EverySecond {
     serves_next: Cell<bool>,
     clients: RefCell<Vec<DuplexStream>>,

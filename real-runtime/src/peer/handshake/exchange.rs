@@ -27,8 +27,8 @@ pub(crate) struct Exchange {
     input: Vec<u8>,
 }
 
-/// The message that this side expects next. `hello` and `challenge` are the encoded messages, which
-/// the proofs cover.
+/// The handshake message that this side expects next. The `hello` and `challenge` fields keep the
+/// encoded earlier messages, because they are inputs to the HMAC proofs.
 #[derive(Debug)]
 enum State {
     Challenge { target: NodeId, hello: Vec<u8> },
@@ -73,7 +73,7 @@ impl Exchange {
         Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
     }
 
-    /// How many bytes complete the next header or body. Never 0.
+    /// Number of bytes still missing from the message header or body being received. Never 0.
     pub(crate) fn bytes_wanted(&self) -> usize {
         let body_bytes = Header::decode(&self.input).map_or(0, |header| header.body_bytes);
         HEADER_BYTES + body_bytes - self.input.len()
@@ -211,7 +211,7 @@ fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
     one.ends_with(&DUPLEX_MARKER) && other.ends_with(&DUPLEX_MARKER)
 }
 
-/// The part of the challenge that its proof covers: the message with a zeroed proof.
+/// Encodes `challenge` with its `proof` field zeroed, as input to the HMAC for that field.
 pub(super) fn without_proof(challenge: &Challenge) -> Vec<u8> {
     Message::Challenge(Challenge { proof: [0; PROOF_BYTES], ..challenge.clone() }).encode()
 }

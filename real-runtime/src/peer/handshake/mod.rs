@@ -49,8 +49,8 @@ pub const OPERATOR: NodeId = NodeId(0);
 /// invitation token.
 pub const INVITED: NodeId = NodeId(u32::MAX);
 
-/// A wildcard target with which an admin client or invited node accepts whichever member answers.
-/// Members that run the first released version refuse this target.
+/// A wildcard node ID to dial: an admin client or invited node uses it to accept whichever member
+/// answers. Members that run the oldest release refuse it.
 pub const ANY_NODE: NodeId = NodeId(0);
 
 /// This node's identity in the handshake.
@@ -71,7 +71,7 @@ pub struct Identity {
 pub struct Peer {
     /// The remote node's ID.
     pub node: NodeId,
-    /// The remote node's boot epoch.
+    /// The remote node's boot epoch, which increases with each start of that node.
     pub life: u64,
 }
 

@@ -24,7 +24,7 @@ pub(crate) enum Action {
     Send { id: ConnectionId, message: Vec<u8> },
     /// Send a keep-alive, unless other bytes are still queued.
     KeepAlive { id: ConnectionId },
-    /// The connection is no longer [`Interest::Paused`].
+    /// Resume reading from the connection, which was [`Interest::Paused`].
     Resume { id: ConnectionId },
     /// The state machine is done with the connection, and the driver must dispose of it.
     Release { id: ConnectionId, how: Release },
@@ -36,16 +36,17 @@ pub(crate) enum Action {
     Down { peer: NodeId, why: CloseReason },
     /// Log that dialling `peer` has not led to a link.
     DialFailed { peer: NodeId, error: HandshakeError },
-    /// Log that the handshake of an accepted connection has failed. The release follows.
+    /// Log that the handshake of an inbound connection has failed. An `Action::Release` for the
+    /// connection follows.
     AcceptFailed { id: ConnectionId, error: HandshakeError },
 }
 
 /// How the driver disposes of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// Close it at once, and drop the queued bytes.
+    /// Close the connection at once, and drop the queued bytes.
     Abort,
-    /// Send the queued refusal, then close it.
+    /// Send the queued handshake refusal, then close the connection.
     Flush,
     /// Send the queued bytes, then serve the requests of this admin client or invited node.
     Operator(NodeId),
@@ -57,7 +58,7 @@ pub(crate) enum Interest {
     /// Read at most this many bytes, because bytes after the handshake may belong to the admin
     /// protocol.
     Handshake(usize),
-    /// Read. The connection carries frames for the core, so backpressure may defer the read.
+    /// Read unless there is backpressure, because the connection carries frames for the core.
     Frames,
     /// Read regardless of backpressure, to notice keep-alives and the end of the connection.
     Liveness,

@@ -8,7 +8,7 @@ const DELAY_MIN: Duration = Duration::from_millis(50);
 /// The longest delay.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
-/// The backoff of one member.
+/// The reconnect backoff for one member.
 #[derive(Debug)]
 pub(super) struct Backoff {
     delay: Duration,
@@ -25,8 +25,8 @@ impl Default for Backoff {
 }
 
 impl Backoff {
-    /// Draws the next delay from the upper half of its range, so that two members do not dial in
-    /// lockstep.
+    /// Returns a random delay between half and all of the current backoff, then doubles the backoff
+    /// up to its limit. The jitter keeps two members from dialling in lockstep.
     pub(super) fn next_delay(&mut self, rng: &mut Rng) -> Duration {
         let half_us = u64::try_from(self.delay.as_micros() / 2).expect("the delay is at most one second");
         self.delay = (2 * self.delay).min(DELAY_MAX);

@@ -14,15 +14,16 @@ use bytes::Bytes;
 /// How often a keep-alive is sent on an outbound connection.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long an outbound connection may stay unpaired. The timeout is needed because the member may
-/// have paired this connection with a half-open one, and this node's keep-alives would then keep
-/// the member's broken link up forever.
+/// How long an outbound connection may stay unpaired, that is, without an inbound connection from
+/// the same member. The member may have paired this connection with a half-open one. Without a
+/// timeout, this node's keep-alives would keep that broken link up forever.
 ///
 /// The duration of the dial is added to the timeout, so that two members with slow DNS lookups
 /// still have both connections open at the same time.
 const PAIRING_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// An unpaired connection is not read once it holds this many bytes of frames.
+/// Limit on the frame bytes that a connection buffers before its link is up. At the limit, reading
+/// pauses.
 pub(super) const EARLY_BYTES_MAX: usize = 64 << 10;
 
 /// An authenticated connection with a member.
@@ -35,13 +36,15 @@ pub(super) struct Established {
     receives_frames: bool,
     direction: Direction,
     splitter: Splitter,
-    /// `Some` while the connection is unpaired.
+    /// Frames received before the link is up. `None` once this connection is paired with the
+    /// connection in the opposite direction.
     early: Option<EarlyFrames>,
 }
 
 #[derive(Debug)]
 enum Direction {
-    /// Dialled by this node. The deadline `pair_by` applies while the connection is unpaired.
+    /// Dialled by this node. Closed at `pair_by` unless the member has also connected to this node
+    /// by then.
     Outbound { keep_alive_at: Instant, pair_by: Instant },
     /// Dialled by the member. `last_received_at` is when the keep-alive timeout last restarted.
     Inbound { last_received_at: Instant },
@@ -55,7 +58,8 @@ struct EarlyFrames {
 }
 
 impl Established {
-    /// A connection that `own`, this node, began to dial at `dialled_at`.
+    /// Creates the state of an outbound connection. `own` is this node's ID, and `dialled_at` is
+    /// when the connection attempt began.
     pub(super) fn outbound(
         now: Instant,
         own: NodeId,
@@ -67,7 +71,7 @@ impl Established {
         Self::new(outcome, outcome.is_duplex && own < outcome.peer.node, direction)
     }
 
-    /// A connection that `own`, this node, has accepted.
+    /// Creates the state of an inbound connection. `own` is this node's ID.
     pub(super) fn inbound(now: Instant, own: NodeId, outcome: HandshakeOutcome) -> Self {
         Self::new(
             outcome,
@@ -95,7 +99,8 @@ impl Established {
         }
     }
 
-    /// Marks the connection as paired. Returns the frames that arrived before.
+    /// Records that the connection in the opposite direction is established too. Returns the frames
+    /// that were buffered until now.
     pub(super) fn pair(&mut self, now: Instant) -> Vec<Bytes> {
         if self.interest() == Interest::Paused {
             self.restart_keep_alive_timer(now);
@@ -103,7 +108,8 @@ impl Established {
         self.early.take().map(|early| early.frames).unwrap_or_default()
     }
 
-    /// Passes the frames that `bytes` complete to `deliver`, or holds them while unpaired.
+    /// Splits `bytes` into frames and passes each complete frame to `deliver`. Buffers the frames
+    /// instead while the link is not up yet.
     pub(super) fn receive(
         &mut self,
         now: Instant,
@@ -120,7 +126,8 @@ impl Established {
         early.bytes += bytes.len();
         self.splitter.push(bytes, |frame| early.frames.push(frame)).map_err(CloseReason::TooLong)?;
         if early.frames.is_empty() && self.splitter.is_empty() {
-            // Keep-alives are not buffered, so they do not count towards the limit.
+            // Only keep-alives have arrived. They are discarded, so they do not count towards
+            // `EARLY_BYTES_MAX`.
             early.bytes = 0;
         }
         Ok(())
@@ -143,7 +150,8 @@ impl Established {
         }
     }
 
-    /// Handles the deadline, which has passed. `Ok` means that a keep-alive is due.
+    /// Handles this connection's expired timer. Returns `Ok` if the caller must send a keep-alive,
+    /// or the reason to close the connection.
     pub(super) fn on_timer(&mut self, now: Instant) -> Result<(), CloseReason> {
         match &mut self.direction {
             Direction::Inbound { .. } => Err(CloseReason::KeepAliveTimeout),

@@ -5,14 +5,14 @@ use super::backoff::Backoff;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 
-/// A link that was up this long resets the backoff.
+/// The reconnect backoff is reset if a link was up for at least this long before it failed.
 const STABLE_LINK_DURATION: Duration = Duration::from_secs(1);
 
 /// The link state for one other member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// The highest boot epoch seen from the member. Both established connections lead to the
-    /// process with this boot epoch.
+    /// The highest boot epoch (restart counter) seen from the member. The inbound and outbound
+    /// connections, if established, both reach the member's process with this epoch.
     pub(super) boot_epoch: u64,
     pub(super) outbound: Outbound,
     /// The established connection that the member has dialled.
@@ -62,11 +62,12 @@ impl Member {
         self.forget_at.is_some()
     }
 
-    /// When to drop a removed member, or to dial a current one.
+    /// When this member's timer is due: the end of the grace period if the member was removed,
+    /// otherwise the next connection attempt. `None` if no attempt is scheduled.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match self.outbound {
             _ if self.is_removed() => self.forget_at,
-            // The member has dialled this node, so it is probably reachable.
+            // The member has connected to this node, so it is probably reachable: dial it at once.
             Outbound::Waiting { .. } if self.inbound.is_some() && self.backoff.may_skip => {
                 Some(Instant::ZERO)
             }

@@ -69,7 +69,7 @@ enum Connection {
         dial: Dial,
         deadline: Instant,
     },
-    /// `dial` is `None` for an accepted connection.
+    /// The handshake is in progress. `dial` is `None` for an inbound connection.
     Handshaking {
         dial: Option<Dial>,
         exchange: Exchange,
@@ -168,7 +168,8 @@ impl Links {
         }
     }
 
-    /// The address of a dial is resolved. Starts the timeout for connecting and the handshake.
+    /// Reports that the DNS lookup for outbound connection `id` has finished. Starts the timeout
+    /// for connecting and the handshake.
     pub(crate) fn on_resolved(&mut self, now: Instant, id: ConnectionId) {
         if let Some(connection) = self.connections.get_mut(&id)
             && let Connection::Resolving(dial) = *connection
@@ -177,7 +178,7 @@ impl Links {
         }
     }
 
-    /// A dial has connected. `nonce` must be fresh and random.
+    /// Reports that outbound connection `id` is connected. `nonce` must be fresh and random.
     pub(crate) fn on_connected(&mut self, id: ConnectionId, nonce: Nonce) {
         if let Some(connection) = self.connections.get_mut(&id)
             && let Connection::Connecting { dial, deadline } = *connection
@@ -204,7 +205,8 @@ impl Links {
         }
     }
 
-    /// Bytes have arrived, no more than [`Links::interest`] allows.
+    /// Reports bytes received on connection `id`. The caller must not read more than
+    /// [`Links::interest`] allows.
     pub(crate) fn on_bytes(&mut self, now: Instant, id: ConnectionId, mut bytes: Bytes) {
         match self.connections.get_mut(&id) {
             Some(Connection::Handshaking { dial, exchange, .. }) => {
@@ -307,9 +309,8 @@ impl Links {
         if dial.is_none() && (peer == OPERATOR || (peer == INVITED && member.is_none())) {
             return self.release(id, Release::Operator(peer));
         }
-        // A member dials one connection at a time. So if this node accepted `id` before the
-        // member's latest established connection, the member has abandoned `id`, even though its
-        // handshake completes only now.
+        // Detect a stale inbound connection. A member opens one connection at a time, so if a newer
+        // connection from it has already been established, the member has abandoned `id`.
         let is_superseded = |member: &Member| dial.is_none() && id < member.inbound_latest;
         let Some(member) = member.filter(|member| boot_epoch >= member.boot_epoch && !is_superseded(member))
         else {

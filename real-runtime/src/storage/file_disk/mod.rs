@@ -18,7 +18,8 @@ const ZEROS_BYTES: usize = 1 << 20;
 
 /// Minimum file size at which freeing the file's blocks is slow enough to move to another thread.
 const LARGE_BYTES: u64 = 1 << 20;
-/// Free disk space above which the blocks of a removed file need not be freed immediately.
+/// A deleted file may be closed in the background, which delays freeing its blocks, only if the
+/// disk has more free space than this.
 const DEFERRED_CLOSE_FREE_BYTES_MIN: u64 = 4 << 30;
 
 /// A directory of files, locked against other processes until this value is dropped.

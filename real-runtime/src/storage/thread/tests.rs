@@ -19,7 +19,7 @@ struct ChannelWaker(Sender<()>);
 
 impl Wake for ChannelWaker {
     fn wake(self: Arc<Self>) {
-        // The test may have ended.
+        // Ignore a send error: the test may have ended and dropped the receiver.
         let _ = self.0.send(());
     }
 }
@@ -101,7 +101,7 @@ fn lazy_write_is_synced_by_its_deadline_or_with_an_urgent_write() {
     assert_eq!(fixture.report().expect("the disk works").persisted, Some(lazy));
     assert!(begun.elapsed() >= LAZY, "a non-urgent write is delayed");
     fixture.thread.close().expect("the disk works");
-    // On its own, the lazy write would be synced later than this test waits.
+    // The sync delay exceeds the test's timeout, so only the urgent write can trigger the sync.
     let mut fixture = Fixture::with_delay(Memory::default(), 1 << 20, 2 * LONG);
     fixture.write(10, false);
     let urgent = fixture.write(10, true);
@@ -145,7 +145,7 @@ fn queued_writes_and_snapshot_are_recovered_after_close() {
         fixture.write(10, false);
     }
     fixture.queue.snapshot(Snapshot { upto: Lsn(5), chunks: vec![Bytes::from_static(b"state")] });
-    // Reports that are not fetched in between are merged into one.
+    // Accumulate the completions, because one report may cover several writes and snapshots.
     let (mut persisted, mut snapshots) = (None, Vec::new());
     while snapshots.is_empty() {
         let reports = fixture.report().expect("the disk works");
@@ -165,7 +165,8 @@ fn writes_wait_in_order_until_disk_space_is_available() {
     let disk = Memory::default();
     let mut fixture = Fixture::new(disk.clone(), 1 << 20);
     disk.full.store(true, Ordering::SeqCst);
-    // A segment holds three of these records, with space left for the small one.
+    // One log segment fits three 1,000-byte records plus the 10-byte record, but not a fourth large
+    // record.
     for _ in 0..4 {
         fixture.write(1_000, true);
     }

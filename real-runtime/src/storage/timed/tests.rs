@@ -34,7 +34,7 @@ impl Fixture {
         self.storage.persist(WriteId(self.next), vec![record], urgent);
     }
 
-    /// The next report.
+    /// Waits until the storage reports completed writes or snapshots, or an error.
     async fn report(&mut self) -> Result<Completions, StorageError> {
         poll_fn(|context| match self.storage.poll(context) {
             Ok(reports) if reports.is_empty() => Poll::Pending,
@@ -48,7 +48,8 @@ impl Fixture {
     }
 }
 
-/// The elapsed time in whole milliseconds, because a simulated task takes a little time too.
+/// The time since `since`, rounded down to milliseconds to hide the small delay that the simulator
+/// adds to each task.
 fn elapsed(since: Instant) -> Duration {
     Duration::from_millis(u64::try_from(since.elapsed().as_millis()).expect("the duration fits in u64"))
 }
@@ -128,7 +129,8 @@ fn writes_wait_in_order_until_disk_space_is_available() {
         let disk = Memory::default();
         let mut fixture = Fixture::new(disk.clone(), 1 << 20);
         disk.full.store(true, Ordering::SeqCst);
-        // A segment holds three of these records, with space left for the small one.
+        // One log segment fits three 1,000-byte records plus the 10-byte record, but not a fourth
+        // large record.
         for len in [1_000, 1_000, 1_000, 1_000, 10] {
             fixture.write(len, true);
         }

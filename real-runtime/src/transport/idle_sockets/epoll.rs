@@ -24,7 +24,7 @@ const EVENTS_MAX: usize = 256;
 pub(crate) struct EpollIdleSockets {
     epoll: AsyncFd<OwnedFd>,
     sockets: BTreeMap<ConnId, net::TcpStream>,
-    /// Admission permits of the parked connections that have one.
+    /// The permits by which parked connections keep counting towards the connection limits.
     permits: BTreeMap<ConnId, Permit>,
     events: Vec<epoll::Event>,
 }

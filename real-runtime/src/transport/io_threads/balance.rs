@@ -9,19 +9,20 @@ pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// CPU usage of the node's thread, as a fraction of a core, at which offloading starts. Time spent
 /// waiting for a core does not count.
 const SATURATED_USAGE: f64 = 0.9;
-/// Combined CPU usage, in cores, above which offloading pays off. Below it, either one thread could
-/// do the work more cheaply, or no spare core is available.
+/// Offloading pays off only if the node's thread and the I/O threads together use at least this
+/// many cores. Below that, either one thread could do the work, or no spare core is available.
 const WORTHWHILE_USAGE_MIN: f64 = 1.1;
 /// Offloading stops after this many consecutive samples below `WORTHWHILE_USAGE_MIN`.
 const TRIAL_SAMPLES: u32 = 15;
-/// Initial backoff, in samples, after an attempt at offloading that never paid off. It doubles with
-/// each further failed attempt.
+/// Initial wait, in CPU usage samples, before offloading is tried again after an attempt that did
+/// not raise the combined CPU usage enough. It doubles with each further failed attempt.
 const BACKOFF_SAMPLES_MIN: u32 = 50;
-/// Maximum backoff, in samples.
+/// Maximum wait, in CPU usage samples, before offloading is tried again.
 const BACKOFF_SAMPLES_MAX: u32 = 1_500;
 /// Two threads count as balanced if the ratio of their CPU usage is at least this.
 const BALANCED_RATIO: f64 = 0.9;
-/// Number of samples without migration once the balancer only moves a single socket back and forth.
+/// Number of CPU usage samples for which migration pauses after the balancer has converged, that
+/// is, when it would only move a single socket back and forth.
 const COOLDOWN_SAMPLES: u32 = 25;
 
 /// The state of the load balancer.
@@ -30,10 +31,10 @@ pub(super) struct Balance {
     node_thread: CpuUsage,
     io_threads: Vec<CpuUsage>,
     state: State,
-    /// Length of the next backoff, in samples.
+    /// Number of CPU usage samples to wait before retrying, the next time offloading is disabled.
     backoff: u32,
     latest: Option<Migration>,
-    /// Whether a migration has moved too many sockets since the threads were last balanced. If so,
+    /// Whether a migration has overshot, moving so many sockets that the imbalance reversed. If so,
     /// the number of sockets per migration is halved with each sample instead of doubled.
     is_narrowed: bool,
     cooldown: u32,
@@ -126,8 +127,8 @@ impl Balance {
                 return None;
             }
             Some(count) => {
-                // Keep halving, unless a step of one socket in the same direction was not enough.
-                // In that case the count starts doubling again.
+                // Halve the number of sockets to move. If moving a single socket did not reverse
+                // the imbalance, go back to doubling from the next sample on.
                 self.is_narrowed = !is_same_direction || count > 1;
                 (count / 2).max(1)
             }
@@ -187,8 +188,8 @@ impl CpuUsage {
 mod tests {
     use super::{Balance, Direction, Duration, SAMPLE_INTERVAL};
 
-    /// A model of threads whose sockets each demand a given fraction of a core. The first thread is
-    /// the node's, and has the additional load `work`.
+    /// A simulated CPU load for testing the balancer. Each socket needs a fixed fraction of a core.
+    /// Thread 0 is the node's thread, which needs `work` cores in addition to its sockets.
     struct Threads {
         work: f64,
         sockets: Vec<Vec<f64>>,

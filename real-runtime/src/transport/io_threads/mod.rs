@@ -79,7 +79,8 @@ impl IoThreads {
         IoThreads { threads_max, threads, balance: Balance::new(), sampled_at: now, next, picker }
     }
 
-    /// The picker of the thread that owns this socket. `None` if the socket cannot migrate.
+    /// The `Picker` that selects sockets to migrate away from the thread that serves `stream`.
+    /// `None` if the socket cannot migrate.
     fn picker_of(&mut self, stream: &SecureStream<TcpStream>) -> Option<&mut Picker> {
         match stream {
             SecureStream::Plain(..) | SecureStream::Accepted(_) => Some(&mut self.picker),
@@ -230,7 +231,8 @@ async fn serve(from_core: Arc<Mailbox<Socket>>, to_core: Arc<Mailbox<Socket>>, u
         }
         Pin::new(&mut dispatcher).poll(context)
     }));
-    // A panic has already been printed. It ends the thread and its connections.
+    // Ignore the error: a panic has already been printed, and it ends this thread and closes its
+    // connections.
     let _ = ended.await;
 }
 

@@ -4,29 +4,30 @@
 //! subscribers of the same topic. Migrating the first few would put each message's whole fan-out on
 //! one thread while the other waits.
 
-/// The picks are spread over the first `1 / PARTS` of the balancer's sampling interval, so that the
-/// next sample reflects most of their effect.
+/// Sockets are picked for migration during the first `1 / PARTS` of the balancer's sampling
+/// interval, so that the next CPU usage sample reflects most of the effect.
 const PARTS: u32 = 4;
 
 /// Counts the sockets offered for migration and picks every nth.
 #[derive(Debug, Default)]
 pub(super) struct Picker {
-    /// Number of offers since the balancer's last sample.
+    /// Number of times a socket was offered for migration since the last CPU usage sample.
     offers: u32,
-    /// Number of offers to skip between two picks.
+    /// Number of candidate sockets to skip between two that are picked for migration.
     gap: u32,
-    /// Number of offers still to skip before the next pick.
+    /// Number of candidate sockets still to skip before the next one is picked for migration.
     to_skip: u32,
 }
 
 impl Picker {
-    /// Plans `count` picks for the next interval, assuming as many offers as in the previous one.
+    /// Prepares to pick `count` evenly spaced sockets for migration in the next sampling interval,
+    /// assuming as many candidates as in the previous interval.
     pub(super) fn plan(&mut self, count: u32) {
         let distance = (self.offers / PARTS).checked_div(count).unwrap_or(0);
         *self = Picker { gap: distance.saturating_sub(1), ..Picker::default() };
     }
 
-    /// Records an offer. Returns true if it is picked.
+    /// Counts one socket as a candidate for migration. Returns true if that socket should migrate.
     pub(super) fn picks(&mut self) -> bool {
         self.offers = self.offers.saturating_add(1);
         let is_picked = self.to_skip == 0;
@@ -39,7 +40,8 @@ impl Picker {
 mod tests {
     use super::Picker;
 
-    /// The indices of the first `count` picks, given `offers` offers per interval.
+    /// The positions of the first `count` sockets picked for migration, when `offers` candidates
+    /// are offered per sampling interval.
     fn picked(offers: u32, count: u16) -> Vec<u32> {
         let mut picker = Picker::default();
         assert!((0..offers).all(|_| picker.picks()));

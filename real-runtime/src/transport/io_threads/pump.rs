@@ -27,7 +27,7 @@ pub(super) struct Pump {
     end: PipeEnd,
 }
 
-/// The socket's end of a pipe.
+/// The I/O thread's end of the byte pipe between an offloaded socket and the node's thread.
 struct PipeEnd {
     pipe: Arc<Pipe<Socket>>,
     wake_queue: Rc<WakeQueue<Socket>>,
@@ -150,8 +150,8 @@ impl PipeEnd {
         Poll::Pending
     }
 
-    /// Whether the pipe holds bytes that the connection has not read. If so, requests a wake-up for
-    /// when it reads them.
+    /// Whether the pipe holds received bytes that the node's thread has not read yet. If so, this
+    /// task is woken when they are read.
     fn is_unread(&self) -> bool {
         let mut half = lock(&self.pipe.inbound);
         half.is_writer_blocked = !half.buffer.is_empty();
@@ -182,7 +182,8 @@ impl Future for Pump {
                 Poll::Pending => {}
             }
         }
-        // The connection is gone, and has either flushed its last bytes or abandoned them.
+        // Stop once the client connection has dropped its end of the pipe. Any final output has
+        // been either flushed or abandoned by then.
         if end.pipe.is_proxy_dropped.load(Ordering::Acquire) {
             return Poll::Ready(());
         }
@@ -204,7 +205,8 @@ impl Future for Pump {
 }
 
 impl Drop for Pump {
-    /// Ends both directions, so that the connection never waits for a task that is gone.
+    /// Ends both directions of the pipe, so that the client connection does not wait forever for
+    /// this dropped task.
     fn drop(&mut self) {
         let PipeEnd { pipe, wake_queue, .. } = &self.end;
         let aborted = Some(Closure::Failed(io::ErrorKind::ConnectionAborted));

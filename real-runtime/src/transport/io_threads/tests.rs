@@ -47,7 +47,8 @@ impl IoThreads {
         assert!(matches!(stream, SecureStream::Distant(..)));
     }
 
-    /// Recalls the socket of `stream`. It returns asynchronously while the connection is in use.
+    /// Asks the I/O thread to give the socket of `stream` back. The socket moves asynchronously
+    /// while the connection stays in use.
     fn recall(&mut self, stream: &mut SecureStream<TcpStream>) {
         self.next = Some(Migration { direction: Direction::From(0), count: 1 });
         assert!(!self.take(stream));

@@ -45,8 +45,8 @@ pub(super) fn pack(
     }
 }
 
-/// Packs `stream` for transfer and replaces it with the proxy `proxy`. Returns `None` and leaves
-/// `stream` unchanged if it cannot migrate.
+/// Deregisters `stream` from this thread's runtime so that it can move to another thread, and
+/// replaces it with `proxy`. Returns `None` and leaves `stream` unchanged if it cannot migrate.
 pub(super) fn replace_with_proxy(
     stream: &mut SecureStream<TcpStream>,
     proxy: OffloadedSocket,

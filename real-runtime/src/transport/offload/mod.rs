@@ -22,7 +22,7 @@ pub trait OffloadPool<S> {
         let _ = stream;
         false
     }
-    /// Wakes the I/O threads. Called after a turn has flushed all offloaded connections, and before
-    /// it flushes the local ones.
+    /// Wakes the I/O threads. In each event-loop turn, called after flushing the offloaded
+    /// connections and before flushing the others, so that all threads write in parallel.
     fn wake(&self) {}
 }

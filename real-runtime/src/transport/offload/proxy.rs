@@ -28,8 +28,8 @@ impl<S: Unpin> SocketProxy<S> {
         SocketProxy { pipe, wake_queue, returned_socket: None }
     }
 
-    /// Whether the I/O thread that `wake_queue` wakes serves the socket, and the node's thread has
-    /// not requested the socket back.
+    /// Whether this socket is offloaded to the I/O thread behind `wake_queue`. False once the
+    /// node's thread has requested the socket back.
     pub(crate) fn is_served_by(&self, wake_queue: &Rc<WakeQueue<S>>) -> bool {
         Rc::ptr_eq(&self.wake_queue, wake_queue) && !self.pipe.is_recalled.load(Ordering::Relaxed)
     }
@@ -41,12 +41,14 @@ impl<S: Unpin> SocketProxy<S> {
         }
     }
 
-    /// Takes the returned socket. `None` until an I/O call on this proxy has noticed the return.
+    /// Takes the socket that the I/O thread has given back. `None` until a read or write on this
+    /// proxy has detected that the socket is back.
     pub(crate) fn take_returned_socket(&mut self) -> Option<S> {
         self.returned_socket.take().map(|returned_socket| *returned_socket)
     }
 
-    /// The returned socket, which is registered with this thread's runtime on first use.
+    /// The socket that the I/O thread has given back. Registers it with this thread's runtime on
+    /// first use.
     fn returned_socket(&mut self) -> io::Result<Pin<&mut S>> {
         if self.returned_socket.is_none() {
             let in_transit = lock(&self.pipe.returned).take().ok_or(ErrorKind::NotConnected)?;

@@ -10,11 +10,12 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
-/// The batch is handed over as soon as this many pipes are ready. Otherwise the other thread would
-/// idle during a long turn, and this thread would idle afterwards.
+/// Batched wake-ups are sent to the other thread as soon as this many have accumulated. Otherwise
+/// that thread would be idle during a long event-loop turn, and this one afterwards.
 const WAKE_BATCH_MAX: usize = 16;
 
-/// A thread's mailbox for ready pipes and migrating sockets.
+/// A thread's inbox for messages from another thread: pipes whose task must be woken, and sockets
+/// that migrate to this thread.
 pub(crate) struct Mailbox<S> {
     state: Mutex<MailboxState<S>>,
 }
@@ -61,7 +62,7 @@ impl<S> Mailbox<S> {
 pub(crate) struct WakeQueue<S> {
     side: Side,
     to_other: Arc<Mailbox<S>>,
-    /// Ready pipes collected in the current batch, not yet handed to the other thread.
+    /// Pipes whose task on the other thread must be woken. They are sent to that thread in batches.
     batch: RefCell<Vec<Arc<Pipe<S>>>>,
     dispatcher: RefCell<Waker>,
 }
@@ -96,8 +97,9 @@ impl<S> WakeQueue<S> {
     }
 }
 
-/// The task on each thread that sends the outgoing batch and wakes the tasks of incoming ready
-/// pipes. Tasks run in wake order, so it runs after all tasks that contribute to the batch.
+/// A per-thread task that delivers cross-thread wake-ups: it wakes the local tasks that the other
+/// thread has notified, and sends this thread's batched notifications. Tasks run in wake order, so
+/// it runs after all tasks that add to the batch.
 pub(crate) struct WakeDispatcher<S, F> {
     pub(crate) wake_queue: Rc<WakeQueue<S>>,
     pub(crate) from_other: Arc<Mailbox<S>>,

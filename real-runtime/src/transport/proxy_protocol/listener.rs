@@ -77,7 +77,8 @@ where
                 match read_client_address(&mut stream).await? {
                     Some(client) => Ok((Some(stream), client)),
                     None if L::speaks(&stream).await => Ok((Some(stream), peer)),
-                    // The proxy closed without sending data: a health check.
+                    // The proxy closed the connection without sending data, so this was a health
+                    // check.
                     None => Ok((None, peer)),
                 }
             })

@@ -29,7 +29,8 @@ pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> Result<bool, Inv
     Ok(parse(certificate)?.version() == X509Version::V1)
 }
 
-/// Whether the certificate can be a CA's. Version 1 has no CA flag, so it is always accepted.
+/// Whether `certificate` may act as a CA: it has the CA flag, or it is X.509 version 1, which
+/// predates that flag.
 pub(super) fn may_be_ca(certificate: &CertificateDer<'_>) -> Result<bool, InvalidCertificate> {
     let parsed = parse(certificate)?;
     Ok(parsed.is_ca() || parsed.version() == X509Version::V1)

@@ -94,8 +94,9 @@ impl Crl {
         }
     }
 
-    /// Checks the signature against the CA with the issuer's name. Warns about unverifiable or
-    /// outdated lists, which still apply because a CRL can only remove access.
+    /// Verifies this CRL's signature with the CA in `cas` that it names as its issuer. An
+    /// unverifiable or outdated CRL only causes a warning and still applies, because a CRL can only
+    /// remove access.
     fn verify(
         &self,
         parsed: &CertificateRevocationList<'_>,

@@ -18,7 +18,7 @@ pub enum InvalidCertificate {
     /// The certificate is X.509 version 1.
     #[error("{VERSION_1}")]
     Version1,
-    /// The subject, which is given, has several different common names.
+    /// The certificate's subject has several different common names. Holds the subject.
     #[error(
         "the client certificate has several common names (CN) in the subject {0:?}, so the user name is \
          ambiguous; issue a certificate with one common name"
@@ -27,7 +27,7 @@ pub enum InvalidCertificate {
     /// The subject has no common name.
     #[error("the client certificate has no common name (CN) to use as the user name; issue one that has")]
     MissingCommonName,
-    /// The common name, which is given, is not a valid user name.
+    /// The certificate's common name is not a valid user name. Holds the common name.
     #[error(
         "the common name {0:?} of the client certificate is not a valid user name, which cannot begin with \
          '#' or contain ':' or control characters"

@@ -48,7 +48,7 @@ pub struct KeyFiles {
     valid_until: Option<SystemTime>,
 }
 
-/// The TLS configuration of a listener, and the verifier in it.
+/// The TLS configuration of a listener, and its client certificate verifier, if any.
 #[derive(Clone)]
 struct Server {
     config: Arc<ServerConfig>,
@@ -103,7 +103,8 @@ impl Keys {
 
     pub(super) fn acceptor(&self, peer_kind: PeerKind) -> TlsAcceptor {
         let files = self.files.borrow();
-        // A reload uses the same options as the original load, so the server configuration exists.
+        // The `expect` holds after a certificate reload too, because a reload uses the same options
+        // as the initial load.
         TlsAcceptor::from(
             files.server(peer_kind).expect("a TLS listener has a server configuration").config.clone(),
         )
@@ -262,8 +263,8 @@ impl<'a> CertifiedKeyFiles<'a> {
     }
 }
 
-/// Loads the CAs in the file at `path`, except those that are revoked or were issued under a
-/// revoked CA.
+/// Loads the CA certificates in the file at `path`, except those that are revoked or were issued,
+/// directly or indirectly, by a revoked CA.
 pub(super) fn trust_anchors(
     path: &Path,
     revocations: &Revocations,

@@ -26,7 +26,7 @@ pub(crate) struct PeerCertificate {
     pub(super) peer_kind: PeerKind,
     address: SocketAddr,
     chain: Vec<CertificateDer<'static>>,
-    /// The trust anchors and the time of the verification.
+    /// The root certificates against which the chain was verified, at the time `verified_at`.
     roots: Arc<RootCertStore>,
     verified_at: UnixTime,
     is_rejected: AtomicBool,
@@ -67,7 +67,7 @@ impl PeerCertificate {
         self.reader.register(reader);
     }
 
-    /// Fails once the certificate is rejected.
+    /// Returns an error if a reload of the CAs or CRLs has invalidated this certificate.
     pub(crate) fn check(&self) -> io::Result<()> {
         match self.is_rejected.load(Ordering::Acquire) {
             true => Err(io::Error::new(
@@ -112,7 +112,8 @@ impl Registry {
     /// Registers `disconnect` to be called, instead of failing the stream, if `certificate` is
     /// rejected.
     pub(super) fn on_rejection(&mut self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
-        // Without an entry the certificate is rejected already, and the first read fails.
+        // A missing entry means that the certificate has already been rejected. No callback is
+        // needed then, because the connection's first read fails.
         if let Some(entry) = self.entries.get_mut(&certificate.id) {
             entry.disconnect = Some(disconnect);
         }

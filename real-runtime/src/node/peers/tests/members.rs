@@ -30,7 +30,8 @@ fn added_member_is_dialled_and_removed_member_is_disconnected() {
         let one = Member::start(&net, 1, 1, &addresses(1)).await;
         let two = Member::start(&net, 2, 1, &addresses(2)).await;
         name(&one, 0, &[]);
-        // The core may learn of a member before `Links` does.
+        // The core may send to a member that the link layer does not know yet. That frame is
+        // dropped.
         one.say(2, &[Bytes::from_static(b"early")]);
         name(&one, 1, &[(1, port(1)), (2, port(2))]);
         one.until_up(2, 1).await;
@@ -105,7 +106,8 @@ fn admin_connection_is_served_until_a_malformed_request() {
         one.node.borrow_mut().schedule_turn();
         let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");
         assert_eq!(decode(&frame), Some(AdminResponse::Changed(Ok(5))));
-        // This core has no directory, and the second frame is malformed.
+        // Send two requests that cannot be answered: a member query, although the mock core has no
+        // member list, and a malformed frame.
         for question in [&encode(&AdminRequest::Members)[..], b"\x01\0\0\0x"] {
             line.write_all(question).await.expect("the buffer has space");
             let frame = read_frame(&mut line).await.expect("a frame").expect("an answer");

@@ -31,7 +31,7 @@ impl Way {
     }
 }
 
-/// One end of a connection, and the path that it was dialled over.
+/// One end of an in-memory connection, with the fault switches of its network path.
 pub(super) struct MemoryStream {
     inner: DuplexStream,
     way: Way,

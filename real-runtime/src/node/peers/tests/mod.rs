@@ -45,7 +45,7 @@ enum Notification {
     Up(u32),
     Frame(u32, Bytes),
     Down(u32),
-    /// A membership change with this request number.
+    /// A request for a membership change, identified by its request number.
     Asked(u64),
 }
 
@@ -244,8 +244,8 @@ fn members_link_over_loopback_sockets() {
         let one = Member::start_on(&TokioNet, first, 1, 1, &addresses);
         let two = Member::start_on(&TokioNet, second, 2, 1, &addresses);
         one.until_up(2, 1).await;
-        // The link may come up at member 1 first. Member 2 buffers the frames until its side is up
-        // too.
+        // The link may come up at member 1 first. Member 2 then buffers the frames until it has
+        // established both connections too.
         one.say(2, &frames());
         two.until("all frames", |notifications| notifications.len() > frames().len()).await;
         assert_eq!(two.notifications()[0], Notification::Up(1), "no frame precedes `Up`");
@@ -355,7 +355,8 @@ fn closed_link_is_detected_during_storage_backpressure() {
                     notifications.iter().any(|notifications| matches!(notifications, Notification::Down(_)))
                 })
                 .await;
-            // Detection through a failed keep-alive write would take a second.
+            // The close must be detected by a read. Waiting for a keep-alive write to fail would
+            // take a second.
             assert!(begun.elapsed() < Duration::from_millis(100), "after {:?}", begun.elapsed());
         });
     }

@@ -6,25 +6,27 @@ use sans_io_sim::{Duration, Instant};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
-/// The most dials of one member within a second: the first one, five after the shortest delays, and
-/// one that skips its delay. Each restart of the member allows one more.
+/// Maximum number of times per second that a node may dial one peer: the first attempt, five
+/// retries at the shortest backoff delays, and one retry without a delay. Each restart of the peer
+/// allows one more.
 const DIALS_PER_SECOND_MAX: u64 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Invariant {
-    /// `Up` and `Down` alternate, and frames come only in between.
+    /// A link's `Up` and `Down` events alternate, and frames are delivered only while it is up.
     Alternation,
-    /// A connection is used in only one period between `Up` and `Down`, and both connections of a
-    /// link lead to the same boot epoch of the member.
+    /// A connection is never reused after its link has gone down, and both connections of a link
+    /// reach the same process (boot epoch) of the peer.
     Pairing,
-    /// The frames received in one period are a prefix of the frames sent in one period.
+    /// Frames arrive in order and without gaps. All frames that arrive during one uptime period of
+    /// a link were sent during a single uptime period at the other end.
     Prefix,
     /// A connection that its dialler still uses is not replaced by another one.
     NoStaleReplacement,
     DialRate,
     /// In bounded time after the faults, every link is up, stays up and carries frames.
     Convergence,
-    /// In the end a node has two connections for each member, and no others.
+    /// At the end of a run, a node has exactly two open connections per peer, and no others.
     NoLeak,
 }
 
@@ -51,7 +53,7 @@ impl Invariant {
 /// A directed link: the indices of a node and its peer.
 pub(super) type Link = (usize, usize);
 
-/// A period in which a link is up, at one node.
+/// An uptime period: the time from a link's `Up` event to its `Down` event, as one node sees it.
 #[derive(Debug)]
 struct Period {
     number: u64,
@@ -65,9 +67,10 @@ pub(super) struct Checker {
     periods: BTreeMap<Link, Period>,
     last_period: u64,
     paired: BTreeSet<SocketId>,
-    /// Maps each sending period to the period that receives its frames.
+    /// Maps the number of a link's uptime period at the sender to the number of the uptime period
+    /// in which the receiver got its frames.
     readers: BTreeMap<u64, u64>,
-    /// The dials of the last second.
+    /// The times of each link's connection attempts within the last second.
     dials: BTreeMap<Link, VecDeque<Instant>>,
     /// When a link last went up or down.
     pub(super) changed_at: Instant,

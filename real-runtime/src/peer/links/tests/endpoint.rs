@@ -13,9 +13,11 @@ use bytes::Bytes;
 pub(super) enum Program {
     /// The current implementation, [`Links`].
     Current,
-    /// A model of commit 0726505, which sends the frames of both members on one connection.
+    /// A model of the release at commit 0726505, in which two members send their frames in both
+    /// directions over one connection.
     TalkBack,
-    /// A model of commit 9b8caab, which sends only on the connection that it has dialled.
+    /// A model of the release at commit 9b8caab, in which a member sends frames only on the
+    /// connection that it has dialled.
     TwoWay,
 }
 
@@ -66,7 +68,8 @@ pub(super) trait Endpoint {
     fn send_connection(&self, peer: NodeId) -> Option<ConnectionId>;
     /// The outbound and the inbound connection of a link that is up.
     fn connections(&self, peer: NodeId) -> Option<[ConnectionId; 2]>;
-    /// The real state machine. `None` for a model, which does not support membership changes.
+    /// The production state machine. `None` if this endpoint models an older release; such models
+    /// do not support membership changes.
     fn as_links(&mut self) -> Option<&mut Links>;
 }
 

@@ -15,13 +15,13 @@ pub(super) enum FaultSet {
 pub(super) enum Fault {
     /// The process ends, and its host closes its sockets.
     Kill,
-    /// The host vanishes, and leaves the other ends half open.
+    /// The host loses power without closing its sockets, so its peers keep half-open connections.
     PowerLoss,
     /// A connection is reset.
     Reset,
     /// A connection silently drops all packets from now on.
     BlackHole,
-    /// One direction between two nodes holds all packets for a while.
+    /// All packets from one node to another are delayed until the stall ends.
     Stall,
     /// The handshake of an earlier connection is replayed on a new one.
     Duplicate,
@@ -34,12 +34,13 @@ pub(super) enum Fault {
 /// The chance of each fault for one packet, in percent.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct PacketFaults {
-    /// A delay can exceed the handshake timeout, so connections can overtake each other.
+    /// The chance that a packet is delayed. The delay can exceed the handshake timeout, so a later
+    /// connection can be established before an earlier one.
     pub(super) delay: u64,
     pub(super) refuse: u64,
     pub(super) reset: u64,
     pub(super) black_hole: u64,
-    /// The close is lost, and the other end stays half open.
+    /// The chance that a FIN or reset is lost, which leaves the other end half open.
     pub(super) lose_close: u64,
 }
 

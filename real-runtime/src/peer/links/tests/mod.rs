@@ -19,8 +19,9 @@ use std::env;
 use std::time::Duration;
 use world::{Scenario, World};
 
-/// The longest recovery: a connection that took 5 s to dial stays unpaired for 9 s, the backoff
-/// takes 1 s, and two more handshakes and their backoff take 2 s on the slowest network.
+/// Upper bound on the time that links need to recover after the last fault. In the worst case, a
+/// connection that took 5 s to dial waits 9 s for the connection in the opposite direction, the
+/// backoff takes 1 s, and two more handshakes with their backoff take 2 s.
 const RECOVERY_MAX: Duration = Duration::from_secs(12);
 
 fn seeds(default: u64) -> std::ops::Range<u64> {
@@ -76,8 +77,8 @@ fn members_whose_lookups_take_longer_than_the_pairing_timeout_still_link() {
     campaign(100, &[Scenario { faults: FaultSet::Restarts, ..slow }]);
 }
 
-/// Shows that the injected faults trigger the reconnect loop of the released versions, and that the
-/// models reproduce it.
+/// Checks that the simulation can find a known bug: after some faults, two nodes that model an
+/// older release reconnect to each other forever.
 #[test]
 fn two_released_programs_reconnect_forever_after_some_faults() {
     let mut violated = BTreeMap::new();

@@ -24,7 +24,7 @@ impl SocketId {
 
 #[derive(Debug, Default)]
 pub(super) struct Socket {
-    /// The index of its node.
+    /// The index of the node that this socket belongs to.
     pub(super) node: usize,
     /// The boot epoch of the process that owns or owned the socket.
     pub(super) boot_epoch: u64,
@@ -47,13 +47,13 @@ pub(super) enum SocketState {
 
 #[derive(Debug, Default)]
 struct Connection {
-    /// Indexed by [`SocketId::is_dialler`].
+    /// The two ends of the connection: the acceptor's at index 0, and the dialler's at index 1.
     sockets: [Socket; 2],
     is_black_hole: bool,
-    /// Whether writes to a black hole cause a reset once the faults have ended, modelling TCP's
-    /// retransmission timeout. Links with released versions need this to recover.
+    /// Whether a write to a connection that drops all packets causes a reset once fault injection
+    /// has ended. This models TCP's retransmission timeout, which older releases need to recover.
     times_out: bool,
-    /// The first two writes of the dialler.
+    /// The dialler's first two writes (its handshake messages), recorded for replay.
     handshake: Vec<Bytes>,
 }
 
@@ -142,7 +142,7 @@ impl Network {
         self.agenda.after(latency, Event::Reset(to));
     }
 
-    /// A reset arrives. It drops a random part of the unread bytes, from their end.
+    /// Handles a TCP reset at socket `id`: discards a random-length suffix of the unread data.
     pub(super) fn on_reset(&mut self, id: SocketId) {
         let (now, pieces) = (self.agenda.now, self.socket(id).incoming.pieces());
         let keep = self.rng.index(pieces + 1);
@@ -153,7 +153,7 @@ impl Network {
         self.agenda.schedule(at, Event::Readable(id));
     }
 
-    /// Breaks a connection. Each end learns of it, unless that packet is lost.
+    /// Breaks a connection and sends a TCP reset to both ends. Either reset may be lost.
     pub(super) fn reset_both(&mut self, connection: usize) {
         self.connections[connection].is_black_hole = true;
         for is_dialler in [true, false] {

@@ -184,7 +184,8 @@ impl Endpoint for Released {
         match &self.connections[&id] {
             Connection { exchange: Some(exchange), .. } => Interest::Handshake(exchange.bytes_wanted()),
             Connection { is_paired: true, .. } => Interest::Frames,
-            // One byte of an unpaired outbound connection is read, to notice its end.
+            // While an outbound connection waits for its inbound counterpart, read one byte from it
+            // to detect a close.
             Connection { dialled: Some(_), splitter, .. } if splitter.is_empty() => Interest::Handshake(1),
             _ => Interest::Paused,
         }

@@ -15,7 +15,8 @@ use sans_io_sim::{Duration, Instant, Rng};
 use std::collections::BTreeMap;
 use std::io;
 
-/// How long links must stay up after the recovery. Longer than each timeout of a connection.
+/// How long links must stay up after recovering from the faults. Longer than every connection
+/// timeout.
 const QUIET: Duration = Duration::from_secs(5);
 
 /// How many lines of a trace are shown, from its end.
@@ -280,7 +281,7 @@ impl World {
         self.network.send(socket, Piece::Open);
     }
 
-    /// Carries out the actions of a node, if it runs, and sets its timer.
+    /// Executes the pending actions of `node` and sets its timer, unless the node is down.
     fn run_actions(&mut self, node: usize) -> Verdict {
         while let Some(process) = &mut self.hosts[node].process {
             if let Some(action) = process.endpoint.poll_action() {
@@ -344,8 +345,8 @@ impl World {
         (dialled.state, dialled.boot_epoch) = (SocketState::Connecting(id), self.hosts[node].boot_epoch);
         let lookup = self.scenario.lookup + self.network.delay(2_000);
         self.network.agenda.after(lookup, Event::Resolved(socket));
-        // A released version redials whenever its peer dials. Against the current version, its dial
-        // rate therefore depends on the peer's, and is not checked separately.
+        // Skip the dial rate check for an older release whose peer runs the current version: it
+        // redials whenever the peer dials, so the peer determines its rate.
         if programs[0] != Program::Current && programs[1] == Program::Current {
             return Ok(());
         }
