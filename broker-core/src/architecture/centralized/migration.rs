@@ -30,10 +30,11 @@ impl Centralized {
         self.propose(gateway, op, Ticket::Silent, true);
     }
 
-    /// Builds the next migration chunk of a session, and returns whether it is the last. `has`
-    /// selects the messages that the destination node already has, which are omitted. If
-    /// `is_initial` is set, the chunk includes the unreleased QoS 2 identifiers, and the last chunk
-    /// also the subscriptions.
+    /// Builds the next migration chunk of a session, and returns it with whether it is the last.
+    /// Omits messages for which `has` returns true, because the destination node already has them.
+    /// `is_initial` is true during the initial transfer and false during catch-up. In the initial
+    /// transfer, every chunk carries the unreleased inbound QoS 2 packet identifiers, and the last
+    /// chunk also carries the subscriptions.
     pub(in crate::architecture) fn next_migration_chunk(
         &self,
         session: &SessionRecord,

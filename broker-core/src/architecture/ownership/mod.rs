@@ -97,9 +97,9 @@ pub struct Ownership {
     /// The health status (links and led groups) that this node last sent, and those received from
     /// peers.
     statuses: Statuses,
-    /// Confirmations that this node still follows a shard's leader, deferred until the next
-    /// heartbeats (see [`Frame::Vouch`]). Maps the leader and shard to the term and the sequence
-    /// number of the last message received outside the Raft log.
+    /// Pending replies to [`Frame::Vouch`], which confirm that this node still follows a shard's
+    /// leader. They are sent with the next heartbeats. Key: (leader, shard). Value: (term, sequence
+    /// number of the last unlogged publish received from that leader).
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,

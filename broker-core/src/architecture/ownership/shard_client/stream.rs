@@ -49,9 +49,9 @@ impl OnAnswer {
     }
 }
 
-/// The subscriber that receives the retained messages of one clean-session subscription. The
-/// gateway gives each such subscription a unique number, its tag, and the shard marks the retained
-/// messages with that number.
+/// The connection and options with which to deliver the retained messages of one clean-session
+/// subscription. Stored in `RequestStream::tags` under a unique number, which the gateway sends
+/// with the subscription and the shard echoes on each retained message.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tag {
     pub(super) conn: ConnId,
