@@ -4,6 +4,14 @@
 pub mod pieces;
 mod summary;
 
+// Public only for the `chaos` command. These modules are not part of the promised API.
+#[doc(hidden)]
+pub mod checkpoints;
+#[doc(hidden)]
+pub mod manifest;
+#[doc(hidden)]
+pub mod result_file;
+
 pub use summary::Summary;
 
 use crate::stories::{self, Story};
@@ -111,18 +119,6 @@ pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
     tasks.into_iter().filter(|task| !known.contains(&(task.story.name, task.seed))).collect()
 }
 
-/// The trials by the index of their task, up to the first for which `last` is true. No new run
-/// begins once `goes_on` returns false.
-fn trials(
-    tasks: &[Task],
-    jobs: usize,
-    goes_on: impl Fn() -> bool + Sync,
-    last: impl Fn(&Trial) -> bool + Sync,
-    done: impl FnMut(&Trial),
-) -> BTreeMap<usize, Trial> {
-    in_order(tasks, jobs, |task| trial::run(task.story, task.seed), goes_on, last, done)
-}
-
 fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
     let mut summary = Summary::default();
     let together = tasks.iter().any(|task| task.story.is_of_cluster());
@@ -147,7 +143,8 @@ mod tests {
     fn places_run(jobs: usize) -> Vec<(usize, u64)> {
         let tasks = tasks(0, 40, None);
         let tasks: Vec<Task> = unknown(tasks).into_iter().take(12).collect();
-        let trials = trials(&tasks, jobs, || true, |trial| trial.seed % 5 == 3, |_| {});
+        let perform = |task: &Task| trial::run(task.story, task.seed);
+        let trials = in_order(&tasks, jobs, perform, || true, |trial| trial.seed % 5 == 3, |_| {});
         trials.into_iter().map(|(place, trial)| (place, trial.seed)).collect()
     }
 

@@ -7,7 +7,9 @@ mod cluster_stories;
 mod command;
 mod determinism;
 mod documents;
+mod farm;
 mod full_disks;
+mod merge;
 mod turmoil;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.

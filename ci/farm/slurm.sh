@@ -1,15 +1,51 @@
 #!/usr/bin/env bash
-# A campaign on a cluster with Slurm, from a folder that all its machines see:
+# One part of a campaign as a Slurm array task. See docs/reference/campaigns.md.
 #
-#   cargo build --release -p chaos-scenarios --bin chaos && mkdir -p campaign
 #   sbatch --array=1-32 ci/farm/slurm.sh --cluster --seeds 1000000
-#   target/release/chaos merge campaign/*.json --markdown campaign.md      # when all parts have ended
+#
+# Slurm requeues the task after a preemption or a node failure. This script requeues it before the
+# time limit, and if chaos is killed. A requeued task resumes from its checkpoints.
 #
 #SBATCH --job-name=chaos
 #SBATCH --cpus-per-task=4
 #SBATCH --mem-per-cpu=512M
 #SBATCH --output=campaign/%a.log
+#SBATCH --open-mode=append
+#SBATCH --requeue
+#SBATCH --signal=B:USR1@180
 set -euo pipefail
 
-exec target/release/chaos run --jobs "$SLURM_CPUS_PER_TASK" --shard "$SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT" \
-    --json "campaign/$SLURM_ARRAY_TASK_ID.json" "$@"
+part="$SLURM_ARRAY_TASK_ID"
+parts="${CHAOS_PARTS:-$SLURM_ARRAY_TASK_COUNT}"
+restarts_max="${CHAOS_RESTARTS_MAX:-20}"
+
+# These options exclude checkpoints, or choose their own. Such a part restarts from its first seed.
+checkpoints=(--pieces "campaign/$part.pieces")
+case " $* " in
+*" --until-"* | *" --pieces"* | *" --engine"[\ =][!d]*) checkpoints=() ;;
+esac
+
+# Slurm sends USR1 before the time limit, and TERM when it cancels or preempts the task.
+signal='' pid=''
+stop_chaos() { [ -z "$pid" ] || kill -TERM "$pid" 2>/dev/null || true; }
+trap 'signal=${signal:-USR1}; stop_chaos' USR1
+trap 'signal=TERM; stop_chaos' TERM
+
+target/release/chaos run --batch --jobs "$SLURM_CPUS_PER_TASK" --shard "$part/$parts" \
+    --json "campaign/$part.json" ${checkpoints[@]+"${checkpoints[@]}"} "$@" &
+pid=$!
+[ -z "$signal" ] || stop_chaos
+# A trapped signal ends `wait` early. The last `wait` returns the status of chaos.
+while kill -0 "$pid" 2>/dev/null; do wait "$pid" || true; done
+status=0
+wait "$pid" || status=$?
+
+# 0: the part is complete, even if it found violations. 2: a retry would fail in the same way.
+if [ "$status" = 0 ] || [ "$status" = 2 ] || [ "$signal" = TERM ]; then
+    exit "$status"
+elif [ "${SLURM_RESTART_COUNT:-0}" -ge "$restarts_max" ]; then
+    echo "part $part/$parts is incomplete after $restarts_max restarts; fix the cause above, or raise CHAOS_RESTARTS_MAX" >&2
+else
+    scontrol requeue "${SLURM_ARRAY_JOB_ID}_$part"
+fi
+exit "$status"

@@ -139,7 +139,7 @@ fn run() -> Command {
             Arg::new("shard")
                 .long("shard")
                 .value_name("I/N")
-                .value_parser(super::run::parse_shard)
+                .value_parser(super::part::parse_shard)
                 .help("Run one of N equal parts; `chaos merge` puts their --json files together"),
         )
         .next_help_heading("Results")
@@ -148,11 +148,18 @@ fn run() -> Command {
             Arg::new("pieces")
                 .long("pieces")
                 .value_name("DIR")
-                .conflicts_with_all(["until-failure", "mistake"])
-                .help(
-                    "Keep finished runs in DIR, by the thousand, so that a long campaign can be interrupted",
-                ),
+                .conflicts_with("until-failure")
+                .help("Save checkpoints in DIR, and resume from them after an interruption"),
         )
+        .arg(
+            number("piece-size", "N")
+                .value_parser(value_parser!(u64).range(1..))
+                .requires("pieces")
+                .help("Runs in each checkpoint [default: 1000]"),
+        )
+        .arg(flag("batch").requires("json").help(
+            "For job schedulers: exit with 0 if the part is complete, even if runs failed, and with 75 if it was interrupted",
+        ))
 }
 
 /// The options that select the forms of a summary.
@@ -167,9 +174,10 @@ fn forms() -> [Arg; 4] {
 
 fn merge() -> Command {
     Command::new("merge")
-        .about("Puts the parts of a campaign together (`chaos run --shard I/N --json FILE`)")
+        .about("Verifies and combines the parts of a campaign (`chaos run --shard I/N --json FILE`)")
         .arg(Arg::new("files").value_name("FILE").required(true).num_args(1..).help("Their files"))
-        .arg(engine())
+        .arg(flag("partial").help("Report the runs so far, although parts are missing or were interrupted"))
+        .arg(engine().help("The engine of the parts, for files of older versions that do not record it"))
         .args(forms())
 }
 

@@ -5,6 +5,7 @@ mod compare;
 mod failover;
 mod interrupt;
 mod merge;
+mod part;
 mod perform;
 mod print;
 mod progress;
@@ -47,6 +48,8 @@ const LIVENESS: u8 = 3;
 const CRASHED: u8 = 4;
 /// Exit status: the same scenario gave two different runs.
 const NOT_DETERMINISTIC: u8 = 5;
+/// Exit status with `--batch`: the part was interrupted. This is `EX_TEMPFAIL` of sysexits.h.
+const INTERRUPTED: u8 = 75;
 
 /// The cargo configuration of the build for the engine madsim.
 const MADSIM: &str = "ci/madsim.toml";

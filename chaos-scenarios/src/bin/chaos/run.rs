@@ -1,8 +1,10 @@
 //! `chaos run`.
 
 use super::interrupt;
+use super::part::Recorder;
 use super::progress::{Progress, bar, bar_of_time};
-use chaos_scenarios::campaign::{self, Summary, Task, pieces};
+use super::tell::{self, Origin};
+use chaos_scenarios::campaign::{self, Summary, Task};
 use chaos_scenarios::case::Case;
 #[cfg(not(madsim))]
 use chaos_scenarios::engines::process::{self, Watch};
@@ -12,7 +14,7 @@ use clap::ArgMatches;
 use clap::parser::ValueSource;
 use indicatif::ProgressBar;
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// How many runs of real processes are made at the same time. They mostly wait.
@@ -33,9 +35,14 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
         _ => super::jobs(options)?,
     };
     let tasks = tasks(options, engine, jobs)?;
+    let planned_runs = tasks.len() as u64;
+    let says_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
+    let uses_seeds =
+        says_seeds || (minutes(options, engine).is_none() && !options.contains_id("until-plateau"));
+    let mut recorder = Recorder::new(options, uses_seeds)?;
     interrupt::listen()?;
     let summary = match engine {
-        Engine::Des => run_here(options, &tasks, jobs)?,
+        Engine::Des => run_here(options, &tasks, jobs, &mut recorder)?,
         _ => run_apart(options, engine, tasks, jobs)?,
     };
     let last = match options.get_flag("until-failure") {
@@ -43,7 +50,15 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
         false => summary.line(),
     };
     let early = if interrupt::goes_on() { "" } else { "stopped early: this is what was seen until then\n" };
-    super::tell::tell(options, engine, &summary, &format!("{early}{last}"))
+    let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
+    let (mistake, notes) = (tell::mistake(options), recorder.notes());
+    let origin = Origin { engine, mistake, notes, provenance: recorder.finish(interrupted) };
+    let status = tell::tell(options, &origin, &summary, &format!("{early}{last}"))?;
+    Ok(match (options.get_flag("batch"), interrupted) {
+        (false, _) => status,
+        (true, false) => 0,
+        (true, true) => super::INTERRUPTED,
+    })
 }
 
 /// The runs to make.
@@ -84,16 +99,13 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
     }
 }
 
-/// A part of a campaign, as in `2/8`.
-pub(crate) fn parse_shard(text: &str) -> Result<(usize, usize), String> {
-    let numbers =
-        text.split_once('/').and_then(|(shard, shards)| Some((shard.parse().ok()?, shards.parse().ok()?)));
-    let numbers = numbers.filter(|(shard, shards)| (1..=*shards).contains(shard));
-    numbers.ok_or_else(|| "write 1/8 to 8/8 for the eight parts of a campaign".to_owned())
-}
-
 /// Makes the runs in the simulator.
-fn run_here(options: &ArgMatches, tasks: &[Task], jobs: usize) -> Result<Summary, String> {
+fn run_here(
+    options: &ArgMatches,
+    tasks: &[Task],
+    jobs: usize,
+    recorder: &mut Recorder,
+) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
     let perform = |task: &Task| match super::mistake(options) {
         Some(mistake) => Case::of(task.story, task.seed, mistake).trial(),
@@ -108,11 +120,7 @@ fn run_here(options: &ArgMatches, tasks: &[Task], jobs: usize) -> Result<Summary
                 campaign::run_while(tasks, jobs, perform, until_failure, interrupt::goes_on, &mut done)
             }))
         }
-        Some(folder) => {
-            let found = |runs| bar.inc(runs as u64);
-            pieces::run_while(Path::new(folder), tasks, jobs, interrupt::goes_on, done, found)
-                .map_err(|error| format!("the pieces in {folder}: {error}"))
-        }
+        Some(folder) => recorder.run_with_checkpoints(folder, tasks, perform, done, &bar),
     };
     bar.finish_and_clear();
     summary
@@ -121,7 +129,7 @@ fn run_here(options: &ArgMatches, tasks: &[Task], jobs: usize) -> Result<Summary
 /// The progress of this campaign. One that ends at the first failure names that in its last line,
 /// and threads may find later ones before it.
 fn progress(options: &ArgMatches, engine: Engine, bar: &ProgressBar) -> Progress {
-    Progress::new(bar.clone(), engine, super::tell::mistake(options), !options.get_flag("until-failure"))
+    Progress::new(bar.clone(), engine, tell::mistake(options), !options.get_flag("until-failure"))
 }
 
 /// Makes the runs with another engine, each in a process of its own.

@@ -2,6 +2,7 @@
 
 use super::print::print;
 use chaos_scenarios::campaign::Summary;
+use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
 use chaos_scenarios::coverage::{Coverage, PHASES};
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::trial::Trial;
@@ -13,31 +14,45 @@ use sim::scenario::FaultKind;
 use std::fmt::Write as _;
 use std::io;
 
+/// How the runs of a summary were made.
+pub(crate) struct Origin {
+    pub(crate) engine: Engine,
+    /// The result of [`mistake`].
+    pub(crate) mistake: String,
+    pub(crate) provenance: Option<Provenance>,
+    /// Statements about completeness and verification. Every report includes them.
+    pub(crate) notes: Vec<String>,
+}
+
 /// Writes the files that the options name, and prints the rest. Returns the exit status.
 pub(crate) fn tell(
     options: &ArgMatches,
-    engine: Engine,
+    origin: &Origin,
     summary: &Summary,
     last: &str,
 ) -> Result<u8, String> {
+    let engine = origin.engine;
+    let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
     let store = |option: &str, text: &dyn Fn() -> Result<String, String>| match options
         .get_one::<String>(option)
     {
         Some(file) => std::fs::write(file, text()?).map_err(|error| format!("cannot write {file}: {error}")),
         None => Ok(()),
     };
-    store("markdown", &|| Ok(page(engine, summary)))?;
-    store("json", &|| serde_json::to_string_pretty(summary).map_err(|error| error.to_string()))?;
-    store("junit", &|| junit(engine, summary).map_err(|error| error.to_string()))?;
+    store("markdown", &|| Ok(page(engine, summary, &notes)))?;
+    store("json", &|| {
+        ResultFile::render(summary, origin.provenance.as_ref()).map_err(|error| error.to_string())
+    })?;
+    store("junit", &|| junit(engine, summary, &notes).map_err(|error| error.to_string()))?;
     let covered = if options.get_flag("coverage") { coverage(&summary.coverage) } else { String::new() };
-    let text = format!("{}{covered}{last}\n", table(engine, summary, &mistake(options)));
+    let text = format!("{}{covered}{notes}{last}\n", table(engine, summary, &origin.mistake));
     print(&text)?;
     Ok(super::status(summary.ending()))
 }
 
 /// The results for CI systems. Each scenario is a test case, with a failure for each seed that did
 /// not hold.
-fn junit(engine: Engine, summary: &Summary) -> io::Result<String> {
+fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
     let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
     let failed = summary.failures.len().to_string();
     let suite = writer.create_element("testsuite").with_attributes([
@@ -64,6 +79,9 @@ fn junit(engine: Engine, summary: &Summary) -> io::Result<String> {
                 }
                 Ok(())
             })?;
+        }
+        if !notes.is_empty() {
+            writer.create_element("system-out").write_text_content(BytesText::new(notes))?;
         }
         Ok(())
     })?;
@@ -107,7 +125,7 @@ fn counts<'a>(coverage: &'a Coverage, fault: &str) -> impl Iterator<Item = u64> 
 }
 
 /// The results of a campaign as a page of Markdown.
-fn page(engine: Engine, summary: &Summary) -> String {
+fn page(engine: Engine, summary: &Summary, notes: &str) -> String {
     let mut text = String::from("# What a long campaign came to\n\n");
     // Writing to a string cannot fail.
     let _ = writeln!(
@@ -118,6 +136,10 @@ fn page(engine: Engine, summary: &Summary) -> String {
         summary.messages,
         summary.regressions
     );
+    if !notes.is_empty() {
+        // An indented code block shows file names and commands literally.
+        let _ = writeln!(text, "{}", notes.lines().map(|line| format!("    {line}\n")).collect::<String>());
+    }
     let _ = writeln!(text, "| scenario | runs | failed |\n|---|---:|---:|");
     for (name, (runs, failed)) in &summary.stories {
         let _ = writeln!(text, "| `{name}` | {runs} | {failed} |");

@@ -1,0 +1,242 @@
+//! Resumable campaigns. The tasks are split into pieces, and each finished piece is saved as a
+//! checkpoint, so an interruption loses at most one piece.
+//!
+//! A checkpoint is reused only if the same build made exactly the same runs. Parameters that leave
+//! those runs unchanged may differ, so a campaign can be extended with more seeds.
+
+use super::manifest::{Manifest, hash_text};
+use super::{Summary, Task, result_file, run_while};
+use crate::trial::{Ending, Trial};
+use serde::{Deserialize, Serialize};
+use sim::TraceHash;
+use std::collections::BTreeMap;
+use std::fs::{self, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+/// The default number of runs in a piece.
+pub const PIECE_RUNS: usize = 1_000;
+
+/// The directory and the settings of a resumable campaign.
+#[derive(Debug)]
+pub struct Checkpoints<'a> {
+    /// The directory. It is created if necessary.
+    pub directory: &'a Path,
+    /// The number of runs in a piece. At least 1.
+    pub piece_runs: usize,
+    /// The identity of the campaign.
+    pub manifest: &'a Manifest,
+    /// Whether a piece with failed runs is saved too.
+    pub saves_failures: bool,
+}
+
+/// A piece that was loaded from its checkpoint.
+#[derive(Clone, Copy, Debug)]
+pub struct Resumed {
+    /// The number of runs.
+    pub runs: usize,
+    /// False for the checkpoint of an older version, which records neither build nor parameters.
+    pub is_verified: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
+struct Checkpoint {
+    /// The trace of the first run: the only evidence of the build in the files of older versions.
+    first: TraceHash,
+    summary: Summary,
+    /// Written by [`result_file::render`].
+    #[serde(skip_serializing)]
+    campaign: Option<Origin>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Origin {
+    #[serde(flatten)]
+    manifest: Manifest,
+    /// A hash of the inputs of all runs in the piece.
+    runs: String,
+}
+
+impl Checkpoints<'_> {
+    /// Makes the runs that have no checkpoint yet, and returns the summary of all runs. No new run
+    /// begins once `keep_running` returns false.
+    ///
+    /// # Errors
+    /// If the directory cannot be read or written, or if a checkpoint is damaged or belongs to
+    /// another build or campaign. All checkpoints are verified before the first new run.
+    pub fn run(
+        &self,
+        tasks: &[Task],
+        jobs: usize,
+        perform: impl Fn(&Task) -> Trial + Sync,
+        keep_running: impl Fn() -> bool + Sync,
+        mut on_trial: impl FnMut(&Trial),
+        mut on_resumed: impl FnMut(Resumed),
+    ) -> io::Result<Summary> {
+        fs::create_dir_all(self.directory)?;
+        let mut pieces = Vec::new();
+        for (number, tasks) in tasks.chunks(self.piece_runs).enumerate() {
+            let path = self.path(number, tasks);
+            let saved = path.try_exists()?.then(|| self.load(&path, tasks, &perform)).transpose();
+            let saved = saved.map_err(|cause| io::Error::other(format!("{} {cause}", path.display())))?;
+            pieces.push((path, tasks, saved));
+        }
+        // Without any run, the summary lists the campaign's situations with a count of zero.
+        let mut total = run_while(tasks, 1, &perform, false, || false, |_| {});
+        for (path, tasks, saved) in pieces {
+            if let Some(Checkpoint { summary, campaign, .. }) = saved {
+                on_resumed(Resumed { runs: tasks.len(), is_verified: campaign.is_some() });
+                total.join(summary);
+            } else if keep_running() {
+                let mut first = None;
+                let summary = run_while(tasks, jobs, &perform, false, &keep_running, |trial| {
+                    if (trial.story, trial.seed) == (tasks[0].story.name, tasks[0].seed) {
+                        first = Some(trial.trace);
+                    }
+                    on_trial(trial);
+                });
+                if let Some(first) = first
+                    && summary.seeds + summary.regressions == tasks.len() as u64
+                    && (self.saves_failures || summary.ending() == Ending::Holds)
+                {
+                    self.save(&path, tasks, &Checkpoint { first, summary: summary.clone(), campaign: None })?;
+                }
+                total.join(summary);
+            }
+        }
+        Ok(total)
+    }
+
+    fn path(&self, number: usize, tasks: &[Task]) -> PathBuf {
+        let scenario = tasks[0].story.name.replace('/', "-");
+        self.directory.join(format!("{number:05}-{scenario}-{}-{}.json", tasks[0].seed, tasks.len()))
+    }
+
+    fn hash_runs(&self, tasks: &[Task]) -> String {
+        let line = |task: &Task| format!("{} {} {}\n", task.story.name, task.seed, task.regression);
+        let shared = [self.manifest.option("mistake"), self.manifest.scenario_hash()];
+        hash_text(
+            &(tasks.iter().map(line).collect::<String>() + &shared.map(Option::unwrap_or_default).join("\n")),
+        )
+    }
+
+    /// Loads and verifies a checkpoint. An error continues a sentence that starts with the path.
+    fn load(
+        &self,
+        path: &Path,
+        tasks: &[Task],
+        perform: impl Fn(&Task) -> Trial,
+    ) -> Result<Checkpoint, String> {
+        let checkpoint = result_file::read(path, "summary", "a checkpoint")
+            .and_then(result_file::parse::<Checkpoint>)
+            .and_then(|checkpoint| result_file::check_counters(&checkpoint.summary).map(|()| checkpoint))
+            .map_err(|cause| format!("{cause}. Delete the file to repeat its runs"))?;
+        let mismatch = match &checkpoint.campaign {
+            Some(origin) => self.mismatch(origin, tasks),
+            None => (self.manifest.option("mistake").is_some_and(|name| name != "none")
+                || !has_scenarios_of(&checkpoint.summary, tasks)
+                || checkpoint.first != perform(&tasks[0]).trace)
+                .then(|| "was written by an older version of chaos, whose runs differ".to_owned()),
+        };
+        match mismatch {
+            Some(cause) => Err(format!(
+                "{cause}. Resume with the original executable and options, or use another directory"
+            )),
+            None => Ok(checkpoint),
+        }
+    }
+
+    fn mismatch(&self, origin: &Origin, tasks: &[Task]) -> Option<String> {
+        if let Some(builds) = origin.manifest.build_difference(self.manifest) {
+            return Some(format!("and this command have different builds ({builds})"));
+        }
+        (origin.runs != self.hash_runs(tasks)).then(|| {
+            match origin.manifest.parameter_differences(self.manifest).join("; ").as_str() {
+                "" => "holds other seeds than this campaign needs".to_owned(),
+                differences => format!("and this command have different parameters ({differences})"),
+            }
+        })
+    }
+
+    /// Writes a checkpoint atomically, so that neither a kill nor a power loss leaves half a file.
+    fn save(&self, path: &Path, tasks: &[Task], checkpoint: &Checkpoint) -> io::Result<()> {
+        let origin = Origin { manifest: self.manifest.clone(), runs: self.hash_runs(tasks) };
+        // As for any other file, the umask decides who may read it.
+        let permissions = Permissions::from_mode(0o666);
+        let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(self.directory)?;
+        file.write_all(result_file::render(checkpoint, &origin)?.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        Ok(())
+    }
+}
+
+/// Whether `summary` has as many runs of each scenario as `tasks`.
+fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
+    let mut expected: BTreeMap<&str, u64> = BTreeMap::new();
+    for task in tasks {
+        *expected.entry(task.story.name).or_default() += 1;
+    }
+    summary.stories.iter().map(|(name, (runs, _))| (*name, *runs)).eq(expected)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{campaign, stories, trial};
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    fn tasks() -> Vec<Task> {
+        campaign::unknown(campaign::tasks(0, 7, stories::find("pubcomp-without-delivery")))
+    }
+
+    fn json(summary: &Summary) -> String {
+        serde_json::to_string(summary).expect("a summary has a JSON form")
+    }
+
+    /// Runs pieces of three. Returns the summary and the number of resumed runs.
+    fn run(directory: &Path, keep_running: impl Fn() -> bool + Sync) -> io::Result<(Summary, usize)> {
+        let manifest = Manifest {
+            build: "0".to_owned(),
+            broker_build: None,
+            options: BTreeMap::new(),
+            scenario_file: None,
+        };
+        let checkpoints =
+            Checkpoints { directory, piece_runs: 3, manifest: &manifest, saves_failures: false };
+        let perform = |task: &Task| trial::run(task.story, task.seed);
+        let mut resumed = 0;
+        let summary =
+            checkpoints.run(&tasks(), 1, perform, keep_running, |_| {}, |piece| resumed += piece.runs)?;
+        Ok((summary, resumed))
+    }
+
+    #[test]
+    fn a_resumed_campaign_has_the_same_result() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let directory = directory.path();
+        let resume = || run(directory, || true).map(|(summary, resumed)| (json(&summary), resumed));
+        let expected = json(&campaign::run(&tasks(), 2, |_| {}));
+        assert_eq!(resume().expect("the directory is empty"), (expected.clone(), 0));
+        let files = fs::read_dir(directory).expect("the directory exists");
+        let mut files: Vec<PathBuf> = files.map(|file| file.expect("the entry is readable").path()).collect();
+        files.sort();
+        assert_eq!(files.len(), 3);
+        fs::remove_file(&files[1]).expect("the checkpoint exists");
+        assert_eq!(resume().expect("the checkpoints match"), (expected, 4));
+
+        // An interrupted piece is not saved. The condition is checked before the piece and before each run.
+        fs::remove_file(&files[0]).expect("the checkpoint exists");
+        let checks = AtomicUsize::new(0);
+        let interrupted = run(directory, || checks.fetch_add(1, Ordering::Relaxed) < 3);
+        let (summary, resumed) = interrupted.expect("the checkpoints match");
+        assert_eq!((summary.seeds, resumed), (6, 4));
+        assert!(!files[0].exists());
+        assert_eq!(resume().expect("the checkpoints match").1, 4);
+
+        fs::copy(&files[0], &files[1]).expect("the checkpoint exists");
+        assert!(resume().expect_err("the copy has other seeds").to_string().contains("holds other seeds"));
+    }
+}

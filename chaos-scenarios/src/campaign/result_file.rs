@@ -1,0 +1,155 @@
+//! The JSON files of a campaign: the results of `--json`, and the checkpoints of `--pieces`.
+//!
+//! Both add two fields to their released format: `campaign`, which identifies the runs, and
+//! `checksum`. The checksum covers the JSON value, so white space and key order do not matter.
+
+use super::Summary;
+use super::manifest::{Manifest, Part, hash_text};
+use crate::trial::Ending;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+
+/// The largest plausible counter. Sums of such counters cannot overflow.
+const COUNTER_MAX: u64 = 1 << 44;
+const UTF8_BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
+
+/// The origin of a result file's runs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Provenance {
+    /// The campaign.
+    #[serde(flatten)]
+    pub manifest: Manifest,
+    /// One part for `chaos run`, and all merged parts for `chaos merge`.
+    pub parts: Vec<Part>,
+}
+
+/// A file that `chaos run --json` or `chaos merge --json` wrote.
+#[derive(Debug)]
+pub struct ResultFile {
+    /// The results.
+    pub summary: Summary,
+    /// `None` in the files of older versions.
+    pub provenance: Option<Provenance>,
+}
+
+impl ResultFile {
+    /// Reads and validates a file.
+    ///
+    /// # Errors
+    /// If the file is unreadable, truncated, damaged or of another kind. The message continues a
+    /// sentence that starts with the file's name.
+    pub fn load(path: &Path) -> Result<Self, String> {
+        #[derive(Deserialize)]
+        struct Header {
+            campaign: Option<Provenance>,
+        }
+        let text = read(path, "stories", "a result of `chaos run --json`")?;
+        let (summary, Header { campaign }) = (parse(text)?, parse(text)?);
+        check_counters(&summary)?;
+        let is_valid = |part: &Part| (1..=part.count).contains(&part.index);
+        if campaign.as_ref().is_some_and(|it| it.parts.is_empty() || !it.parts.iter().all(is_valid)) {
+            return Err("is damaged: it has no valid part number".to_owned());
+        }
+        Ok(ResultFile { summary, provenance: campaign })
+    }
+
+    /// The content of a result file.
+    ///
+    /// # Errors
+    /// If a value has no JSON form.
+    pub fn render(summary: &Summary, provenance: Option<&Provenance>) -> serde_json::Result<String> {
+        match provenance {
+            Some(provenance) => render(summary, provenance),
+            None => serde_json::to_string_pretty(summary),
+        }
+    }
+}
+
+/// Serializes the fields of `body`, followed by `campaign` and the checksum.
+pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_json::Result<String> {
+    #[derive(Serialize)]
+    struct Document<B, C> {
+        #[serde(flatten)]
+        body: B,
+        campaign: C,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        checksum: Option<String>,
+    }
+    let mut document = Document { body, campaign, checksum: None };
+    document.checksum = Some(hash_text(&canonical(serde_json::to_value(&document)?)));
+    serde_json::to_string_pretty(&document)
+}
+
+/// Reads a JSON object that has the field `marker`, and verifies its checksum. `kind` names the
+/// expected file in errors. The text is leaked, because a [`Summary`] borrows its names for `'static`.
+pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static str, String> {
+    let unreadable = |error| format!("cannot be read: {error}");
+    let mut file = BufReader::new(File::open(path).map_err(unreadable)?);
+    match file.fill_buf().map_err(unreadable)? {
+        [] => return Err("is empty".to_owned()),
+        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => return Err("is encoded as UTF-16 instead of UTF-8".to_owned()),
+        start if start.starts_with(UTF8_BYTE_ORDER_MARK) => file.consume(UTF8_BYTE_ORDER_MARK.len()),
+        _ => {}
+    }
+    let value: Value = serde_json::from_reader(file).map_err(|error| match error {
+        _ if error.is_io() => unreadable(error.into()),
+        _ if error.is_eof() => format!("is truncated at line {}", error.line()),
+        _ => format!("is damaged, or is not {kind}: invalid JSON: {error}"),
+    })?;
+    let mut fields = match value {
+        Value::Object(fields) if fields.contains_key(marker) => fields,
+        _ => return Err(format!("is not {kind}: it has no field `{marker}`")),
+    };
+    let checksum = fields.remove("checksum");
+    let needs_checksum = checksum.is_some() || fields.contains_key("campaign");
+    let text = canonical(Value::Object(fields));
+    if needs_checksum && checksum != Some(Value::String(hash_text(&text))) {
+        return Err("is damaged or was edited: its checksum does not match".to_owned());
+    }
+    Ok(text.leak())
+}
+
+/// Deserializes the text that [`read`] returned.
+pub(super) fn parse<T: Deserialize<'static>>(text: &'static str) -> Result<T, String> {
+    serde_json::from_str(text).map_err(|error| {
+        // The position refers to the canonical text, not to the file.
+        let message = error.to_string();
+        let cause = message.rsplit_once(" at line ").map_or(&*message, |(cause, _)| cause);
+        format!("is damaged, or comes from a newer version of chaos: {cause}")
+    })
+}
+
+fn canonical(mut value: Value) -> String {
+    value.sort_all_objects();
+    value.to_string()
+}
+
+/// Checks that the counters agree with each other. This finds damage in files without a checksum.
+pub(super) fn check_counters(summary: &Summary) -> Result<(), String> {
+    let Summary { seeds, regressions, violations, liveness_failures, crashes, .. } = *summary;
+    let coverage = &summary.coverage;
+    let mut counters = [seeds, regressions, summary.simulated_ms, summary.messages, summary.connections]
+        .into_iter()
+        .chain(summary.stories.values().flat_map(|&(runs, failed)| [runs, failed]))
+        .chain([&summary.faults, &summary.broken, &summary.situations].into_iter().flatten().map(|(_, n)| *n))
+        .chain(coverage.faults.values().chain([&coverage.packets]).flatten().map(|(_, n)| *n));
+    let listed = |ending| summary.failures.iter().filter(|trial| trial.ending() == ending).count() as u64;
+    let cause = if counters.any(|counter| counter > COUNTER_MAX) {
+        "a counter is implausibly large"
+    } else if summary.stories.values().map(|(runs, _)| runs).sum::<u64>() != seeds + regressions {
+        "the runs of its scenarios do not add up to its seeds"
+    } else if [Ending::Violation, Ending::Liveness, Ending::Crash, Ending::Holds].map(listed)
+        != [violations, liveness_failures, crashes, 0]
+        || summary.stories.values().map(|(_, failed)| failed).sum::<u64>() != summary.failures.len() as u64
+    {
+        "its failure counts do not match its list of failures"
+    } else if summary.published > summary.messages {
+        "it counts more publishes than messages"
+    } else {
+        return Ok(());
+    };
+    Err(format!("is damaged: {cause}"))
+}
