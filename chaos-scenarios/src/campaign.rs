@@ -17,7 +17,7 @@ pub use summary::Summary;
 use crate::stories::{self, Story};
 use crate::trial::{self, Ending, Trial};
 use crate::{regressions, situations};
-use sans_io_sim::parts::parallel::in_order;
+use sans_io_sim::search::in_order;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One run to be made.

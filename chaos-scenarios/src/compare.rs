@@ -15,7 +15,7 @@ pub use page::{markdown, page, table};
 
 use crate::architectures::{self, Architecture};
 use crate::trial;
-use sans_io_sim::parts::parallel::in_order;
+use sans_io_sim::search::in_order;
 use scene::Work;
 pub(crate) use scene::strike;
 use serde::{Deserialize, Serialize};

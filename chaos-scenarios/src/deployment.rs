@@ -14,7 +14,7 @@ pub use plot::plot;
 
 use crate::architectures::{self, Architecture};
 use crate::compare::Percentiles;
-use sans_io_sim::parts::parallel::in_order;
+use sans_io_sim::search::in_order;
 use serde::{Deserialize, Serialize};
 use sim::{Production, RunOptions};
 use tally::Tally;

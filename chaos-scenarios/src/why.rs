@@ -5,7 +5,7 @@ use crate::case::Case;
 use crate::trial::{self, Cause};
 use broker_core::internal::base::rng::mix;
 use broker_core::time::Instant;
-use sans_io_sim::parts::parallel::in_order;
+use sans_io_sim::search::in_order;
 use sim::RunOptions;
 
 /// How often a run fails for the same cause if chance falls out differently from a moment on.

@@ -5,6 +5,7 @@
 //! does. The client's conduct decides how it does it.
 
 mod connection;
+mod context;
 mod inbound;
 mod outbound;
 mod presence;
@@ -17,49 +18,15 @@ pub(crate) use store::Store;
 
 use crate::history::{ClientNo, Closer, Publish, Tag, What};
 use crate::scenario::{Action, CleanStart, ClientSpec, Milestone, Scenario, Span, StepId};
-use crate::stage::Stage;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::time::{Duration, Instant};
-use bytes::Bytes;
+use broker_core::time::Instant;
 use bytestring::ByteString;
 use connection::OpenConnection;
+pub(crate) use context::{ClientContext, ClientFaults, Command, Traffic};
 use request::{Kind, Request};
-use sans_io_sim::parts::dice::Dice;
+use sans_io_sim::rng::RngStream;
 use std::collections::{BTreeMap, VecDeque};
 use workload::Work;
-
-/// What a client asks of the world, or tells it.
-#[derive(Debug)]
-pub(crate) enum Ask {
-    /// Open a connection.
-    Open(ConnId),
-    /// Write to a connection.
-    Write(ConnId, Bytes),
-    /// Close a connection. The flag tells whether the close is orderly.
-    Close(ConnId, bool),
-    /// A step reached a milestone.
-    Reached(StepId, Milestone),
-    /// A PUBLISH was received. This is the number that the client has received so far.
-    Received(u32),
-}
-
-/// The combined effect of the active faults on a client.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Mood {
-    /// The client is suspended.
-    pub(crate) stalled: bool,
-    /// How much later the client answers.
-    pub(crate) late: Duration,
-    /// The client does not answer.
-    pub(crate) mute: bool,
-}
-
-/// What a client works with, besides its own state.
-pub(crate) struct Desk<'a> {
-    pub(crate) stage: &'a mut Stage,
-    pub(crate) store: &'a mut Store,
-    pub(crate) asks: &'a mut Vec<Ask>,
-}
 
 /// One client.
 #[derive(Debug)]
@@ -68,8 +35,8 @@ pub(crate) struct Client {
     spec: ClientSpec,
     /// Whether the client belongs to another user than the other clients with its identifier.
     stranger: bool,
-    dice: Dice,
-    mood: Mood,
+    rng: RngStream,
+    faults: ClientFaults,
     /// The client's process runs.
     up: bool,
     /// The client wants to be connected.
@@ -105,8 +72,8 @@ impl Client {
         let work = spec.workload.clone().map(Work::new);
         Client {
             number,
-            dice: Dice::new(scenario.seed, &format!("client {number}")),
-            mood: Mood::default(),
+            rng: RngStream::new(scenario.seed, &format!("client {number}")),
+            faults: ClientFaults::default(),
             up: true,
             wanted: spec.connect_at.is_some(),
             healed: false,
@@ -131,12 +98,12 @@ impl Client {
 
     /// How many random numbers the client has drawn, for the trace.
     pub(crate) fn draws(&self) -> u64 {
-        self.dice.draws()
+        self.rng.draws()
     }
 
-    /// See [`Dice::reseed`].
+    /// See [`RngStream::reseed`].
     pub(crate) fn reseed(&mut self, seed: u64) {
-        self.dice.reseed(seed);
+        self.rng.reseed(seed);
     }
 
     /// The node where the client is connected, or was connected last.
@@ -146,11 +113,11 @@ impl Client {
 
     /// When the client wants to be called next.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        if !self.up || self.mood.stalled {
+        if !self.up || self.faults.stalled {
             return None;
         }
         let connection = self.connection.as_ref();
-        let answers = if self.mood.mute { None } else { connection.and_then(OpenConnection::answer_due) };
+        let answers = if self.faults.mute { None } else { connection.and_then(OpenConnection::answer_due) };
         let patience = connection.and_then(OpenConnection::gives_up_at);
         let ping = connection.and_then(OpenConnection::ping_at);
         let reconnect = if self.connection.is_none() { self.reconnect_at } else { None };
@@ -159,122 +126,122 @@ impl Client {
     }
 
     /// Does everything that is due.
-    pub(crate) fn on_time(&mut self, desk: &mut Desk<'_>) {
-        if !self.up || self.mood.stalled {
+    pub(crate) fn on_time(&mut self, cx: &mut ClientContext<'_>) {
+        if !self.up || self.faults.stalled {
             return;
         }
-        let now = desk.stage.now();
+        let now = cx.now();
         if self.connection.is_none() && self.reconnect_at.is_some_and(|at| at <= now) {
-            self.connect(desk, None, None, None);
+            self.connect(cx, None, None, None);
         }
-        self.send_answers(desk);
+        self.send_answers(cx);
         if let Some(connection) = &self.connection {
             if connection.gives_up_at().is_some_and(|at| at <= now) {
-                self.lose(desk, false, Closer::Client);
+                self.lose(cx, false, Closer::Client);
             } else if connection.ping_at().is_some_and(|at| at <= now) {
-                self.ping(desk);
+                self.ping(cx);
             }
         }
         if !self.healed {
-            self.work(desk);
+            self.work(cx);
         }
     }
 
     /// Does one step of a script.
-    pub(crate) fn act(&mut self, desk: &mut Desk<'_>, step: StepId, action: &Action) {
+    pub(crate) fn act(&mut self, cx: &mut ClientContext<'_>, step: StepId, action: &Action) {
         if !self.up {
             return;
         }
         match action {
             Action::Connect { clean_start, node } => {
                 self.wanted = true;
-                self.connect(desk, *clean_start, *node, Some(step));
+                self.connect(cx, *clean_start, *node, Some(step));
             }
-            Action::Publish(spec) => self.publish(desk, spec, Some(step)),
+            Action::Publish(spec) => self.publish(cx, spec, Some(step)),
             Action::Subscribe { filters, subscription_id } => {
                 let kind = Kind::subscribe(self.spec.version, filters, *subscription_id);
-                self.request(desk, Request { kind, step: Some(step) });
+                self.request(cx, Request { kind, step: Some(step) });
             }
             Action::Unsubscribe { filters } => {
                 let filters = filters.iter().map(|filter| filter.as_str().into()).collect();
-                self.request(desk, Request { kind: Kind::Unsubscribe { filters }, step: Some(step) });
+                self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: Some(step) });
             }
             Action::Disconnect(disconnect) => {
-                self.leave(desk, Some(*disconnect));
-                desk.reached(Some(step), Milestone::Done);
+                self.leave(cx, Some(*disconnect));
+                cx.reached(Some(step), Milestone::Done);
             }
             Action::Drop => {
-                self.leave(desk, None);
-                desk.reached(Some(step), Milestone::Done);
+                self.leave(cx, None);
+                cx.reached(Some(step), Milestone::Done);
             }
             Action::Ping => {
-                self.ping(desk);
-                desk.reached(Some(step), Milestone::Done);
+                self.ping(cx);
+                cx.reached(Some(step), Milestone::Done);
             }
             Action::Misdeed(misdeed) => {
-                self.misbehave(desk, misdeed);
-                desk.reached(Some(step), Milestone::Done);
+                self.misbehave(cx, misdeed);
+                cx.reached(Some(step), Milestone::Done);
             }
         }
     }
 
     /// The client's process dies.
-    pub(crate) fn crash(&mut self, desk: &mut Desk<'_>) {
+    pub(crate) fn crash(&mut self, cx: &mut ClientContext<'_>) {
         if !self.up {
             return;
         }
         self.up = false;
         // If another client has taken the session over, that client keeps it.
-        let keeps_session = self.spec.keeps_session() || !self.owned_last(desk.store);
+        let keeps_session = self.spec.keeps_session() || !self.owned_last(cx.store);
         if self.connection.is_some() {
-            self.lose(desk, false, Closer::Network);
+            self.lose(cx, false, Closer::Network);
         }
         for (conn, _) in std::mem::take(&mut self.old) {
-            desk.asks.push(Ask::Close(conn, false));
-            desk.stage.record(What::Closed { client: self.number, conn, by: Closer::Network });
+            cx.commands.push(Command::Close(conn, false));
+            cx.record(What::Closed { client: self.number, conn, by: Closer::Network });
         }
         self.pending.clear();
         self.requests.clear();
         if !keeps_session {
-            desk.store.discard();
-            desk.store.must_start_clean = true;
+            cx.store.discard();
+            cx.store.must_start_clean = true;
         }
-        desk.stage.record(What::ClientDown { client: self.number, keeps_session });
+        cx.record(What::ClientDown { client: self.number, keeps_session });
     }
 
     /// The client's process runs again.
-    pub(crate) fn restart(&mut self, desk: &mut Desk<'_>) {
+    pub(crate) fn restart(&mut self, cx: &mut ClientContext<'_>) {
         if self.up {
             return;
         }
         self.up = true;
-        desk.stage.record(What::ClientUp { client: self.number });
+        cx.record(What::ClientUp { client: self.number });
         if self.wanted {
-            self.reconnect_at = Some(desk.stage.now());
+            self.reconnect_at = Some(cx.now());
         }
     }
 
     /// The effect of the active faults changes.
-    pub(crate) fn set_mood(&mut self, mood: Mood) {
-        self.mood = mood;
+    pub(crate) fn set_faults(&mut self, faults: ClientFaults) {
+        self.faults = faults;
     }
 
     /// Everything heals. The client starts no new work, and behaves well. One client for each store
     /// is the keeper: it connects and stays connected.
-    pub(crate) fn heal(&mut self, desk: &mut Desk<'_>, keeper: bool) {
+    pub(crate) fn heal(&mut self, cx: &mut ClientContext<'_>, keeper: bool) {
         self.healed = true;
         self.spec.conduct.refuse_percent = 0;
         self.spec.conduct.double_pubrel_percent = 0;
         self.spec.conduct.ack_ms = Span::exactly(0);
         self.spec.clean_start = CleanStart::Never;
         if keeper && (self.wanted || (self.connects > 0 && self.spec.keeps_session())) {
-            if !self.owns(desk.store) {
+            if !self.owns(cx.store) {
                 // Another client had taken the session over, and has disconnected since.
-                self.lose(desk, false, Closer::Client);
+                self.lose(cx, false, Closer::Client);
             }
             self.wanted = true;
             self.attempts = 0;
-            self.reconnect_at = Some(desk.stage.now());
+            self.reconnect_at = Some(cx.now());
         } else {
             self.wanted = false;
             self.reconnect_at = None;
@@ -303,13 +270,13 @@ impl Client {
     }
 
     /// The other end closed a connection, or the connection broke.
-    pub(crate) fn on_end(&mut self, desk: &mut Desk<'_>, conn: ConnId, by: Closer) {
+    pub(crate) fn on_end(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, by: Closer) {
         if self.old.remove(&conn).is_some() {
-            desk.stage.record(What::Closed { client: self.number, conn, by });
+            cx.record(What::Closed { client: self.number, conn, by });
             return;
         }
         if self.connection.as_ref().is_some_and(|connection| connection.conn == conn) {
-            self.lose(desk, true, by);
+            self.lose(cx, true, by);
         }
     }
 
@@ -320,11 +287,11 @@ impl Client {
     }
 }
 
-impl Desk<'_> {
+impl ClientContext<'_> {
     /// A step reached a milestone.
     fn reached(&mut self, step: Option<StepId>, milestone: Milestone) {
         if let Some(step) = step {
-            self.asks.push(Ask::Reached(step, milestone));
+            self.commands.push(Command::Reached(step, milestone));
         }
     }
 }

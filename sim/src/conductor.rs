@@ -13,24 +13,42 @@
 //!     └────────────── Cue: open, write, close, faults ◄──┘
 //! ```
 
-use crate::active::Active;
-use crate::client::{Ask, Client, Desk};
-use crate::crowd::Crowd;
-use crate::history::{ClientNo, Closer, FaultId, What};
-pub use crate::link::Weather;
-use crate::moment;
-pub use crate::node::Ground;
-pub use crate::packet_loss::retransmission_delay;
+use crate::clients::{Clients, Transport};
+use crate::cluster_view::ClusterView;
+use crate::context::{CoreTime, SimContext, SimEvent};
+use crate::history::{ClientNo, Closer, What};
 use crate::run::Outcome;
 use crate::scenario::{FaultKind, Scenario};
-use crate::stage::{Happening, Stage};
+use crate::time;
+use crate::world_config::{engine_fault, engine_node, fault_kind, world_config};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::time::Instant;
+use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-pub use sans_io_sim::parts::link::PeerWeather;
-use sans_io_sim::parts::trace::Trace;
+use sans_io_sim::fault::FaultId;
+pub use sans_io_sim::fault::{LinkFaults, NodeFaults};
+/// The former names of [`LinkFaults`] and [`NodeFaults`].
+#[doc(hidden)]
+pub use sans_io_sim::fault::{LinkFaults as PeerWeather, NodeFaults as Ground};
+use sans_io_sim::world::{Due, FaultPhase};
 use std::collections::BTreeMap;
+
+/// The combined effect of the active faults on the network between one client and its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Weather {
+    /// The extra latency in each direction.
+    pub extra: Duration,
+    /// The maximum size of a segment in bytes.
+    pub fragment: Option<u32>,
+    /// Data for the broker is held back.
+    pub stalled_to_broker: bool,
+    /// Data for the client is held back.
+    pub stalled_to_client: bool,
+    /// The number of bytes that the client reads every 10 ms.
+    pub sip_bytes: Option<u32>,
+    /// New connections get no response.
+    pub black_hole: bool,
+}
 
 /// An instruction to the engine.
 #[derive(Clone, Debug)]
@@ -70,42 +88,34 @@ pub enum Cue {
     Heal,
 }
 
-/// Conducts a scenario.
+/// Runs the clients and the fault schedule of a scenario for an external engine.
 #[derive(Debug)]
 pub struct Conductor {
     scenario: Scenario,
-    stage: Stage,
-    crowd: Crowd,
-    active: Active,
-    /// The client of each connection.
+    context: SimContext,
+    clients: Clients,
+    view: ClusterView,
+    /// The active faults. A fault of a leader is resolved to the node that led when it started.
+    active: BTreeMap<FaultId, FaultKind>,
+    /// The client of each open connection.
     conns: BTreeMap<ConnId, ClientNo>,
-    healed: bool,
     over: bool,
-    asks: Vec<Ask>,
 }
 
 impl Conductor {
-    /// Begins `scenario` at [`Instant::ZERO`]. With `events`, the events of the trace are kept.
+    /// Starts `scenario` at [`Instant::ZERO`]. With `events`, the events of the trace are kept.
     ///
     /// # Panics
-    /// If the scenario refers to a client that it does not have.
+    /// If the scenario refers to a client or a node that it does not have.
     pub fn new(scenario: Scenario, events: bool) -> Self {
-        let mut stage = Stage::new(Trace::new(events));
-        let mut crowd = Crowd::new(&scenario, &mut stage);
-        stage.schedule_faults(&scenario);
-        for number in crowd.numbers() {
-            crowd.plan_timer(&mut stage, number);
-        }
-        Conductor {
-            active: Active::new(&scenario),
-            scenario,
-            stage,
-            crowd,
-            conns: BTreeMap::new(),
-            healed: false,
-            over: false,
-            asks: Vec::new(),
-        }
+        let mut config = world_config(&scenario);
+        config.keep_trace = events;
+        let mut context = SimContext::new(&config);
+        let mut clients = Clients::new(&scenario, &mut context);
+        context.schedule_faults();
+        clients.begin(&mut context);
+        let (view, active, conns) = (ClusterView::default(), BTreeMap::new(), BTreeMap::new());
+        Conductor { scenario, context, clients, view, active, conns, over: false }
     }
 
     /// The scenario.
@@ -113,193 +123,152 @@ impl Conductor {
         &self.scenario
     }
 
-    /// When [`Conductor::advance`] has something to do next.
+    /// The time at which [`Conductor::advance`] next has work.
     pub fn next_at(&self) -> Option<Instant> {
-        self.stage.agenda.next_at().map(moment::of_core)
+        self.context.next_at().map(time::to_core)
     }
 
-    /// Whether the run is over: all clients are at rest after the heal, or the time is up.
+    /// Whether the run is over: it is quiescent after the heal, or its time is up.
     pub fn is_over(&self) -> bool {
         self.over
     }
 
-    /// Does all that is due by `now`.
+    /// Does the work that is due by `now`.
     pub fn advance(&mut self, now: Instant, cues: &mut Vec<Cue>) {
-        self.stage.pass(now);
-        self.over |= self.stage.now() >= self.scenario.phases.end_at();
+        self.context.advance_to(time::to_engine(now));
+        self.over |= self.context.core_now() >= self.scenario.phases.end_at();
         while !self.over {
-            let Some(happening) = self.stage.agenda.take_due() else { return };
-            self.happen(happening, cues);
+            let due = self.context.poll(|id, _| {
+                let kind = self.view.resolve(fault_kind(&self.scenario, id));
+                engine_fault(&self.scenario, self.active.entry(id).insert_entry(kind).get())
+            });
+            let Some(due) = due else { return };
+            self.handle(due, cues);
         }
     }
 
-    /// Bytes arrived on a client's connection.
+    /// Reports bytes that have arrived on a client's connection.
     pub fn received(&mut self, now: Instant, conn: ConnId, bytes: &[u8], cues: &mut Vec<Cue>) {
-        self.stage.pass(now);
-        self.stage.note("received", &[conn.0], bytes);
+        self.context.advance_to(time::to_engine(now));
+        self.context.trace("received", &[conn.0], bytes);
         if let Some(client) = self.conns.get(&conn).copied() {
-            self.with_client(client, cues, |client, desk| client.on_bytes(desk, conn, bytes));
+            let transport = &mut CueTransport { context: &mut self.context, conns: &mut self.conns, cues };
+            self.clients.on_bytes(transport, client, conn, bytes);
         }
     }
 
-    /// A client's connection ended, or could not be opened.
+    /// Reports that a client's connection has ended, or could not be opened.
     pub fn ended(&mut self, now: Instant, conn: ConnId, by: Closer, cues: &mut Vec<Cue>) {
-        self.stage.pass(now);
-        self.stage.note("ended", &[conn.0, by as u64], b"");
+        self.context.advance_to(time::to_engine(now));
+        self.context.trace("ended", &[conn.0, by as u64], b"");
         if let Some(client) = self.conns.remove(&conn) {
-            self.with_client(client, cues, |client, desk| client.on_end(desk, conn, by));
+            let transport = &mut CueTransport { context: &mut self.context, conns: &mut self.conns, cues };
+            self.clients.on_closed(transport, client, conn, by);
         }
     }
 
-    /// Something happened to a node.
+    /// Records an event of a node.
     pub fn record(&mut self, now: Instant, what: What) {
-        self.stage.pass(now);
+        self.context.advance_to(time::to_engine(now));
         if let What::Broker { node, event: Event::Leading { shard, .. } } = &what {
-            self.stage.leaders.insert(*shard, *node);
+            self.view.leaders.insert(*shard, *node);
         }
-        self.stage.note("node", &[], format!("{what:?}").as_bytes());
-        self.stage.record(what);
+        self.context.trace("node", &[], format!("{what:?}").as_bytes());
+        self.context.record(what);
     }
 
-    /// The present state of the network between `client` and its node.
+    /// The effect of the active faults on the network between `client` and its node.
     pub fn weather(&self, client: ClientNo) -> Weather {
-        self.active.weather(client)
+        let path = self.context.faults().path_faults(client.index());
+        Weather {
+            extra: path.extra,
+            fragment: path.fragment_bytes,
+            stalled_to_broker: path.stalled_to_server,
+            stalled_to_client: path.stalled_to_client,
+            sip_bytes: path.read_bytes,
+            black_hole: path.black_hole,
+        }
     }
 
-    /// The present state of the network from one node to another.
-    pub fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
-        self.active.peer_weather(from, to)
+    /// The effect of the active faults on the network from one node to another.
+    pub fn peer_weather(&self, from: NodeId, to: NodeId) -> LinkFaults {
+        self.context.faults().link_faults(engine_node(&self.scenario, from), engine_node(&self.scenario, to))
     }
 
-    /// The share of the packets from one node to another that is lost now, in percent. The engine
-    /// applies it to each connection: see [`retransmission_delay`].
+    /// The share of the packets from one node to another that is lost now, in percent. The engine applies
+    /// it to each connection: see [`sans_io_sim::fault::retransmission_delay`].
     pub fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
-        self.active.packet_loss(from, to)
+        self.context.faults().packet_loss(engine_node(&self.scenario, from), engine_node(&self.scenario, to))
     }
 
-    /// The present effect of the active faults on a node.
-    pub fn ground(&self, node: NodeId) -> Ground {
-        self.active.ground(node)
+    /// The effect of the active faults on a node.
+    pub fn ground(&self, node: NodeId) -> NodeFaults {
+        self.context.faults().node_faults(engine_node(&self.scenario, node))
     }
 
     /// Whether the disk of a node is full now.
     pub fn is_full(&self, node: NodeId) -> bool {
-        self.active.is_full(node)
+        self.context.faults().is_full(engine_node(&self.scenario, node))
     }
 
-    /// Ends the run. `crash` is the error message if the program under test broke off.
+    /// Ends the run. `crash` is the error message if the program under test failed.
     pub fn finish(mut self, crash: Option<String>) -> Outcome {
-        let restless = self.crowd.restless().collect();
-        self.stage.record(What::End { restless });
-        Outcome::of(self.stage, crash)
+        self.context.record(What::End { restless: self.clients.unfinished().collect() });
+        Outcome::from_engine(&self.scenario, self.context.finish(), crash)
     }
 
-    fn happen(&mut self, happening: Happening, cues: &mut Vec<Cue>) {
-        match happening {
-            Happening::ClientTimer(client) => {
-                self.crowd.timer_fired(client, self.stage.now());
-                self.with_client(client, cues, |client, desk| client.on_time(desk));
+    fn handle(&mut self, due: Due<SimEvent>, cues: &mut Vec<Cue>) {
+        let transport = &mut CueTransport { context: &mut self.context, conns: &mut self.conns, cues };
+        match due {
+            Due::Event(SimEvent::Client(event)) => self.clients.handle(transport, &self.scenario, event),
+            Due::Event(SimEvent::QuiescenceCheck) => {
+                self.over = self.clients.check_quiescence(transport.context, &self.scenario, &self.view);
             }
-            Happening::Step(step) => {
-                let step = self.scenario.steps.iter().find(|one| one.id == step).filter(|_| !self.healed);
-                if let Some(step) = step.cloned() {
-                    self.with_client(step.client, cues, |client, desk| {
-                        client.act(desk, step.id, &step.action);
-                    });
+            Due::Fault(id, FaultPhase::Ended) => {
+                let kind = self.active.remove(&id).expect("a fault starts before it ends");
+                transport.cues.push(Cue::End(kind.clone()));
+                self.clients.on_fault(transport, id, &kind, FaultPhase::Ended);
+            }
+            Due::Fault(id, phase) => {
+                let kind = &self.active[&id];
+                if phase == FaultPhase::Started {
+                    transport.cues.push(Cue::Begin(kind.clone()));
+                    self.clients.on_fault(transport, id, kind, phase);
                 }
+                transport.cues.extend(kind.resets().map(|(a, b)| Cue::ResetPeers(a, b)));
             }
-            Happening::FaultStart(fault) => self.fault_start(fault, cues),
-            Happening::FaultEnd(fault) => self.fault_end(fault, cues),
-            Happening::Flap(fault) => self.flap(fault, cues),
-            Happening::Heal => self.heal(cues),
-            Happening::RestCheck if self.crowd.has_come_to_rest(&self.stage, &self.scenario) => {
-                self.over = true;
+            Due::Healed => {
+                transport.cues.push(Cue::Heal);
+                self.clients.on_healed(transport);
             }
-            Happening::RestCheck => self.stage.plan_rest_check(),
-            other => unreachable!("{other:?} is the simulator's own"),
+            other => unreachable!("{other:?} is scheduled only for simulated nodes"),
         }
     }
+}
 
-    fn with_client(
-        &mut self,
-        number: ClientNo,
-        cues: &mut Vec<Cue>,
-        action: impl FnOnce(&mut Client, &mut Desk<'_>),
-    ) {
-        let mut asks = std::mem::take(&mut self.asks);
-        self.crowd.with(&mut self.stage, number, &mut asks, action);
-        for ask in asks.drain(..) {
-            match ask {
-                Ask::Open(conn) => {
-                    self.conns.insert(conn, number);
-                    cues.push(Cue::Open { conn, client: number, node: self.crowd.node_of(number) });
-                }
-                Ask::Write(conn, bytes) => cues.push(Cue::Write { conn, bytes }),
-                Ask::Close(conn, in_order) => {
-                    self.conns.remove(&conn);
-                    cues.push(Cue::Close { conn, in_order });
-                }
-                Ask::Reached(step, milestone) => self.crowd.reached(&mut self.stage, step, milestone),
-                Ask::Received(count) => self.crowd.received(&mut self.stage, number, count),
-            }
-        }
-        self.asks = asks;
-        self.crowd.plan_timer(&mut self.stage, number);
+/// Turns the clients' socket calls into cues.
+struct CueTransport<'a> {
+    context: &'a mut SimContext,
+    conns: &'a mut BTreeMap<ConnId, ClientNo>,
+    cues: &'a mut Vec<Cue>,
+}
+
+impl Transport for CueTransport<'_> {
+    fn context(&mut self) -> &mut SimContext {
+        self.context
     }
 
-    fn fault_start(&mut self, id: FaultId, cues: &mut Vec<Cue>) {
-        let begun = (!self.healed).then(|| self.active.begin(&mut self.stage, &self.scenario, id));
-        let Some(kind) = begun.flatten() else { return };
-        self.apply(&kind);
-        cues.push(Cue::Begin(kind.clone()));
-        if let FaultKind::ClientCrash { client } = kind {
-            self.with_client(client, cues, |client, desk| client.crash(desk));
-        }
-        cues.extend(kind.resets().map(|(a, b)| Cue::ResetPeers(a, b)));
+    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+        self.conns.insert(conn, client);
+        self.cues.push(Cue::Open { conn, client, node });
     }
 
-    fn fault_end(&mut self, id: FaultId, cues: &mut Vec<Cue>) {
-        let Some(kind) = self.active.end(&mut self.stage, id) else {
-            return;
-        };
-        self.apply(&kind);
-        let client = kind.client().filter(|client| !self.active.keeps_down(*client));
-        cues.push(Cue::End(kind));
-        if let Some(client) = client {
-            self.with_client(client, cues, |client, desk| client.restart(desk));
-        }
+    fn write(&mut self, conn: ConnId, bytes: Bytes) {
+        self.cues.push(Cue::Write { conn, bytes });
     }
 
-    /// A flapping link is cut or restored.
-    fn flap(&mut self, id: FaultId, cues: &mut Vec<Cue>) {
-        let kind = self.active.get(id).cloned();
-        if self.active.flap(&mut self.stage, id) == Some(true) {
-            cues.extend(kind.and_then(|kind| kind.resets()).map(|(a, b)| Cue::ResetPeers(a, b)));
-        }
-    }
-
-    /// Updates the effect of the active faults on a client.
-    fn apply(&mut self, kind: &FaultKind) {
-        if let Some(client) = kind.client() {
-            self.crowd.set_mood(client, self.active.mood(client));
-            self.crowd.plan_timer(&mut self.stage, client);
-        }
-    }
-
-    fn heal(&mut self, cues: &mut Vec<Cue>) {
-        self.healed = true;
-        for fault in self.active.names() {
-            self.fault_end(fault, cues);
-        }
-        self.stage.heal();
-        cues.push(Cue::Heal);
-        for number in self.crowd.numbers() {
-            let keeper = self.crowd.keeper(number) == number;
-            self.with_client(number, cues, |client, desk| {
-                client.restart(desk);
-                client.heal(desk, keeper);
-            });
-        }
-        self.stage.watch_for_rest();
+    fn close(&mut self, conn: ConnId, orderly: bool) {
+        self.conns.remove(&conn);
+        self.cues.push(Cue::Close { conn, in_order: orderly });
     }
 }

@@ -1,6 +1,5 @@
-//! The deterministic simulator of the broker. It runs the real core in a world of virtual time,
-//! faulty disks and faulty links. What such a world needs for any state machine is in
-//! [`sans_io_sim`]. Here is what belongs to MQTT: clients, packets, sessions, access lists.
+//! Simulates the broker. The engine, [`sans_io_sim::world`], supplies time, hosts, the network and fault
+//! injection. This crate adds the MQTT side: the driver of the broker core, the clients, and scenarios.
 //!
 //! A [`scenario::Scenario`] is data. [`run`] turns it into a [`history::History`], and checkers
 //! read only that history. A run depends on nothing but its scenario: the same scenario gives the
@@ -26,25 +25,27 @@
 //! assert_eq!(outcome.trace, sim::run(&scenario, &Production, RunOptions::default()).trace);
 //! ```
 
-mod active;
 mod client;
+mod clients;
+mod cluster_view;
 mod compat;
 pub mod conductor;
-mod crowd;
+mod context;
 pub mod disk;
 pub mod history;
-mod link;
-mod moment;
 mod node;
-mod packet_loss;
+mod opener;
+mod operator;
 mod run;
 pub mod scenario;
 mod script;
-mod stage;
+mod system;
+mod time;
 mod trace;
-mod world;
+mod world_config;
 
-pub use run::{Opener, Outcome, Production, RunOptions, Stats, run};
-pub use sans_io_sim::parts::panics;
-pub use sans_io_sim::parts::trace::TraceHash;
+pub use opener::{Opener, Production};
+pub use run::{Outcome, RunOptions, Stats, run};
+pub use sans_io_sim::panics;
+pub use sans_io_sim::world::TraceHash;
 pub use trace::TraceEvent;

@@ -1,97 +1,17 @@
 //! Running a scenario.
 
-use crate::history::{History, Packet, What};
+use crate::history::{FaultId, History, NodeDown, Packet, Record, What};
+use crate::opener::Opener;
 use crate::scenario::Scenario;
-use crate::stage::Stage;
+use crate::system::BrokerSystem;
+use crate::time;
 use crate::trace::TraceEvent;
-use crate::world::World;
+use crate::world_config::world_config;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use broker_core::wal::Recovered;
-use broker_core::{Broker, FeatureLevel, Federation, Setup};
-use sans_io_sim::parts::trace::TraceHash;
+use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
+use sans_io_sim::{Node, StopReason};
 use std::collections::BTreeMap;
-
-/// Opens the core of a node. The core is the production one, or one with a planted mistake.
-pub trait Opener {
-    /// Opens a core.
-    ///
-    /// # Errors
-    /// Why the core cannot continue from the recovered data, in words.
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String>;
-
-    /// Opens a core as a program would whose newest level is `program`. An opener that knows no
-    /// levels ignores `program`.
-    ///
-    /// # Errors
-    /// As [`Opener::open`].
-    fn open_as(
-        &self,
-        program: FeatureLevel,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let _ = program;
-        self.open(setup, recovered, now)
-    }
-
-    /// Opens a core that is part of a federation.
-    ///
-    /// # Errors
-    /// As [`Opener::open`]. The default implementation reports that the core knows no federation.
-    fn open_federated(
-        &self,
-        federation: Federation,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let _ = (federation, setup, recovered, now);
-        Err("it knows no federation".to_owned())
-    }
-}
-
-impl<F> Opener for F
-where
-    F: Fn(Setup, Recovered, Instant) -> Result<Box<dyn Broker>, String>,
-{
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self(setup, recovered, now)
-    }
-}
-
-/// Opens the production core.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Production;
-
-impl Opener for Production {
-    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
-        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
-    }
-
-    fn open_as(
-        &self,
-        program: FeatureLevel,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let broker = broker_core::broker::open_as(program, setup, recovered, now);
-        Ok(Box::new(broker.map_err(|error| error.to_string())?))
-    }
-
-    fn open_federated(
-        &self,
-        federation: Federation,
-        setup: Setup,
-        recovered: Recovered,
-        now: Instant,
-    ) -> Result<Box<dyn Broker>, String> {
-        let broker = broker_core::broker::open_federated(federation, setup, recovered, now);
-        Ok(Box::new(broker.map_err(|error| error.to_string())?))
-    }
-}
 
 /// The options of a run.
 #[derive(Clone, Copy, Debug)]
@@ -155,12 +75,13 @@ pub struct Stats {
 }
 
 impl Outcome {
-    /// The outcome of what has happened on `stage`.
-    pub(crate) fn of(stage: Stage, crash: Option<String>) -> Self {
-        let (frames, frame_bytes) = stage.frames;
-        let (events, simulated_ms) = (stage.trace.count(), stage.now().as_millis());
-        let mut stats = Stats { events, simulated_ms, frames, frame_bytes, ..Stats::default() };
-        for record in &stage.history.records {
+    /// Converts the engine's result into the released types.
+    pub(crate) fn from_engine(scenario: &Scenario, run: Run<What>, crash: Option<String>) -> Self {
+        let records: Vec<Record> =
+            run.history.into_iter().filter_map(|entry| to_record(scenario, entry)).collect();
+        let mut stats =
+            Stats { events: run.trace_len, simulated_ms: run.end.as_millis(), ..Stats::default() };
+        for record in &records {
             match &record.what {
                 What::Opened { .. } => stats.connections += 1,
                 What::Sent { packet: Packet::Publish(_), .. } => stats.published += 1,
@@ -168,10 +89,44 @@ impl Outcome {
                 _ => {}
             }
         }
-        let (trace, events) = stage.trace.finish();
-        let events = events.map(|events| events.into_iter().map(TraceEvent::from).collect());
-        Outcome { history: stage.history, trace, events, states: BTreeMap::new(), stats, crash }
+        let events = run.trace.map(|events| events.into_iter().map(TraceEvent::from).collect());
+        Outcome {
+            history: History { records },
+            trace: run.hash,
+            events,
+            states: BTreeMap::new(),
+            stats,
+            crash,
+        }
     }
+}
+
+/// Converts an entry of the engine's history. Returns `None` if [`What`] has no variant for it.
+fn to_record(scenario: &Scenario, entry: Entry<What>) -> Option<Record> {
+    let id = |node: Node| scenario.topology.nodes[node.0].node;
+    let what = match entry.event {
+        HistoryEvent::System(what) => what,
+        HistoryEvent::NodeUp(node) => What::NodeUp { node: id(node) },
+        HistoryEvent::NodeDown(node, reason) => {
+            let why = match reason {
+                StopReason::Killed => NodeDown::Killed,
+                StopReason::PowerLost => NodeDown::PowerLost,
+                StopReason::Halted(error) => NodeDown::DiskFailed(error),
+                StopReason::Panicked(message) => NodeDown::Panicked(message),
+                StopReason::Stopped => NodeDown::Stopped,
+                other => unreachable!("a broker process does not end with {other:?}"),
+            };
+            What::NodeDown { node: id(node), why }
+        }
+        HistoryEvent::NodeRefused(node, why) => What::NodeRefused { node: id(node), why },
+        HistoryEvent::LinkUp(node, peer) => What::PeerUp { node: id(node), peer: id(peer) },
+        HistoryEvent::LinkDown(node, peer) => What::PeerDown { node: id(node), peer: id(peer) },
+        HistoryEvent::FaultStarted(fault, _) => What::FaultStarted { fault: FaultId(fault.0) },
+        HistoryEvent::FaultEnded(fault) => What::FaultEnded { fault: FaultId(fault.0) },
+        HistoryEvent::Healed => What::Healed,
+        _ => return None,
+    };
+    Some(Record { at: time::to_core(entry.at), what })
 }
 
 /// Runs `scenario` on cores that `opener` opens. The same scenario always gives exactly the same
@@ -180,5 +135,24 @@ impl Outcome {
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
 pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Outcome {
-    World::new(scenario, opener, options).run()
+    let mut config = world_config(scenario);
+    config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
+    config.reseed = options.reseed.map(|(at, seed)| (time::to_engine(at), seed));
+    (config.keep_trace, config.trace_events_max) = (options.events, options.events_max);
+    let mut world = World::new(config);
+    let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
+    let crash = match world.run(&mut system) {
+        Ending::Panic(_, message) => Some(message),
+        Ending::Livelock => {
+            Some("time does not pass: the broker and its driver keep each other busy".to_owned())
+        }
+        _ => None,
+    };
+    world.context.record(What::End { restless: system.unfinished_clients() });
+    let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
+    (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);
+    if options.states {
+        outcome.states = system.states();
+    }
+    outcome
 }

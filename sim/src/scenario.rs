@@ -11,7 +11,10 @@ mod step;
 
 pub use client::{Backoff, CleanStart, ClientSpec, Conduct, Roams, Span, Weights, WillSpec, Workload};
 pub use fault::{Direction, Fault, FaultKind};
-pub use sans_io_sim::parts::link::PeerRoads;
+pub use sans_io_sim::world::LinkConfig;
+/// The former name of [`LinkConfig`].
+#[doc(hidden)]
+pub use sans_io_sim::world::LinkConfig as PeerRoads;
 pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
 
 use crate::history::ClientNo;
@@ -74,7 +77,7 @@ pub struct Topology {
     /// The latency between clients and nodes in each direction. It is drawn for each chunk.
     pub latency_us: Span,
     /// The network between nodes.
-    pub peers: PeerRoads,
+    pub peers: LinkConfig,
 }
 
 /// One node.
@@ -205,7 +208,7 @@ impl Scenario {
         let topology = Topology {
             nodes: vec![NodeSpec::default()],
             latency_us: Span { min: 100, max: 1_000 },
-            peers: PeerRoads::default(),
+            peers: LinkConfig::default(),
         };
         Scenario {
             name: name.to_owned(),

@@ -1,8 +1,8 @@
 //! Schedules the steps of a scenario.
 
+use crate::context::{ClientEvent, CoreTime, SimContext, SimEvent};
 use crate::history::ClientNo;
 use crate::scenario::{Milestone, Scenario, Step, StepId, When};
-use crate::stage::{Happening, Stage};
 use broker_core::time::Duration;
 use std::collections::BTreeMap;
 
@@ -18,11 +18,11 @@ pub(crate) struct Script {
 
 impl Script {
     /// Schedules the steps that have a time. The others wait for their events.
-    pub(crate) fn begin(scenario: &Scenario, stage: &mut Stage) -> Self {
+    pub(crate) fn begin(scenario: &Scenario, context: &mut SimContext) -> Self {
         let mut script = Script::default();
         for step in &scenario.steps {
             match step.when {
-                When::At(at) => stage.schedule(at, Happening::Step(step.id)),
+                When::At(at) => context.schedule_at(at, SimEvent::Client(ClientEvent::Step(step.id))),
                 When::After { step: earlier, milestone, delay_ms } => {
                     let delay = Duration::from_millis(delay_ms);
                     script.after.entry((earlier, milestone)).or_default().push((step.id, delay));
@@ -37,13 +37,13 @@ impl Script {
     }
 
     /// A step reached a milestone.
-    pub(crate) fn reached(&mut self, stage: &mut Stage, step: StepId, milestone: Milestone) {
-        schedule(stage, self.after.remove(&(step, milestone)));
+    pub(crate) fn reached(&mut self, context: &mut SimContext, step: StepId, milestone: Milestone) {
+        schedule(context, self.after.remove(&(step, milestone)));
     }
 
     /// A client received its `count`-th PUBLISH.
-    pub(crate) fn received(&mut self, stage: &mut Stage, client: ClientNo, count: u32) {
-        schedule(stage, self.received.remove(&(client, count)));
+    pub(crate) fn received(&mut self, context: &mut SimContext, client: ClientNo, count: u32) {
+        schedule(context, self.received.remove(&(client, count)));
     }
 
     /// The step with this name.
@@ -55,8 +55,8 @@ impl Script {
     }
 }
 
-fn schedule(stage: &mut Stage, waiting: Option<Waiting>) {
+fn schedule(context: &mut SimContext, waiting: Option<Waiting>) {
     for (step, delay) in waiting.into_iter().flatten() {
-        stage.after(delay, Happening::Step(step));
+        context.schedule_in(delay, SimEvent::Client(ClientEvent::Step(step)));
     }
 }

@@ -1,6 +1,6 @@
 //! An event of the trace, in the core's time.
 
-use crate::moment;
+use crate::time;
 use broker_core::time::Instant;
 use std::fmt;
 
@@ -19,10 +19,10 @@ pub struct TraceEvent {
     pub hash: u64,
 }
 
-impl From<sans_io_sim::parts::trace::TraceEvent> for TraceEvent {
-    fn from(event: sans_io_sim::parts::trace::TraceEvent) -> Self {
-        let sans_io_sim::parts::trace::TraceEvent { at, kind, numbers, bytes, hash } = event;
-        TraceEvent { at: moment::of_core(at), kind, numbers, bytes, hash }
+impl From<sans_io_sim::world::TraceEvent> for TraceEvent {
+    fn from(event: sans_io_sim::world::TraceEvent) -> Self {
+        let sans_io_sim::world::TraceEvent { at, kind, numbers, bytes, hash } = event;
+        TraceEvent { at: time::to_core(at), kind, numbers, bytes, hash }
     }
 }
 

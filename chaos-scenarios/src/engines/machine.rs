@@ -15,8 +15,8 @@ use real_runtime::{
     Anonymous, Authenticator, Clock, DiskQueueLimits, EventLoopLimits, Net, Node, NodeHandles, NodeParts,
     RunError, ShutdownSignal, StorageError, run_node,
 };
-use sans_io_sim::parts::dice::Dice;
-use sans_io_sim::parts::host::Host;
+use sans_io_sim::rng::RngStream;
+use sans_io_sim::world::SimHost;
 use sim::conductor::Ground;
 use sim::disk::SimDisk;
 use sim::history::What;
@@ -52,7 +52,7 @@ pub(super) struct Machine {
     pub(super) spec: NodeSpec,
     cluster: Option<ClusterSetup>,
     /// The disk, the clocks and the randomness.
-    pub(super) host: RefCell<Host>,
+    pub(super) host: RefCell<SimHost>,
     disk_queue_bytes_max: u64,
     /// Whether the process was told to stop, and the waker of the task that waits for that.
     stop: RefCell<(bool, Waker)>,
@@ -75,11 +75,11 @@ pub(super) enum Fate {
 
 impl Machine {
     pub(super) fn new(scenario: &Scenario, spec: &NodeSpec) -> Rc<Self> {
-        let dice = Dice::new(scenario.seed, &format!("machine {}", spec.node));
+        let rng = RngStream::new(scenario.seed, &format!("machine {}", spec.node));
         Rc::new(Machine {
             cluster: scenario.cluster_setup(spec),
-            disk_queue_bytes_max: *dice.fork("queue").pick(&DISK_QUEUE_BYTES_MAX),
-            host: RefCell::new(Host::new(dice, spec.wall_ms)),
+            disk_queue_bytes_max: *rng.fork("queue").pick(&DISK_QUEUE_BYTES_MAX),
+            host: RefCell::new(SimHost::new(rng, spec.wall_ms)),
             stop: RefCell::new((false, Waker::noop().clone())),
             fate: RefCell::new(None),
             spec: spec.clone(),
@@ -140,7 +140,7 @@ impl Machine {
         let (found, recovered) = self.read_log()?;
         let records = recovered.records.len() as u64;
         let clock = Clock::start();
-        let seed = self.host.borrow_mut().dice.next_u64();
+        let seed = self.host.borrow_mut().rng.next_u64();
         let broker = broker_core::broker::open(self.setup(stage, seed), recovered, clock.now())
             .map_err(|error| Fate::Refused(error.to_string()))?;
         let wal = found.repair().map_err(Fate::from)?;
@@ -178,7 +178,7 @@ impl Machine {
                     addresses: addresses.iter().map(|(node, at)| (*node, at.peers)).collect(),
                     shards: cluster.shards,
                     queue_bytes_max: PEER_QUEUE_BYTES_MAX,
-                    seed: self.host.borrow_mut().dice.next_u64(),
+                    seed: self.host.borrow_mut().rng.next_u64(),
                 };
                 Some((net.bind(own.peers).await.map_err(cannot)?, membership))
             }
@@ -190,7 +190,7 @@ impl Machine {
     }
 
     fn read_log(&self) -> Result<(ScannedWal<SimDisk>, Recovered), Fate> {
-        let data_id = DataId(self.host.borrow_mut().dice.next_u64());
+        let data_id = DataId(self.host.borrow_mut().rng.next_u64());
         let options = WalOptions { node: self.spec.node, data_id, segment_bytes: self.spec.segment_bytes };
         Wal::read(SimDisk::from(self.host.borrow().disk.clone()), options).map_err(Fate::from)
     }
@@ -225,7 +225,7 @@ impl Machine {
 
     fn sync_takes(&self, ground: Ground) -> Duration {
         let span = self.spec.sync_us;
-        let drawn_us = self.host.borrow_mut().dice.stream().between(span.min, span.max.max(span.min));
+        let drawn_us = self.host.borrow_mut().rng.stream().between(span.min, span.max.max(span.min));
         Duration::from_micros(drawn_us) + ground.slow_sync
     }
 }

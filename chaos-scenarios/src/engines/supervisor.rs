@@ -5,7 +5,7 @@ use super::machine::{Fate, Machine};
 use super::stage::SharedStage;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
-use sans_io_sim::fault::{Back, Effects};
+use sans_io_sim::fault::{Effects, Restart};
 use sim::conductor::{Cue, PeerWeather};
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, Scenario};
@@ -136,7 +136,7 @@ impl Supervisor {
                 let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
                 self.bring_down(stage, hosts, node, why);
             }
-            machine.host.borrow_mut().strike(blow);
+            machine.host.borrow_mut().inject(blow);
             machine.note_room(stage.is_full(node));
         } else if matches!(kind, FaultKind::Stop { .. }) && self.up.contains(&node) {
             self.stopped.insert(node);
@@ -152,9 +152,9 @@ impl Supervisor {
         };
         let node = machine.spec.node;
         if let Some(Effects { blow, back, .. }) = kind.effects() {
-            machine.host.borrow_mut().relieve(blow);
+            machine.host.borrow_mut().clear(blow);
             machine.note_room(stage.is_full(node));
-            if back != Back::Never {
+            if back != Restart::Never {
                 self.start(hosts, node);
             }
         } else if matches!(kind, FaultKind::Stop { .. }) {
@@ -176,7 +176,7 @@ impl Supervisor {
                 }
             }
             Fate::DiskFailed(_) if is_crashed => {
-                let (power, _) = machine.host.borrow_mut().ambushed();
+                let (power, _) = machine.host.borrow_mut().take_crash();
                 let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
                 self.bring_down(stage, hosts, node, why);
             }
@@ -212,7 +212,7 @@ impl Supervisor {
         hosts.tear_down(node, why == NodeDown::PowerLost);
         // Discard an end that the process reported in its last moment: it came too late.
         machine.take_fate();
-        machine.host.borrow_mut().end_life(why == NodeDown::PowerLost);
+        machine.host.borrow_mut().halt(why == NodeDown::PowerLost);
         stage.node_down(node, why);
     }
 

@@ -7,7 +7,7 @@ use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::{federated, ownership};
 use broker_core::time::Instant;
-use sans_io_sim::parts::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
+use sans_io_sim::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;
 use sim::history::{ClientNo, NodeDown, Record, What};
 use sim::scenario::Scenario;

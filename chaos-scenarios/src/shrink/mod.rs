@@ -13,7 +13,7 @@ mod script;
 use crate::case::Case;
 use crate::trial::{self, Cause, Trial};
 use cuts::{Many, compact, earlier, gaps, with_shards};
-use sans_io_sim::parts::shrink::{Budget, Reducer, Tried};
+use sans_io_sim::search::{Budget, Reducer, Tried};
 
 pub(crate) use cuts::with_nodes;
 use serde::Serialize;

@@ -1,26 +1,37 @@
-//! Deterministic simulation of sans-IO state machines, with seeded faults.
+//! Deterministic simulation of sans-IO state machines, with seeded fault injection.
+//!
+//! The crate has two levels. [`Machine`] and [`Campaign`] cover systems that exchange messages and
+//! serve requests; the guide below uses only these. Both are built on [`world`], the simulation
+//! engine, and [`search`]. A system with byte streams, its own clients or its own faults implements
+//! [`world::System`] instead.
 //!
 #![doc = include_str!("../README.md")]
 
-mod because;
 mod campaign;
+mod compat;
 pub mod disk;
+mod event_queue;
 pub mod fault;
-mod history;
-mod linearizable;
+mod host;
 mod machine;
+mod net;
+pub mod panics;
 pub mod parts;
-mod plan;
 pub mod rng;
+pub mod search;
 pub mod time;
-mod trouble;
-mod world;
+pub mod timeline;
+mod trace;
+pub mod world;
 
-pub use because::Because;
-pub use campaign::{Campaign, Failure, Summary};
-pub use history::{Down, History, Operation, Record, What};
-pub use machine::{Halt, Input, Io, Machine, RequestId};
-pub use parts::host::Node;
+pub use campaign::{Campaign, Failure, FaultClass, Summary};
+#[doc(hidden)]
+pub use compat::{Because, Down, Trouble, What};
+pub use host::Node;
+pub use machine::{
+    Client, Cluster, Event, Halt, History, Input, Io, Machine, Operation, Record, RequestId, SyncId,
+    Violation,
+};
 pub use rng::Rng;
 pub use time::{Duration, Instant};
-pub use trouble::Trouble;
+pub use world::StopReason;

@@ -1,6 +1,10 @@
 //! Named streams of randomness. One seed gives many independent ChaCha8 streams, each found by its
 //! name. So a new draw in one place does not shift the draws of all others.
 
+mod stream;
+
+pub use stream::{RngStream, Span};
+
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng};
 

@@ -1,11 +1,12 @@
 //! Time as an argument. The standard library's `Instant` can't be constructed, so a run that uses
 //! it can't be repeated.
 
+use serde::{Deserialize, Serialize};
 use std::ops::Add;
 pub use std::time::Duration;
 
 /// A moment, in nanoseconds since the run began, or since a node's process began.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instant(u64);
 
 impl Instant {

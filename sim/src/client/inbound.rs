@@ -1,7 +1,7 @@
 //! How a client handles the packets that it receives.
 
 use super::store::Resend;
-use super::{Ask, Client, Desk};
+use super::{Client, ClientContext, Command};
 use crate::history::{Ack, Closer, ConnAck, Packet, Publish, Qos, Version, What};
 use crate::scenario::Milestone;
 use broker_core::ids::ConnId;
@@ -17,10 +17,10 @@ const UNKNOWN_ID: u8 = 0x92;
 
 impl Client {
     /// Bytes arrived on one of the client's connections.
-    pub(crate) fn on_bytes(&mut self, desk: &mut Desk<'_>, conn: ConnId, bytes: &[u8]) {
+    pub(crate) fn on_bytes(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, bytes: &[u8]) {
         if let Some(old) = self.old.get_mut(&conn) {
             old.reader.push(bytes);
-            return self.read_old(desk, conn);
+            return self.read_old(cx, conn);
         }
         match &mut self.connection {
             Some(connection) if connection.conn == conn => connection.reader.push(bytes),
@@ -29,11 +29,11 @@ impl Client {
         // Each packet may end the connection.
         while let Some(connection) = self.connection.as_mut().filter(|connection| connection.conn == conn) {
             match connection.reader.next() {
-                Ok(Some(packet)) => self.on_packet(desk, conn, packet),
+                Ok(Some(packet)) => self.on_packet(cx, conn, packet),
                 Ok(None) => return,
                 Err(why) => {
-                    desk.stage.record(What::Undecodable { client: self.number, conn, why });
-                    return self.lose(desk, false, Closer::Client);
+                    cx.record(What::Undecodable { client: self.number, conn, why });
+                    return self.lose(cx, false, Closer::Client);
                 }
             }
         }
@@ -41,26 +41,26 @@ impl Client {
 
     /// Reads a connection that a newer one has replaced. Only the broker's DISCONNECT matters
     /// there.
-    fn read_old(&mut self, desk: &mut Desk<'_>, conn: ConnId) {
+    fn read_old(&mut self, cx: &mut ClientContext<'_>, conn: ConnId) {
         while let Some(old) = self.old.get_mut(&conn) {
             match old.reader.next() {
                 Ok(Some(packet @ Packet::Disconnect(_))) => {
-                    desk.stage.record(What::Received { client: self.number, conn, packet });
+                    cx.record(What::Received { client: self.number, conn, packet });
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => return,
                 Err(why) => {
-                    desk.stage.record(What::Undecodable { client: self.number, conn, why });
+                    cx.record(What::Undecodable { client: self.number, conn, why });
                     self.old.remove(&conn);
-                    desk.asks.push(Ask::Close(conn, false));
-                    desk.stage.record(What::Closed { client: self.number, conn, by: Closer::Client });
+                    cx.commands.push(Command::Close(conn, false));
+                    cx.record(What::Closed { client: self.number, conn, by: Closer::Client });
                 }
             }
         }
     }
 
-    fn on_packet(&mut self, desk: &mut Desk<'_>, conn: ConnId, mut packet: Packet) {
-        let owns = desk.store.owner == Some(conn);
+    fn on_packet(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, mut packet: Packet) {
+        let owns = cx.store.owner == Some(conn);
         if !owns && !matches!(packet, Packet::Disconnect(_)) {
             return;
         }
@@ -68,26 +68,26 @@ impl Client {
             connection.alias_in(publish);
         }
         if let Some(connection) = &mut self.connection {
-            connection.received(desk.stage.now());
+            connection.received(cx.now());
         }
         let is_report = matches!(&packet, Packet::Publish(publish) if publish.is_report());
         if packet != Packet::PingResp && !is_report {
-            desk.stage.last_traffic = desk.stage.now();
+            cx.traffic.last_packet_at = cx.now();
         }
-        desk.stage.record(What::Received { client: self.number, conn, packet: packet.clone() });
+        cx.record(What::Received { client: self.number, conn, packet: packet.clone() });
         match packet {
-            Packet::ConnAck(connack) => self.on_connack(desk, &connack),
-            Packet::Publish(publish) => self.on_publish(desk, &publish),
-            Packet::PubAck(ack) => self.on_end_of_publish(desk, ack),
-            Packet::PubRec(ack) => self.on_pubrec(desk, ack),
-            Packet::PubRel(ack) => self.on_pubrel(desk, ack),
+            Packet::ConnAck(connack) => self.on_connack(cx, &connack),
+            Packet::Publish(publish) => self.on_publish(cx, &publish),
+            Packet::PubAck(ack) => self.on_end_of_publish(cx, ack),
+            Packet::PubRec(ack) => self.on_pubrec(cx, ack),
+            Packet::PubRel(ack) => self.on_pubrel(cx, ack),
             Packet::PubComp(ack) => {
-                if let Some(done) = desk.store.completed(ack.id) {
-                    desk.reached(done.step, Milestone::Done);
+                if let Some(done) = cx.store.completed(ack.id) {
+                    cx.reached(done.step, Milestone::Done);
                 }
-                self.pump(desk);
+                self.pump(cx);
             }
-            Packet::SubAck(granted) | Packet::UnsubAck(granted) => self.on_granted(desk, granted.id),
+            Packet::SubAck(granted) | Packet::UnsubAck(granted) => self.on_granted(cx, granted.id),
             Packet::PingResp => {
                 if let Some(connection) = &mut self.connection {
                     connection.patience = None;
@@ -96,104 +96,104 @@ impl Client {
             }
             Packet::Disconnect(disconnect) => {
                 self.turned_away |= ELSEWHERE.contains(&disconnect.reason);
-                self.lose(desk, true, Closer::Broker);
+                self.lose(cx, true, Closer::Broker);
             }
             // A broker may not send any other packet. The checkers see it in the history.
             _ => {}
         }
     }
 
-    fn on_connack(&mut self, desk: &mut Desk<'_>, connack: &ConnAck) {
+    fn on_connack(&mut self, cx: &mut ClientContext<'_>, connack: &ConnAck) {
         if connack.reason != 0 {
-            return self.lose(desk, true, Closer::Broker);
+            return self.lose(cx, true, Closer::Broker);
         }
         let Some(connection) = &mut self.connection else {
             return;
         };
-        connection.accepted(desk.stage.now(), connack, self.spec.keep_alive_s, self.spec.uses_aliases);
+        connection.accepted(cx.now(), connack, self.spec.keep_alive_s, self.spec.uses_aliases);
         let step = connection.step;
-        if connack.session_present && desk.store.has_ended() {
-            desk.store.must_start_clean = true;
-            return self.lose(desk, false, Closer::Client);
+        if connack.session_present && cx.store.has_ended() {
+            cx.store.must_start_clean = true;
+            return self.lose(cx, false, Closer::Client);
         }
         self.attempts = 0;
         if self.is_hasty() {
-            return desk.reached(step, Milestone::Done);
+            return cx.reached(step, Milestone::Done);
         }
-        desk.store.connected();
+        cx.store.connected();
         if connack.session_present {
-            for resend in desk.store.resend() {
+            for resend in cx.store.resend() {
                 match resend {
-                    Resend::Publish(publish) => self.send_publish(desk, publish),
-                    Resend::PubRel(id) => self.send(desk, Packet::PubRel(Ack::ok(id))),
+                    Resend::Publish(publish) => self.send_publish(cx, publish),
+                    Resend::PubRel(id) => self.send(cx, Packet::PubRel(Ack::ok(id))),
                 }
             }
         } else {
-            desk.store.discard();
+            cx.store.discard();
             self.subscribe_again();
         }
-        desk.reached(step, Milestone::Done);
-        self.pump(desk);
+        cx.reached(step, Milestone::Done);
+        self.pump(cx);
     }
 
-    fn on_publish(&mut self, desk: &mut Desk<'_>, publish: &Publish) {
+    fn on_publish(&mut self, cx: &mut ClientContext<'_>, publish: &Publish) {
         self.received += 1;
-        desk.asks.push(Ask::Received(self.received));
+        cx.commands.push(Command::Received(self.received));
         if publish.qos == Qos::AtMostOnce {
             return;
         }
         let may_refuse = self.spec.version == Version::V5;
-        let refuses = may_refuse && self.dice.percent(self.spec.conduct.refuse_percent);
+        let refuses = may_refuse && self.rng.percent(self.spec.conduct.refuse_percent);
         let reason = if refuses { REFUSED } else { 0 };
         let ack = Ack { id: publish.id, reason };
         if publish.qos == Qos::AtLeastOnce {
-            return self.answer(desk, Packet::PubAck(ack));
+            return self.answer(cx, Packet::PubAck(ack));
         }
-        let new = desk.store.arrived(publish.id);
+        let new = cx.store.arrived(publish.id);
         if new && refuses {
-            desk.store.released(publish.id);
-            return self.answer(desk, Packet::PubRec(ack));
+            cx.store.released(publish.id);
+            return self.answer(cx, Packet::PubRec(ack));
         }
-        self.answer(desk, Packet::PubRec(Ack::ok(publish.id)));
+        self.answer(cx, Packet::PubRec(Ack::ok(publish.id)));
     }
 
-    fn on_end_of_publish(&mut self, desk: &mut Desk<'_>, ack: Ack) {
-        if let Some(done) = desk.store.ended(ack.id) {
-            desk.reached(done.step, Milestone::Done);
+    fn on_end_of_publish(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
+        if let Some(done) = cx.store.ended(ack.id) {
+            cx.reached(done.step, Milestone::Done);
         }
-        self.pump(desk);
+        self.pump(cx);
     }
 
-    fn on_pubrec(&mut self, desk: &mut Desk<'_>, ack: Ack) {
+    fn on_pubrec(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
         if ack.is_error() {
-            return self.on_end_of_publish(desk, ack);
+            return self.on_end_of_publish(cx, ack);
         }
         let v5 = self.spec.version == Version::V5;
-        let step = desk.store.received(ack.id).map(|outgoing| outgoing.step);
+        let step = cx.store.received(ack.id).map(|outgoing| outgoing.step);
         let reason = if step.is_none() && v5 { UNKNOWN_ID } else { 0 };
-        desk.reached(step.flatten(), Milestone::Received);
-        self.answer(desk, Packet::PubRel(Ack { id: ack.id, reason }));
+        cx.reached(step.flatten(), Milestone::Received);
+        self.answer(cx, Packet::PubRel(Ack { id: ack.id, reason }));
     }
 
-    fn on_pubrel(&mut self, desk: &mut Desk<'_>, ack: Ack) {
-        let known = desk.store.released(ack.id);
+    fn on_pubrel(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
+        let known = cx.store.released(ack.id);
         let reason = if known || self.spec.version == Version::V311 { 0 } else { UNKNOWN_ID };
-        self.answer(desk, Packet::PubComp(Ack { id: ack.id, reason }));
+        self.answer(cx, Packet::PubComp(Ack { id: ack.id, reason }));
     }
 
-    fn on_granted(&mut self, desk: &mut Desk<'_>, id: u16) {
+    fn on_granted(&mut self, cx: &mut ClientContext<'_>, id: u16) {
         let request = self.connection.as_mut().and_then(|connection| connection.requests.remove(&id));
-        desk.store.answered(id);
-        desk.reached(request.and_then(|request| request.step), Milestone::Done);
-        self.pump(desk);
+        cx.store.answered(id);
+        cx.reached(request.and_then(|request| request.step), Milestone::Done);
+        self.pump(cx);
     }
 
-    fn answer(&mut self, desk: &mut Desk<'_>, packet: Packet) {
-        let delay: Duration = self.dice.millis(self.spec.conduct.ack_ms) + self.mood.late;
+    fn answer(&mut self, cx: &mut ClientContext<'_>, packet: Packet) {
+        let delay: Duration = self.rng.millis(self.spec.conduct.ack_ms) + self.faults.late;
         let in_order = self.spec.conduct.answers_in_order;
         if let Some(connection) = &mut self.connection {
-            connection.answer(desk.stage.now() + delay, in_order, packet);
+            connection.answer(cx.now() + delay, in_order, packet);
         }
-        self.send_answers(desk);
+        self.send_answers(cx);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::request::{Kind, Request};
 use super::wire::Login;
-use super::{Ask, Client, Desk, wire};
+use super::{Client, ClientContext, Command, wire};
 use crate::history::{Ack, Closer, Connect, Packet, Publish, Qos, Version, What};
 use crate::scenario::{Milestone, Misdeed, PublishSpec, StepId};
 use broker_core::time::Duration;
@@ -14,7 +14,7 @@ pub(super) const PENDING_MAX: usize = 64;
 
 impl Client {
     /// Queues a publish. It is sent when there is a connection and quota.
-    pub(super) fn publish(&mut self, desk: &mut Desk<'_>, spec: &PublishSpec, step: Option<StepId>) {
+    pub(super) fn publish(&mut self, cx: &mut ClientContext<'_>, spec: &PublishSpec, step: Option<StepId>) {
         let payload = match spec.payload_bytes {
             Some(bytes) => self.next_tag().payload(bytes as usize),
             None => Bytes::new(),
@@ -34,11 +34,11 @@ impl Client {
             ..Publish::default()
         };
         self.pending.push_back((publish, step));
-        self.pump(desk);
+        self.pump(cx);
     }
 
     /// Queues a request. It is sent when there is a connection.
-    pub(super) fn request(&mut self, desk: &mut Desk<'_>, request: Request) {
+    pub(super) fn request(&mut self, cx: &mut ClientContext<'_>, request: Request) {
         match &request.kind {
             Kind::Subscribe { filters, subscription_id } => {
                 for filter in filters {
@@ -54,7 +54,7 @@ impl Client {
             }
         }
         self.requests.push_back(request);
-        self.pump(desk);
+        self.pump(cx);
     }
 
     /// The broker has no session, so the client asks for its subscriptions again. These requests
@@ -70,67 +70,66 @@ impl Client {
     }
 
     /// Sends what is waiting, as far as the connection and the quota allow.
-    pub(super) fn pump(&mut self, desk: &mut Desk<'_>) {
-        let Some(conn) = self.usable(desk) else {
+    pub(super) fn pump(&mut self, cx: &mut ClientContext<'_>) {
+        let Some(conn) = self.usable(cx) else {
             return;
         };
         while let Some(request) = self.requests.pop_front() {
-            let id = desk.store.free_id(self.spec.conduct.rising_ids);
-            desk.store.request(id);
+            let id = cx.store.free_id(self.spec.conduct.rising_ids);
+            cx.store.request(id);
             let (packet, step) = (request.packet(id), request.step);
             if let Some(connection) = &mut self.connection {
                 connection.requests.insert(id, request);
             }
-            self.send(desk, packet);
-            desk.reached(step, Milestone::Sent);
+            self.send(cx, packet);
+            cx.reached(step, Milestone::Sent);
         }
-        while self.connection.as_ref().is_some_and(|connection| connection.conn == conn)
-            && self.has_quota(desk)
+        while self.connection.as_ref().is_some_and(|connection| connection.conn == conn) && self.has_quota(cx)
         {
             let Some((publish, step)) = self.pending.pop_front() else {
                 return;
             };
-            self.send_first(desk, publish, step);
+            self.send_first(cx, publish, step);
         }
     }
 
     /// Sends the answers that are due.
-    pub(super) fn send_answers(&mut self, desk: &mut Desk<'_>) {
-        if self.mood.mute || self.mood.stalled {
+    pub(super) fn send_answers(&mut self, cx: &mut ClientContext<'_>) {
+        if self.faults.mute || self.faults.stalled {
             return;
         }
-        while let Some(packet) = self.connection.as_mut().and_then(|one| one.take_answer(desk.stage.now())) {
-            if self.usable(desk).is_none() {
+        while let Some(packet) = self.connection.as_mut().and_then(|one| one.take_answer(cx.now())) {
+            if self.usable(cx).is_none() {
                 return;
             }
             let twice = matches!(packet, Packet::PubRel(_))
-                && self.dice.percent(self.spec.conduct.double_pubrel_percent);
+                && self.rng.percent(self.spec.conduct.double_pubrel_percent);
             if twice {
-                self.send(desk, packet.clone());
+                self.send(cx, packet.clone());
             }
-            self.send(desk, packet);
+            self.send(cx, packet);
         }
     }
 
     /// Sends a PINGREQ, and expects an answer in time.
-    pub(super) fn ping(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn ping(&mut self, cx: &mut ClientContext<'_>) {
         let Some(connection) = self.connection.as_mut().filter(|connection| connection.open) else {
             return;
         };
         connection.no_ping = true;
-        if self.usable(desk).is_none() {
+        if self.usable(cx).is_none() {
             // The session now belongs to another client. The broker will say so.
             return;
         }
-        self.send(desk, Packet::PingReq);
-        let patience = desk.stage.now() + Duration::from_millis(self.spec.conduct.patience_ms);
+        self.send(cx, Packet::PingReq);
+        let patience = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
         if let Some(connection) = &mut self.connection {
             connection.patience.get_or_insert(patience);
         }
     }
 
     /// Sends a PUBLISH, with an alias where possible.
-    pub(super) fn send_publish(&mut self, desk: &mut Desk<'_>, mut publish: Publish) {
+    pub(super) fn send_publish(&mut self, cx: &mut ClientContext<'_>, mut publish: Publish) {
         if self.spec.version == Version::V311 {
             // This may be a resend. A client of 5.0 with the same session may have published the
             // message.
@@ -140,29 +139,29 @@ impl Client {
         if let Some(connection) = &mut self.connection {
             connection.alias_out(&mut publish);
         }
-        self.send(desk, Packet::Publish(publish));
+        self.send(cx, Packet::Publish(publish));
     }
 
     /// Hands a packet to the network.
-    pub(super) fn send(&mut self, desk: &mut Desk<'_>, packet: Packet) {
+    pub(super) fn send(&mut self, cx: &mut ClientContext<'_>, packet: Packet) {
         let number = self.number.to_string();
         // Clients that share an identifier are one user, unless the scenario says otherwise.
         let user = if self.stranger { &number } else { &self.spec.client_id };
         let bytes = wire::encode(self.spec.version, &packet, Login { user, password: &number });
-        self.send_raw(desk, packet, bytes);
+        self.send_raw(cx, packet, bytes);
     }
 
     /// Does something that no client may do.
-    pub(super) fn misbehave(&mut self, desk: &mut Desk<'_>, misdeed: &Misdeed) {
-        if self.usable(desk).is_none() {
+    pub(super) fn misbehave(&mut self, cx: &mut ClientContext<'_>, misdeed: &Misdeed) {
+        if self.usable(cx).is_none() {
             return;
         }
         match misdeed {
-            Misdeed::Bytes(bytes) => self.send_garbage(desk, Bytes::copy_from_slice(bytes)),
+            Misdeed::Bytes(bytes) => self.send_garbage(cx, Bytes::copy_from_slice(bytes)),
             Misdeed::RandomBytes { count } => {
-                let bytes = (0..*count).map(|_| self.dice.below(256) as u8).collect();
-                self.send_garbage(desk, bytes);
-                let until = desk.stage.now() + Duration::from_millis(self.spec.conduct.patience_ms);
+                let bytes = (0..*count).map(|_| self.rng.below(256) as u8).collect();
+                self.send_garbage(cx, bytes);
+                let until = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
                 if let Some(connection) = &mut self.connection {
                     connection.garbled_until.get_or_insert(until);
                 }
@@ -170,20 +169,20 @@ impl Client {
             Misdeed::HalfPacket => {
                 let publish = Publish { topic: "half".into(), topic_on_wire: true, ..Publish::default() };
                 let bytes = wire::encode(self.spec.version, &Packet::Publish(publish), Login::default());
-                self.send_garbage(desk, bytes.slice(..bytes.len() / 2));
-                self.lose(desk, true, Closer::Client);
+                self.send_garbage(cx, bytes.slice(..bytes.len() / 2));
+                self.lose(cx, true, Closer::Client);
             }
             Misdeed::SecondConnect => {
                 let connect = Connect { will: None, ..self.connect_packet(false) };
-                self.send(desk, Packet::Connect(connect));
+                self.send(cx, Packet::Connect(connect));
             }
-            Misdeed::TooManyInFlight => self.send_too_many(desk),
+            Misdeed::TooManyInFlight => self.send_too_many(cx),
             Misdeed::StrayAcks => {
-                let ack = Ack::ok(u16::MAX - self.dice.below(5_000) as u16);
+                let ack = Ack::ok(u16::MAX - self.rng.below(5_000) as u16);
                 for packet in
                     [Packet::PubAck(ack), Packet::PubRec(ack), Packet::PubRel(ack), Packet::PubComp(ack)]
                 {
-                    self.send(desk, packet);
+                    self.send(cx, packet);
                 }
             }
             Misdeed::WildcardTopic => {
@@ -191,15 +190,15 @@ impl Client {
                     Version::V311 => &[0x30, 0x03, 0x00, 0x01, b'#'],
                     Version::V5 => &[0x30, 0x04, 0x00, 0x01, b'#', 0x00],
                 };
-                self.send_garbage(desk, Bytes::from_static(head));
+                self.send_garbage(cx, Bytes::from_static(head));
             }
         }
     }
 
-    fn send_first(&mut self, desk: &mut Desk<'_>, mut publish: Publish, step: Option<StepId>) {
+    fn send_first(&mut self, cx: &mut ClientContext<'_>, mut publish: Publish, step: Option<StepId>) {
         let in_exchange = publish.qos != Qos::AtMostOnce;
         if in_exchange {
-            publish.id = desk.store.free_id(self.spec.conduct.rising_ids);
+            publish.id = cx.store.free_id(self.spec.conduct.rising_ids);
         }
         let limit = self.connection.as_ref().and_then(|connection| connection.packet_bytes_max);
         let len = wire::encode(self.spec.version, &Packet::Publish(publish.clone()), Login::default()).len();
@@ -209,17 +208,17 @@ impl Client {
             return;
         }
         if in_exchange {
-            desk.store.published(publish.clone(), step);
+            cx.store.published(publish.clone(), step);
         }
-        self.send_publish(desk, publish);
-        desk.reached(step, Milestone::Sent);
+        self.send_publish(cx, publish);
+        cx.reached(step, Milestone::Sent);
         if !in_exchange {
-            desk.reached(step, Milestone::Done);
+            cx.reached(step, Milestone::Done);
         }
     }
 
     /// Sends one more QoS 1 publish than allowed, with identifiers that no session uses.
-    fn send_too_many(&mut self, desk: &mut Desk<'_>) {
+    fn send_too_many(&mut self, cx: &mut ClientContext<'_>) {
         let max = self.connection.as_ref().map_or(0, |connection| connection.receive_max);
         for place in 0..=max.min(2_000) {
             let payload = self.next_tag().payload(0);
@@ -231,40 +230,40 @@ impl Client {
                 topic_on_wire: true,
                 ..Publish::default()
             };
-            self.send(desk, Packet::Publish(publish));
+            self.send(cx, Packet::Publish(publish));
         }
     }
 
-    fn send_garbage(&mut self, desk: &mut Desk<'_>, bytes: Bytes) {
+    fn send_garbage(&mut self, cx: &mut ClientContext<'_>, bytes: Bytes) {
         let len = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        self.send_raw(desk, Packet::Garbage { bytes: len }, bytes);
+        self.send_raw(cx, Packet::Garbage { bytes: len }, bytes);
     }
 
-    fn send_raw(&mut self, desk: &mut Desk<'_>, packet: Packet, bytes: Bytes) {
+    fn send_raw(&mut self, cx: &mut ClientContext<'_>, packet: Packet, bytes: Bytes) {
         let Some(connection) = &mut self.connection else {
             return;
         };
-        connection.sent(desk.stage.now());
+        connection.sent(cx.now());
         if packet != Packet::PingReq {
-            desk.stage.last_traffic = desk.stage.now();
+            cx.traffic.last_packet_at = cx.now();
         }
-        desk.stage.record(What::Sent { client: self.number, conn: connection.conn, packet });
-        desk.asks.push(Ask::Write(connection.conn, bytes));
+        cx.record(What::Sent { client: self.number, conn: connection.conn, packet });
+        cx.commands.push(Command::Write(connection.conn, bytes));
     }
 
-    fn has_quota(&self, desk: &Desk<'_>) -> bool {
+    fn has_quota(&self, cx: &ClientContext<'_>) -> bool {
         let Some((next, _)) = self.pending.front() else {
             return false;
         };
         let receive_max = self.connection.as_ref().map_or(0, |connection| connection.receive_max);
         let quota = usize::from(self.spec.conduct.inflight_max.min(receive_max));
-        next.qos == Qos::AtMostOnce || desk.store.in_flight() < quota
+        next.qos == Qos::AtMostOnce || cx.store.in_flight() < quota
     }
 
     /// The connection, if it is open and owns the store.
-    fn usable(&self, desk: &Desk<'_>) -> Option<broker_core::ids::ConnId> {
+    fn usable(&self, cx: &ClientContext<'_>) -> Option<broker_core::ids::ConnId> {
         let connection = self.connection.as_ref().filter(|connection| connection.open)?;
-        let works = desk.store.owner == Some(connection.conn) && !self.mood.stalled;
+        let works = cx.store.owner == Some(connection.conn) && !self.faults.stalled;
         works.then_some(connection.conn)
     }
 }

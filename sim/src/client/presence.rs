@@ -1,7 +1,7 @@
 //! How a client connects, disconnects and reconnects.
 
 use super::connection::OpenConnection;
-use super::{Ask, Client, Desk, Store};
+use super::{Client, ClientContext, Command, Store};
 use crate::history::{Closer, Connect, Disconnect, Packet, Version, What, Will};
 use crate::scenario::{CleanStart, Milestone, Roams, StepId};
 use broker_core::ids::NodeId;
@@ -11,7 +11,7 @@ impl Client {
     /// Opens a connection. If one is open already, it becomes an old one.
     pub(super) fn connect(
         &mut self,
-        desk: &mut Desk<'_>,
+        cx: &mut ClientContext<'_>,
         clean_start: Option<bool>,
         node: Option<NodeId>,
         step: Option<StepId>,
@@ -22,25 +22,25 @@ impl Client {
         }
         self.reconnect_at = None;
         self.choose_home(node);
-        let clean_start = self.decide_clean_start(desk.store, clean_start);
+        let clean_start = self.decide_clean_start(cx.store, clean_start);
         self.connects += 1;
         let packet = self.connect_packet(clean_start);
-        let conn = desk.stage.new_conn();
+        let conn = cx.new_conn();
         self.last_conn = Some(conn);
-        desk.store.connects(desk.stage.now(), conn, clean_start, packet.session_expiry_s);
-        let patience = desk.stage.now() + Duration::from_millis(self.spec.conduct.patience_ms);
+        cx.store.connects(cx.now(), conn, clean_start, packet.session_expiry_s);
+        let patience = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
         self.connection = Some(OpenConnection::new(conn, self.spec.version, step, patience));
-        desk.stage.record(What::Opened { client: self.number, conn, node: self.home });
-        desk.asks.push(Ask::Open(conn));
-        self.send(desk, Packet::Connect(packet));
-        desk.reached(step, Milestone::Sent);
+        cx.record(What::Opened { client: self.number, conn, node: self.home });
+        cx.commands.push(Command::Open(conn));
+        self.send(cx, Packet::Connect(packet));
+        cx.reached(step, Milestone::Sent);
         if self.is_hasty() {
-            desk.store.connected();
+            cx.store.connected();
             if let Some(connection) = &mut self.connection {
                 connection.open = true;
                 connection.patience = None;
             }
-            self.pump(desk);
+            self.pump(cx);
         }
     }
 
@@ -63,7 +63,7 @@ impl Client {
         self.home = match self.spec.roams {
             Roams::Stay if !turned_away => self.home,
             Roams::Stay | Roams::Next => nodes[next % nodes.len()],
-            Roams::Random => nodes[self.dice.index(nodes.len())],
+            Roams::Random => nodes[self.rng.index(nodes.len())],
         };
     }
 
@@ -75,7 +75,7 @@ impl Client {
             CleanStart::Always => true,
             CleanStart::First => self.connects == 0,
             CleanStart::Never => false,
-            CleanStart::Sometimes { percent } => self.dice.percent(percent),
+            CleanStart::Sometimes { percent } => self.rng.percent(percent),
         })
     }
 
@@ -108,40 +108,40 @@ impl Client {
     }
 
     /// Closes the connection on purpose and stays away.
-    pub(super) fn leave(&mut self, desk: &mut Desk<'_>, disconnect: Option<Disconnect>) {
+    pub(super) fn leave(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
         self.wanted = false;
         self.reconnect_at = None;
         if self.connection.is_none() {
             return;
         }
         if let Some(disconnect) = disconnect {
-            if let Some(seconds) = disconnect.session_expiry_s.filter(|_| self.owns(desk.store)) {
-                desk.store.lives_for(seconds);
+            if let Some(seconds) = disconnect.session_expiry_s.filter(|_| self.owns(cx.store)) {
+                cx.store.lives_for(seconds);
             }
-            self.send(desk, Packet::Disconnect(disconnect));
+            self.send(cx, Packet::Disconnect(disconnect));
         }
-        self.lose(desk, disconnect.is_some(), Closer::Client);
+        self.lose(cx, disconnect.is_some(), Closer::Client);
         self.turned_away = false;
     }
 
     /// The connection is over. The client comes back if it wants to be connected.
-    pub(super) fn lose(&mut self, desk: &mut Desk<'_>, in_order: bool, by: Closer) {
+    pub(super) fn lose(&mut self, cx: &mut ClientContext<'_>, in_order: bool, by: Closer) {
         let Some(mut connection) = self.connection.take() else {
             return;
         };
-        desk.asks.push(Ask::Close(connection.conn, in_order));
-        desk.stage.record(What::Closed { client: self.number, conn: connection.conn, by });
+        cx.commands.push(Command::Close(connection.conn, in_order));
+        cx.record(What::Closed { client: self.number, conn: connection.conn, by });
         self.turned_away |= !connection.open;
         self.put_back(&mut connection);
-        if desk.store.owner == Some(connection.conn) {
-            desk.store.disconnected(desk.stage.now());
+        if cx.store.owner == Some(connection.conn) {
+            cx.store.disconnected(cx.now());
         } else {
             // Another client took the session over. Reconnecting at once would only throw that
             // client out again.
             self.wanted = false;
         }
         if self.wanted && self.up {
-            self.reconnect_at = Some(desk.stage.now() + self.backoff());
+            self.reconnect_at = Some(cx.now() + self.backoff());
         }
     }
 
@@ -156,6 +156,6 @@ impl Client {
         let backoff = self.spec.conduct.backoff;
         let whole = backoff.first_ms.saturating_mul(1 << self.attempts.min(16)).min(backoff.max_ms).max(1);
         self.attempts += 1;
-        Duration::from_millis(whole / 2 + self.dice.below(whole / 2 + 1))
+        Duration::from_millis(whole / 2 + self.rng.below(whole / 2 + 1))
     }
 }

@@ -2,7 +2,7 @@
 
 use super::outbound::PENDING_MAX;
 use super::request::{Kind, Request};
-use super::{Client, Desk};
+use super::{Client, ClientContext};
 use crate::history::{Closer, Disconnect, Qos, Version};
 use crate::scenario::{Misdeed, PublishSpec, Weights, Workload};
 use broker_core::time::Instant;
@@ -43,24 +43,24 @@ impl Work {
 
 impl Client {
     /// Does the operation that is due, if one is.
-    pub(super) fn work(&mut self, desk: &mut Desk<'_>) {
+    pub(super) fn work(&mut self, cx: &mut ClientContext<'_>) {
         let Some(mut work) = self.work.take() else {
             return;
         };
-        if work.next.is_some_and(|next| next <= desk.stage.now()) {
+        if work.next.is_some_and(|next| next <= cx.now()) {
             if work.begun {
                 if let Some(operation) = self.draw(&work.load.weights) {
-                    self.operate(desk, &work.load, operation);
+                    self.operate(cx, &work.load, operation);
                 }
             } else {
                 work.begun = true;
                 for place in 0..usize::from(work.load.initial).min(work.load.subscriptions.len()) {
-                    self.subscribe_to(desk, &work.load, place);
+                    self.subscribe_to(cx, &work.load, place);
                 }
             }
-            let next = desk.stage.now() + self.dice.millis(work.load.pause_ms);
+            let next = cx.now() + self.rng.millis(work.load.pause_ms);
             // Without any pause, simulated time would stand still.
-            let next = next.max(Instant::from_nanos(desk.stage.now().as_nanos() + 100_000));
+            let next = next.max(Instant::from_nanos(cx.now().as_nanos() + 100_000));
             work.next = (next < work.load.until).then_some(next);
         }
         self.work = Some(work);
@@ -83,113 +83,113 @@ impl Client {
             (weights.ping, Operation::Ping),
             (weights.misdeed, Operation::Misdeed),
         ];
-        let place = self.dice.weighted(&table.map(|(weight, _)| weight))?;
+        let place = self.rng.weighted(&table.map(|(weight, _)| weight))?;
         Some(table[place].1)
     }
 
-    fn operate(&mut self, desk: &mut Desk<'_>, load: &Workload, operation: Operation) {
+    fn operate(&mut self, cx: &mut ClientContext<'_>, load: &Workload, operation: Operation) {
         match operation {
-            Operation::Publish(qos) => self.publish_something(desk, load, qos, false),
+            Operation::Publish(qos) => self.publish_something(cx, load, qos, false),
             Operation::Retain => {
-                let qos = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][self.dice.index(3)];
-                self.publish_something(desk, load, qos, true);
+                let qos = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][self.rng.index(3)];
+                self.publish_something(cx, load, qos, true);
             }
             Operation::Clear => {
                 if let Some(topic) = self.pick_topic(load) {
                     let spec = PublishSpec::new(&topic, Qos::AtLeastOnce).retained();
-                    self.publish(desk, &PublishSpec { payload_bytes: None, ..spec }, None);
+                    self.publish(cx, &PublishSpec { payload_bytes: None, ..spec }, None);
                 }
             }
             Operation::Subscribe => {
                 if !load.subscriptions.is_empty() {
-                    let place = self.dice.index(load.subscriptions.len());
-                    self.subscribe_to(desk, load, place);
+                    let place = self.rng.index(load.subscriptions.len());
+                    self.subscribe_to(cx, load, place);
                 }
             }
             Operation::Unsubscribe => {
                 if !load.subscriptions.is_empty() {
-                    let place = self.dice.index(load.subscriptions.len());
+                    let place = self.rng.index(load.subscriptions.len());
                     let filters = vec![load.subscriptions[place].filter.clone()];
-                    self.request(desk, Request { kind: Kind::Unsubscribe { filters }, step: None });
+                    self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: None });
                 }
             }
             Operation::Disconnect => {
                 let session_expiry_s = self.pick_expiry();
-                self.leave_and_return(desk, Some(Disconnect { reason: 0, session_expiry_s }));
+                self.leave_and_return(cx, Some(Disconnect { reason: 0, session_expiry_s }));
             }
             Operation::DisconnectWithWill => {
                 let reason = if self.spec.version == Version::V5 { 0x04 } else { 0 };
-                self.leave_and_return(desk, Some(Disconnect { reason, session_expiry_s: None }));
+                self.leave_and_return(cx, Some(Disconnect { reason, session_expiry_s: None }));
             }
-            Operation::Drop => self.leave_and_return(desk, None),
+            Operation::Drop => self.leave_and_return(cx, None),
             Operation::Takeover => {
                 self.wanted = true;
-                self.connect(desk, None, None, None);
+                self.connect(cx, None, None, None);
             }
             Operation::Forget => {
                 if self.connection.is_some() {
-                    self.lose(desk, false, Closer::Client);
+                    self.lose(cx, false, Closer::Client);
                 }
-                desk.store.must_start_clean = true;
+                cx.store.must_start_clean = true;
                 self.wanted = true;
-                self.reconnect_at.get_or_insert(desk.stage.now());
+                self.reconnect_at.get_or_insert(cx.now());
             }
-            Operation::Ping => self.ping(desk),
+            Operation::Ping => self.ping(cx),
             Operation::Misdeed => {
                 let misdeed = self.pick_misdeed();
-                self.misbehave(desk, &misdeed);
+                self.misbehave(cx, &misdeed);
             }
         }
     }
 
-    fn publish_something(&mut self, desk: &mut Desk<'_>, load: &Workload, qos: Qos, retain: bool) {
+    fn publish_something(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
         if self.pending.len() >= PENDING_MAX {
             return;
         }
         let Some(topic) = self.pick_topic(load) else {
             return;
         };
-        let bytes = u32::try_from(self.dice.span(load.payload_bytes)).unwrap_or(u32::MAX);
-        let expires = self.dice.percent(load.expiry_percent);
-        let expiry_s = if expires { u32::try_from(self.dice.span(load.expiry_s)).ok() } else { None };
+        let bytes = u32::try_from(self.rng.span(load.payload_bytes)).unwrap_or(u32::MAX);
+        let expires = self.rng.percent(load.expiry_percent);
+        let expiry_s = if expires { u32::try_from(self.rng.span(load.expiry_s)).ok() } else { None };
         let spec =
             PublishSpec { retain, payload_bytes: Some(bytes), expiry_s, ..PublishSpec::new(&topic, qos) };
-        self.publish(desk, &spec, None);
+        self.publish(cx, &spec, None);
     }
 
-    fn subscribe_to(&mut self, desk: &mut Desk<'_>, load: &Workload, place: usize) {
+    fn subscribe_to(&mut self, cx: &mut ClientContext<'_>, load: &Workload, place: usize) {
         let id = u32::try_from(place + 1).ok().filter(|_| load.subscription_ids);
         let kind = Kind::subscribe(self.spec.version, &load.subscriptions[place..=place], id);
-        self.request(desk, Request { kind, step: None });
+        self.request(cx, Request { kind, step: None });
     }
 
-    fn leave_and_return(&mut self, desk: &mut Desk<'_>, disconnect: Option<Disconnect>) {
+    fn leave_and_return(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
         if self.connection.is_none() {
             return;
         }
-        self.leave(desk, disconnect);
+        self.leave(cx, disconnect);
         self.wanted = true;
-        self.reconnect_at = Some(desk.stage.now() + self.backoff());
+        self.reconnect_at = Some(cx.now() + self.backoff());
     }
 
     /// How long the broker is to keep the session, if DISCONNECT says so. Only a session that
     /// already outlives its connection may get a new lifetime. \[MQTT-3.14.2-2\]
     fn pick_expiry(&mut self) -> Option<u32> {
         let may_tell = self.spec.version == Version::V5 && self.spec.keeps_session();
-        (may_tell && self.dice.percent(20)).then(|| [0, 2, 3_600, u32::MAX][self.dice.index(4)])
+        (may_tell && self.rng.percent(20)).then(|| [0, 2, 3_600, u32::MAX][self.rng.index(4)])
     }
 
     fn pick_topic(&mut self, load: &Workload) -> Option<String> {
         if load.topics.is_empty() {
             return None;
         }
-        let place = self.dice.index(load.topics.len());
+        let place = self.rng.index(load.topics.len());
         Some(load.topics[place].clone())
     }
 
     fn pick_misdeed(&mut self) -> Misdeed {
-        match self.dice.below(6) {
-            0 => Misdeed::RandomBytes { count: 1 + self.dice.below(40) as u16 },
+        match self.rng.below(6) {
+            0 => Misdeed::RandomBytes { count: 1 + self.rng.below(40) as u16 },
             1 => Misdeed::HalfPacket,
             2 => Misdeed::SecondConnect,
             3 => Misdeed::StrayAcks,

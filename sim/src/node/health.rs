@@ -2,8 +2,8 @@
 //!
 //! Sampling schedules nothing and draws no random numbers, so it does not change a run.
 
+use crate::context::{CoreTime, SimContext};
 use crate::history::{HEALTH_SAMPLE_PERIOD, What};
-use crate::stage::Stage;
 use broker_core::Broker;
 use broker_core::time::Instant;
 use broker_core::view::View;
@@ -19,14 +19,14 @@ pub(super) struct HealthSampler {
 impl HealthSampler {
     /// Takes a sample if one is due. Called after each turn. Only members of clusters with quorums
     /// are sampled: their heartbeats guarantee several turns a second.
-    pub(super) fn sample(&mut self, broker: &dyn Broker, stage: &mut Stage) {
-        if stage.now() < self.next_at || broker.directory().is_none() {
+    pub(super) fn sample(&mut self, broker: &dyn Broker, context: &mut SimContext) {
+        if context.core_now() < self.next_at || broker.directory().is_none() {
             return;
         }
-        self.next_at = stage.now() + HEALTH_SAMPLE_PERIOD;
+        self.next_at = context.core_now() + HEALTH_SAMPLE_PERIOD;
         let health = broker.view().and_then(View::health);
         if let Some(health) = health.filter(|health| self.recorded.as_ref() != Some(health)) {
-            stage.record(What::Health(Box::new(health.clone())));
+            context.record(What::Health(Box::new(health.clone())));
             self.recorded = Some(health);
         }
     }

@@ -3,7 +3,7 @@
 use crate::history::{Qos, Subscription, Version};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-pub use sans_io_sim::parts::dice::Span;
+pub use sans_io_sim::rng::Span;
 use serde::{Deserialize, Serialize};
 
 /// One client.

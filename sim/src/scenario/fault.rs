@@ -1,7 +1,7 @@
 //! Faults as data. Each fault has a start and an end, so that it can be listed, shaded on a
 //! timeline and removed.
 
-mod machines;
+mod engine;
 mod reach;
 
 use crate::history::{ClientNo, FaultId};

@@ -8,7 +8,8 @@ use broker_core::time::Duration;
 use bytes::{Buf as _, Bytes};
 use real_runtime::internal::util::deadline_timer::DeadlineTimer;
 use real_runtime::{Listener, Net as _, TokioNet};
-use sim::conductor::{PeerWeather, retransmission_delay};
+use sans_io_sim::fault::retransmission_delay;
+use sim::conductor::PeerWeather;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -90,7 +91,7 @@ impl Road {
 
     /// Draws the time that retransmissions add to the next packet.
     fn loss_delay(&self) -> Duration {
-        retransmission_delay(&mut self.rng.borrow_mut(), self.loss_percent.get())
+        retransmission_delay(|| self.rng.borrow_mut().chance(self.loss_percent.get().into(), 100))
     }
 
     fn wake(&self) {

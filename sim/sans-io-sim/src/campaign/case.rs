@@ -3,8 +3,9 @@
 
 use super::failure::name_of_the_test;
 use super::{Campaign, Failure, Summary};
+use crate::fault::Trigger;
 use crate::machine::Machine;
-use crate::plan::{Plan, When};
+use crate::machine::{Plan, When};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -27,7 +28,10 @@ struct Case {
 
 impl Case {
     fn of<R>(seed: u64, plan: &Plan<R>) -> Self {
-        let faults = plan.faults.iter().map(|it| (it.id.0, (it.from.as_nanos(), it.until.as_nanos())));
+        let faults = plan.faults.iter().map(|it| match it.trigger {
+            Trigger::At(at) => (it.id.0, (at.as_nanos(), (at + it.duration).as_nanos())),
+            Trigger::On(_) => (it.id.0, (0, 0)),
+        });
         let requests = plan.requests.iter().map(|planned| match planned.when {
             When::At(at) => (planned.id.0, (Some(at.as_nanos()), 0)),
             When::After(pause) => (planned.id.0, (None, u64::try_from(pause.as_nanos()).unwrap_or(u64::MAX))),
@@ -49,7 +53,10 @@ impl Case {
         plan.faults.retain_mut(|planned| {
             let left = self.faults.get(&planned.id.0).copied();
             let (from, until) = left.unwrap_or_default();
-            (planned.from, planned.until) = (Instant::from_nanos(from), Instant::from_nanos(until));
+            if let Trigger::At(at) = &mut planned.trigger {
+                (*at, planned.duration) =
+                    (Instant::from_nanos(from), Duration::from_nanos(until.saturating_sub(from)));
+            }
             left.is_some()
         });
         plan.requests.retain_mut(|planned| {
@@ -79,11 +86,18 @@ impl<M: Machine> Campaign<M> {
             println!("not run: SIM_CASE is a case of {}", case.test);
             return Ok(Summary::default());
         }
-        crate::parts::panics::listen();
+        crate::panics::listen();
         let plan = case.left_of(self.plan(case.seed));
         let outcome = self.perform(&plan, true);
         match self.judge(&outcome) {
-            Some(broken) => Err(Box::new(Failure::new(case.seed, broken, &plan, &outcome, String::new()))),
+            Some(broken) => Err(Box::new(Failure::new(
+                case.seed,
+                broken,
+                self.setup.nodes,
+                &plan,
+                &outcome,
+                String::new(),
+            ))),
             None => Ok(Summary::of(&outcome)),
         }
     }

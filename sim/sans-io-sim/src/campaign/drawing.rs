@@ -1,11 +1,11 @@
 //! Draws a run for the timeline.
 
 use super::steps::{Source, Step};
-use crate::history::{Operation, What};
+use crate::host::Node;
+use crate::machine::Outcome;
+use crate::machine::{Event, Operation};
 use crate::machine::{Machine, RequestId};
-use crate::parts::host::Node;
-use crate::parts::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
-use crate::world::Outcome;
+use crate::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many messages between nodes are drawn at most.
@@ -61,7 +61,7 @@ impl<M: Machine> Drawing<'_, M> {
     fn messages(&self) -> Vec<Arrow> {
         let mut arrows: Vec<Arrow> = Vec::new();
         let mut places: BTreeMap<u64, usize> = BTreeMap::new();
-        for event in &self.outcome.events {
+        for event in &self.outcome.trace {
             let at_us = event.at.as_micros();
             match (event.kind, &event.numbers[..]) {
                 ("send", [from, to, number]) => {
@@ -99,7 +99,7 @@ impl<M: Machine> Drawing<'_, M> {
 
     /// When something happened to a request at its node.
     fn when(&self, kind: &str, id: RequestId) -> Option<u64> {
-        let mut events = self.outcome.events.iter();
+        let mut events = self.outcome.trace.iter();
         let event = events.find(|event| event.kind == kind && event.numbers.get(1) == Some(&id.0.into()))?;
         Some(event.at.as_micros())
     }
@@ -107,8 +107,8 @@ impl<M: Machine> Drawing<'_, M> {
     /// The place of a request among the steps, or of its answer.
     fn cause(&self, id: RequestId, asks: bool) -> Option<usize> {
         let place = self.outcome.history.records.iter().position(|record| match &record.what {
-            What::Asked { id: of, .. } => asks && *of == id,
-            What::Answered { id: of, .. } => !asks && *of == id,
+            Event::Asked { id: of, .. } => asks && *of == id,
+            Event::Answered { id: of, .. } => !asks && *of == id,
             _ => false,
         });
         self.step(Source::Record(place?))
@@ -123,17 +123,17 @@ impl<M: Machine> Drawing<'_, M> {
         let records = &self.outcome.history.records;
         let mut spans = Vec::new();
         for (place, record) in records.iter().enumerate() {
-            let until = |over: &dyn Fn(&What<M>) -> bool| {
+            let until = |over: &dyn Fn(&Event<M>) -> bool| {
                 let found = records[place..].iter().find(|later| over(&later.what));
                 found.map_or(self.outcome.end, |later| later.at).as_micros()
             };
             let (lane, kind, label, until_us) = match &record.what {
-                What::FaultBegan { id, fault } => {
-                    let until = until(&|what| matches!(what, What::FaultEnded { id: over } if over == id));
+                Event::FaultBegan { id, fault } => {
+                    let until = until(&|what| matches!(what, Event::FaultEnded { id: over } if over == id));
                     (fault.node().map(|node| self.lane(node)), "fault", fault.name(), until)
                 }
-                What::Down { node, .. } => {
-                    let until = until(&|what| matches!(what, What::Up { node: up } if up == node));
+                Event::Down { node, .. } => {
+                    let until = until(&|what| matches!(what, Event::Up { node: up } if up == node));
                     (Some(self.lane(*node)), "down", "down", until)
                 }
                 _ => continue,
@@ -147,7 +147,7 @@ impl<M: Machine> Drawing<'_, M> {
 
     /// What nodes told, and when files were on disk.
     fn marks(&self) -> Vec<Mark> {
-        let syncs = self.outcome.events.iter().filter(|event| event.kind == "synced");
+        let syncs = self.outcome.trace.iter().filter(|event| event.kind == "synced");
         let on_disk = syncs.map(|event| Mark {
             lane: self.clients.len()
                 + event.numbers.first().map_or(0, |node| usize::try_from(*node).unwrap_or(0)),
@@ -159,7 +159,7 @@ impl<M: Machine> Drawing<'_, M> {
         });
         let mut marks: Vec<Mark> = on_disk.collect();
         for (place, record) in self.outcome.history.records.iter().enumerate() {
-            let What::Told { node, words } = &record.what else { continue };
+            let Event::Told { node, words } = &record.what else { continue };
             marks.push(Mark {
                 lane: self.lane(*node),
                 at_us: record.at.as_micros(),
@@ -176,8 +176,10 @@ impl<M: Machine> Drawing<'_, M> {
     fn violation(&self, promise: &str, because: &str) -> Mark {
         let last = self.outcome.history.records.last();
         let lane = match last.map(|record| &record.what) {
-            Some(What::Told { node, .. } | What::Up { node } | What::Down { node, .. }) => self.lane(*node),
-            Some(What::Asked { client, .. }) => self.client_lane(*client),
+            Some(Event::Told { node, .. } | Event::Up { node } | Event::Down { node, .. }) => {
+                self.lane(*node)
+            }
+            Some(Event::Asked { client, .. }) => self.client_lane(*client),
             _ => self.clients.len().saturating_sub(1),
         };
         Mark {

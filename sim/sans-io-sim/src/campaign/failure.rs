@@ -2,12 +2,12 @@
 
 use super::steps::Step;
 use super::{case, drawing, steps};
-use crate::because::Because;
 use crate::machine::Machine;
-use crate::parts::timeline::Timeline;
-use crate::parts::trace::TraceEvent;
-use crate::plan::Plan;
-use crate::world::Outcome;
+use crate::machine::Outcome;
+use crate::machine::Plan;
+use crate::machine::{BuiltIn, Finding};
+use crate::timeline::Timeline;
+use crate::trace::TraceEvent;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
@@ -26,7 +26,9 @@ const EVENTS_MAX: usize = 100_000;
 pub struct Failure {
     /// The seed. `None` if the failure is of the campaign, and not of a run.
     pub seed: Option<u64>,
-    /// The promise that is broken.
+    /// The name of the violated invariant.
+    pub invariant: &'static str,
+    /// The same as `invariant`, except that built-in invariants have their names of release `0726505`.
     pub promise: &'static str,
     /// Why, in a sentence.
     pub because: String,
@@ -46,6 +48,7 @@ impl Failure {
     pub(super) fn general(promise: &'static str, because: &str) -> Self {
         Failure {
             seed: None,
+            invariant: promise,
             promise,
             because: because.to_owned(),
             steps: Vec::new(),
@@ -58,28 +61,31 @@ impl Failure {
 
     pub(super) fn new<M: Machine>(
         seed: u64,
-        (promise, because): (&'static str, Because),
+        Finding { invariant, violation: because }: Finding,
+        nodes: usize,
         plan: &Plan<M::Request>,
         outcome: &Outcome<M>,
         reduced: String,
     ) -> Self {
+        let promise = released_name(invariant);
         let steps = steps::of(outcome, &because);
         let timeline = Timeline {
             title: format!("seed {seed}, made small"),
             verdict: format!("broken: {promise}"),
-            because: because.words.clone(),
+            because: because.message.clone(),
             replay: again("SIM_SEED", &seed.to_string()),
             reduced: (!reduced.is_empty()).then(|| reduced.clone()),
-            ..drawing::of(plan.nodes, outcome, &steps, (promise, &because.words))
+            ..drawing::of(nodes, outcome, &steps, (promise, &because.message))
         };
         Failure {
             seed: Some(seed),
+            invariant,
             promise,
-            because: because.words,
+            because: because.message,
             steps: steps.iter().map(ToString::to_string).collect(),
             reduced,
             timeline,
-            events: listed(&outcome.events),
+            events: listed(&outcome.trace),
             case: case::written(seed, plan),
         }
     }
@@ -108,6 +114,19 @@ impl Failure {
         }
         text
     }
+}
+
+/// The name that released programs expect in [`Failure::promise`].
+fn released_name(invariant: &'static str) -> &'static str {
+    let renamed = [
+        (BuiltIn::NoPanic.name(), "nothing panics"),
+        (BuiltIn::Termination.name(), "the run comes to an end"),
+        (BuiltIn::AnswersOwnRequests.name(), "nodes answer what they are asked"),
+        (BuiltIn::Recovery.name(), "every node comes back"),
+        (BuiltIn::Availability.name(), "every node answers in the end"),
+        (super::checks::LINEARIZABILITY, "it answers as a single node would"),
+    ];
+    renamed.into_iter().find(|(name, _)| *name == invariant).map_or(invariant, |(_, released)| released)
 }
 
 /// All events in the order of time, with an explanation.

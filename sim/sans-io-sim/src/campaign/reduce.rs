@@ -2,10 +2,11 @@
 
 use super::failure::told;
 use super::{Campaign, Failure};
-use crate::history::History;
+use crate::fault::Trigger;
+use crate::machine::{Finding, History};
 use crate::machine::{Machine, RequestId};
-use crate::parts::shrink::{Budget, Reducer, Tried};
-use crate::plan::{Plan, When};
+use crate::machine::{Plan, When};
+use crate::search::{Budget, Reducer, Tried};
 use crate::time::Instant;
 use std::collections::BTreeMap;
 
@@ -45,12 +46,12 @@ impl<M: Machine> Campaign<M> {
         }
         let plan = self.plan(seed);
         let outcome = self.perform(&plan, false);
-        let Some((promise, _)) = self.judge(&outcome) else { return fickle(seed) };
-        let (before, events) = (Size::of(&plan), outcome.count);
+        let Some(Finding { invariant, .. }) = self.judge(&outcome) else { return fickle(seed) };
+        let (before, events) = (Size::of(&plan), outcome.events);
         let attempt = |plan: &Plan<M::Request>| {
             let outcome = self.perform(plan, false);
-            let same = self.judge(&outcome).is_some_and(|(broken, _)| broken == promise);
-            Tried { events: outcome.count, fails: same.then(|| Size::of(plan)) }
+            let same = self.judge(&outcome).is_some_and(|finding| finding.invariant == invariant);
+            Tried { events: outcome.events, fails: same.then(|| Size::of(plan)) }
         };
         let fixed = with_times(&plan, &outcome.history);
         let mut reducer = Reducer::new(plan, before, events, BUDGET, jobs, reseeded, &attempt);
@@ -69,7 +70,7 @@ impl<M: Machine> Campaign<M> {
         );
         let outcome = self.perform(&reducer.case, true);
         match self.judge(&outcome) {
-            Some(broken) => Failure::new(seed, broken, &reducer.case, &outcome, reduced),
+            Some(broken) => Failure::new(seed, broken, self.setup.nodes, &reducer.case, &outcome, reduced),
             None => fickle(seed),
         }
     }
@@ -78,9 +79,9 @@ impl<M: Machine> Campaign<M> {
     pub(super) fn differs(&self, seed: u64) -> Option<Failure> {
         let plan = self.plan(seed);
         let one = self.perform(&plan, true);
-        let other = (0..REPETITIONS).map(|_| self.perform(&plan, true)).find(|it| it.trace != one.trace)?;
+        let other = (0..REPETITIONS).map(|_| self.perform(&plan, true)).find(|it| it.hash != one.hash)?;
         let mut words = format!("two runs of seed {seed} differ, so {ELSE}");
-        let pairs = one.events.iter().zip(&other.events);
+        let pairs = one.trace.iter().zip(&other.trace);
         if let Some((one, other)) = pairs.into_iter().find(|(one, other)| one.hash != other.hash) {
             words += &format!(". The first difference:\n  {}\n  {}", told(one), told(other));
         }
@@ -140,14 +141,16 @@ fn hurry<R: Clone + Send + Sync>(reducer: &mut Reducer<'_, Plan<R>, Size>) {
     reducer.first(&parts, |plan, part| {
         let heal_at = divided(plan.heal_at, *part);
         let mut rest = Plan { heal_at, ..plan.clone() };
-        rest.faults.retain(|planned| planned.from < heal_at);
-        rest.faults.iter_mut().for_each(|planned| planned.until = planned.until.min(heal_at));
+        rest.faults.retain(|planned| !matches!(planned.trigger, Trigger::At(at) if at >= heal_at));
         (heal_at > Instant::from_millis(1)).then_some(rest)
     });
     reducer.first(&parts, |plan, part| {
         let mut rest = Plan { heal_at: divided(plan.heal_at, *part), ..plan.clone() };
         for planned in &mut rest.faults {
-            (planned.from, planned.until) = (divided(planned.from, *part), divided(planned.until, *part));
+            planned.duration /= *part as u32;
+            if let Trigger::At(at) = &mut planned.trigger {
+                *at = divided(*at, *part);
+            }
         }
         for planned in &mut rest.requests {
             if let When::At(at) = &mut planned.when {

@@ -1,11 +1,11 @@
 //! The steps that led to a failure, as many as people read.
 
-use crate::because::Because;
-use crate::history::What;
+use crate::machine::Event;
 use crate::machine::Machine;
-use crate::parts::trace::TraceEvent;
+use crate::machine::Outcome;
+use crate::machine::Violation;
 use crate::time::Instant;
-use crate::world::Outcome;
+use crate::trace::TraceEvent;
 
 /// How many steps are shown at most.
 const STEPS_MAX: usize = 40;
@@ -33,22 +33,23 @@ pub(super) enum Source {
 
 /// The steps of a run. If there are too many, messages and syncs are left out, then the requests that
 /// the failure is not about, then what is in the middle.
-pub(super) fn of<M: Machine>(outcome: &Outcome<M>, because: &Because) -> Vec<Step> {
+pub(super) fn of<M: Machine>(outcome: &Outcome<M>, because: &Violation) -> Vec<Step> {
     let records = &outcome.history.records;
-    let is_last = |what: &What<M>| matches!(what, What::Asked { id, .. } if id.is_last());
+    let is_last = |what: &Event<M>| matches!(what, Event::Asked { id, .. } if id.is_last());
     let last = records.iter().find(|record| is_last(&record.what)).map_or(outcome.end, |record| record.at);
-    let mut place = 0;
-    let mut steps = Vec::new();
-    for event in &outcome.events {
-        let (text, of) = if event.kind == "record" {
-            place += 1;
-            (records[place - 1].what.to_string(), Source::Record(place - 1))
-        } else if let Some(told) = between_nodes(event).filter(|_| event.at < last) {
-            told
-        } else {
-            continue;
-        };
-        steps.push(Step { at: event.at, text, of });
+    let shown = records
+        .iter()
+        .enumerate()
+        .filter(|(_, record)| !matches!(record.what, Event::Link { .. } | Event::Applied { .. }));
+    let mut steps: Vec<Step> = shown
+        .map(|(place, record)| Step {
+            at: record.at,
+            text: record.what.to_string(),
+            of: Source::Record(place),
+        })
+        .collect();
+    for event in outcome.trace.iter().filter(|event| event.at < last) {
+        steps.extend(between_nodes(event).map(|(text, of)| Step { at: event.at, text, of }));
     }
     steps.sort_by_key(|step| step.at);
     let whole = steps.len();
@@ -88,6 +89,6 @@ fn between_nodes(event: &TraceEvent) -> Option<(String, Source)> {
     }
 }
 
-fn matters<M: Machine>(what: &What<M>, because: &Because) -> bool {
+fn matters<M: Machine>(what: &Event<M>, because: &Violation) -> bool {
     what.request().is_none_or(|id| because.requests.is_empty() || because.requests.contains(&id))
 }

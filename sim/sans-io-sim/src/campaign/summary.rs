@@ -1,11 +1,11 @@
 //! What the runs of a campaign came to.
 
 use super::Failure;
-use crate::history::What;
+use crate::machine::Event;
 use crate::machine::Machine;
+use crate::machine::Outcome;
 use crate::time::Duration;
-use crate::world::Outcome;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// What the runs of a campaign came to.
@@ -22,17 +22,20 @@ pub struct Summary {
     pub answered: u64,
     /// How often each kind of fault happened.
     pub faults: BTreeMap<&'static str, u64>,
+    /// The number of runs that reached each marker, or made each `sometimes` condition true.
+    pub markers: BTreeMap<&'static str, u64>,
 }
 
 impl Summary {
     pub(super) fn of<M: Machine>(outcome: &Outcome<M>) -> Self {
         let simulated = Duration::from_nanos(outcome.end.as_nanos());
         let mut summary = Summary { runs: 1, simulated, ..Summary::default() };
+        summary.markers.extend(outcome.markers.iter().map(|(name, hits)| (*name, u64::from(*hits > 0))));
         for record in &outcome.history.records {
             match &record.what {
-                What::Asked { .. } => summary.asked += 1,
-                What::Answered { .. } => summary.answered += 1,
-                What::FaultBegan { fault, .. } => *summary.faults.entry(fault.name()).or_default() += 1,
+                Event::Asked { .. } => summary.asked += 1,
+                Event::Answered { .. } => summary.answered += 1,
+                Event::FaultBegan { fault, .. } => *summary.faults.entry(fault.name()).or_default() += 1,
                 _ => {}
             }
         }
@@ -47,6 +50,21 @@ impl Summary {
         for (name, count) in &run.faults {
             *self.faults.entry(name).or_default() += count;
         }
+        for (name, runs) in &run.markers {
+            *self.markers.entry(name).or_default() += runs;
+        }
+    }
+
+    /// Reports the required markers and the `sometimes` conditions that no run reached.
+    pub(super) fn unreached(&self, required: &[&'static str]) -> Option<Failure> {
+        let names: BTreeSet<&str> = required.iter().chain(self.markers.keys()).copied().collect();
+        let unreached = names.into_iter().filter(|name| self.markers.get(name).is_none_or(|runs| *runs == 0));
+        let list = unreached.map(|name| format!("\"{name}\"")).collect::<Vec<_>>().join(", ");
+        let because = format!(
+            "none of {} runs reached {list}; run more seeds, or extend the workload or the faults",
+            self.runs
+        );
+        (!list.is_empty()).then(|| Failure::general("reachability", &because))
     }
 
     /// A campaign that tests nothing.
@@ -60,7 +78,7 @@ impl Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { runs, simulated, asked, answered, faults } = self;
+        let Summary { runs, simulated, asked, answered, faults, .. } = self;
         writeln!(
             f,
             "{runs} {}, {} s simulated, {answered} of {asked} requests answered",

@@ -12,6 +12,8 @@ pub(super) struct Fate {
     pub(super) survived: u64,
     pub(super) lost: u64,
     pub(super) torn: u64,
+    /// The lengths before and after the power loss.
+    pub(super) len: (usize, usize),
 }
 
 /// A file. For each unsynced sector, it remembers what the medium holds.
@@ -25,6 +27,16 @@ pub(super) struct SimFile {
     unsynced: BTreeMap<usize, Unsynced>,
     /// The old contents of un-synced sectors, 512 bytes each; empty when nothing is un-synced.
     old: Vec<u8>,
+    /// The number of completed blocking syncs.
+    syncs: u64,
+}
+
+/// The dirty sectors of a file at the start of an asynchronous sync.
+#[derive(Clone, Debug)]
+pub(super) struct Writeback {
+    sectors: Vec<(usize, Vec<u8>)>,
+    len: usize,
+    syncs: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -74,6 +86,44 @@ impl SimFile {
             self.old.clear();
         }
         self.synced_len = self.cache.len();
+        self.syncs += 1;
+    }
+
+    /// Changes the length. Removed bytes count as overwritten, so a power loss can restore them.
+    pub(super) fn truncate(&mut self, len: usize) {
+        if let Some(removed) = self.cache.len().checked_sub(len) {
+            self.write(len, &vec![0; removed]);
+        }
+        self.cache.resize(len, 0);
+    }
+
+    pub(super) fn begin_sync(&self) -> Writeback {
+        let dirty = self.unsynced.iter().filter(|(_, sector)| sector.dirty);
+        let sectors = dirty.map(|(sector, _)| (*sector, self.read(sector * SECTOR, SECTOR))).collect();
+        Writeback { sectors, len: self.cache.len(), syncs: self.syncs }
+    }
+
+    /// Makes the data of `writeback` durable. Data that was written since stays volatile.
+    pub(super) fn finish_sync(&mut self, writeback: &Writeback) {
+        // A blocking sync has already stored newer data.
+        if writeback.syncs != self.syncs {
+            return;
+        }
+        for (sector, content) in &writeback.sectors {
+            if self.read(sector * SECTOR, SECTOR) == *content {
+                self.unsynced.remove(sector);
+            } else {
+                let at = self.old.len();
+                self.old.extend_from_slice(content);
+                self.old.resize(at + SECTOR, 0);
+                let dirty = self.unsynced.get(sector).is_none_or(|sector| sector.dirty);
+                self.unsynced.insert(*sector, Unsynced { medium: Medium::Saved(at), dirty });
+            }
+        }
+        if self.unsynced.is_empty() {
+            self.old.clear();
+        }
+        self.synced_len = writeback.len;
     }
 
     /// A sync that fails. Each dirty sector reaches the medium, stays dirty, or is forgotten. A
@@ -95,9 +145,17 @@ impl SimFile {
     /// or nothing survives.
     pub(super) fn power_loss(&mut self, rng: &mut Rng) -> Fate {
         let mut fate = Fate::default();
+        let len_before = self.cache.len();
+        if len_before < self.synced_len && rng.chance(1, 2) {
+            // The truncation had not reached the medium.
+            self.cache.resize(self.synced_len, 0);
+        }
         let survival_percent = *rng.pick(&[0, 10, 50, 90, 100]);
         let unsynced = std::mem::take(&mut self.unsynced);
         for (sector, Unsynced { medium, dirty }) in unsynced {
+            if sector * SECTOR >= self.cache.len() {
+                continue;
+            }
             if dirty && rng.below(100) < survival_percent {
                 fate.survived += 1;
                 continue;
@@ -127,6 +185,7 @@ impl SimFile {
             self.cache.truncate(usize::try_from(kept).expect("at most the old length"));
         }
         self.synced_len = self.cache.len();
+        fate.len = (len_before, self.cache.len());
         fate
     }
 

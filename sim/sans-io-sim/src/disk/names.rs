@@ -1,5 +1,6 @@
 //! The names of a folder: what a program sees, and what survives a power loss.
 
+use super::loss::DataLoss;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,16 +63,20 @@ impl Names {
 
     /// Each change since the last sync survives or is undone. Changes of different names are
     /// independent of each other. A change that builds on an undone change is undone too. Returns
-    /// how many were undone.
-    pub(super) fn power_loss(&mut self, rng: &mut Rng) -> u64 {
+    /// the undone changes.
+    pub(super) fn power_loss(&mut self, rng: &mut Rng) -> Vec<DataLoss> {
         let mut undone: BTreeSet<String> = BTreeSet::new();
-        let mut count = 0;
+        let mut losses = Vec::new();
         let survival_percent = *rng.pick(&[0, 50, 100]);
         for change in std::mem::take(&mut self.pending) {
             let builds_on_undone = change.names().any(|name| undone.contains(name));
             if builds_on_undone || rng.below(100) >= survival_percent {
                 undone.extend(change.names().cloned());
-                count += 1;
+                losses.push(match change {
+                    Change::Create(file, _) => DataLoss::Create { file },
+                    Change::Rename(from, to) => DataLoss::Rename { from, to },
+                    Change::Remove(file) => DataLoss::Remove { file },
+                });
             } else {
                 change.apply(&mut self.synced);
             }
@@ -79,7 +84,7 @@ impl Names {
         self.now.clone_from(&self.synced);
         self.used = None;
         self.displaced.clear();
-        count
+        losses
     }
 
     /// Whether a name leads to file `id`, or may lead to it after a power loss.

@@ -1,87 +1,150 @@
-//! The active faults, and their combined effect on nodes and links while they last.
+//! The active faults, and their combined effect on nodes, links and client paths.
 
-use super::{Fault, FaultId};
-use crate::parts::host::{Ground, Node};
-use crate::parts::link::PeerWeather;
+use super::{ClientFault, Fault, FaultId, Restart};
+use crate::host::{Node, NodeFaults};
+use crate::net::{LinkFaults, PathFaults};
 use crate::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The faults that have begun and have not ended.
+/// The faults that have started and not ended.
 #[derive(Debug, Default)]
 pub struct Active {
+    /// The faults of nodes and links.
     faults: BTreeMap<FaultId, Fault>,
-    /// The flapping links that are not cut at present.
-    free: BTreeSet<FaultId>,
+    /// The faults of clients and the custom faults. Large runs have thousands, so they are kept out
+    /// of the scans of `faults`.
+    others: BTreeMap<FaultId, Fault>,
+    by_client: BTreeSet<(usize, FaultId)>,
+    /// The flapping links that are connected at present.
+    restored: BTreeSet<FaultId>,
 }
 
 impl Active {
-    /// A fault begins.
+    /// Adds a fault.
     pub fn begin(&mut self, id: FaultId, fault: Fault) {
-        self.faults.insert(id, fault);
+        if let Fault::Client { client, .. } = fault {
+            self.by_client.insert((client, id));
+        }
+        match fault {
+            Fault::Client { .. } | Fault::Custom(_) => self.others.insert(id, fault),
+            _ => self.faults.insert(id, fault),
+        };
     }
 
-    /// A fault ends; `None` if it was not active.
+    /// Removes a fault. Returns `None` if it was not active.
     pub fn end(&mut self, id: FaultId) -> Option<Fault> {
-        self.free.remove(&id);
-        self.faults.remove(&id)
+        self.restored.remove(&id);
+        let fault = self.faults.remove(&id).or_else(|| self.others.remove(&id))?;
+        if let Fault::Client { client, .. } = fault {
+            self.by_client.remove(&(client, id));
+        }
+        Some(fault)
     }
 
-    /// The ids of the active faults.
+    /// The ids of the active faults, in ascending order.
     pub fn ids(&self) -> Vec<FaultId> {
-        self.faults.keys().copied().collect()
+        let mut ids: Vec<FaultId> = self.faults.keys().chain(self.others.keys()).copied().collect();
+        ids.sort_unstable();
+        ids
     }
 
-    /// What the fault with this id does, if it is active.
+    /// The fault with this id, if it is active.
     pub fn get(&self, id: FaultId) -> Option<&Fault> {
-        self.faults.get(&id)
+        self.faults.get(&id).or_else(|| self.others.get(&id))
     }
 
-    /// Cuts a flapping link that is free, or frees one that is cut. Returns whether the link is cut
-    /// now.
+    /// Toggles a flapping link. Returns whether the link is cut now.
     pub fn flap(&mut self, id: FaultId) -> bool {
-        let was_free = self.free.remove(&id);
-        if !was_free {
-            self.free.insert(id);
+        let was_restored = self.restored.remove(&id);
+        if !was_restored {
+            self.restored.insert(id);
         }
-        was_free
+        was_restored
     }
 
-    /// The state of the network from one node to another.
-    pub fn weather(&self, from: Node, to: Node) -> PeerWeather {
-        let mut weather = PeerWeather::default();
+    /// The effect on the link from one node to another, without the stalls of packet loss.
+    pub fn link_faults(&self, from: Node, to: Node) -> LinkFaults {
+        let mut link = LinkFaults::default();
         for (id, fault) in &self.faults {
-            weather.blocked |= fault.cuts(from, to) && !self.free.contains(id);
+            link.blocked |= fault.cuts(from, to) && !self.restored.contains(id);
             match fault {
-                Fault::Latency { from: one, to: other, extra_ms } if (*one, *other) == (from, to) => {
-                    weather.extra += Duration::from_millis(*extra_ms);
+                Fault::Latency { from: a, to: b, extra_ms } if (*a, *b) == (from, to) => {
+                    link.extra += Duration::from_millis(*extra_ms);
                 }
-                Fault::Bandwidth { from: one, to: other, bytes_per_ms } if (*one, *other) == (from, to) => {
-                    let least = weather.bytes_per_ms.map_or(*bytes_per_ms, |known| known.min(*bytes_per_ms));
-                    weather.bytes_per_ms = Some(least);
+                Fault::Bandwidth { from: a, to: b, bytes_per_ms } if (*a, *b) == (from, to) => {
+                    lower(&mut link.bytes_per_ms, *bytes_per_ms);
                 }
-                Fault::Clog(node) => weather.clogged |= *node == from || *node == to,
+                Fault::Clog(node) => link.clogged |= *node == from || *node == to,
                 _ => {}
             }
         }
-        weather
+        link
     }
 
-    /// The combined effect of the active faults on `node`.
-    pub fn ground(&self, node: Node) -> Ground {
-        let mut ground = Ground::default();
-        for fault in self.faults.values().filter(|fault| fault.node() == Some(node)) {
+    /// The highest packet loss from one node to another, in percent.
+    pub fn packet_loss(&self, from: Node, to: Node) -> u8 {
+        let losses = self.faults.values().filter_map(|fault| match *fault {
+            Fault::PacketLoss { from: a, to: b, percent } if (a, b) == (from, to) => Some(percent),
+            _ => None,
+        });
+        losses.max().unwrap_or(0)
+    }
+
+    /// The effect on `node`.
+    pub fn node_faults(&self, node: Node) -> NodeFaults {
+        let mut combined = NodeFaults::default();
+        for fault in self.of_node(node) {
             match fault {
-                Fault::Pause(_) => ground.paused = true,
-                Fault::SlowSync { extra_ms, .. } => ground.slow_sync += Duration::from_millis(*extra_ms),
-                Fault::ClockRate { ppm, .. } => ground.ppm = ground.ppm.saturating_add(*ppm),
+                Fault::Pause(_) => combined.paused = true,
+                Fault::SlowSync { extra_ms, .. } => combined.slow_sync += Duration::from_millis(*extra_ms),
+                Fault::ClockRate { ppm, .. } => combined.ppm = combined.ppm.saturating_add(*ppm),
                 _ => {}
             }
         }
-        ground
+        combined
+    }
+
+    /// The effect on the network path of `client`.
+    pub fn path_faults(&self, client: usize) -> PathFaults {
+        let mut path = PathFaults::default();
+        for (_, id) in self.by_client.range((client, FaultId(0))..=(client, FaultId(u32::MAX))) {
+            let Some(Fault::Client { fault, .. }) = self.others.get(id) else { continue };
+            match *fault {
+                ClientFault::Latency { extra_ms } => path.extra += Duration::from_millis(extra_ms),
+                ClientFault::HalfOpen => path.black_hole = true,
+                ClientFault::Stall { to_server, to_client } => {
+                    path.stalled_to_server |= to_server;
+                    path.stalled_to_client |= to_client;
+                }
+                ClientFault::SlowReader { bytes_per_10ms } => lower(&mut path.read_bytes, bytes_per_10ms),
+                ClientFault::Fragment { bytes_max } => lower(&mut path.fragment_bytes, bytes_max),
+                ClientFault::Reset => {}
+            }
+        }
+        path
     }
 
     /// Whether the disk of `node` is full.
     pub fn is_full(&self, node: Node) -> bool {
-        self.faults.values().any(|fault| *fault == Fault::DiskFull(node))
+        self.of_node(node).any(|fault| matches!(fault, Fault::DiskFull(_)))
     }
+
+    /// Whether an active fault has asked `node` to stop gracefully.
+    pub(crate) fn keeps_stopped(&self, node: Node) -> bool {
+        self.of_node(node)
+            .any(|fault| matches!(fault, Fault::Stop(_) | Fault::Upgrade { graceful: true, .. }))
+    }
+
+    /// Whether the end of an active fault will start `node`.
+    pub(crate) fn will_restart(&self, node: Node) -> bool {
+        self.of_node(node).any(|fault| fault.effects().back != Restart::Never)
+    }
+
+    fn of_node(&self, node: Node) -> impl Iterator<Item = &Fault> {
+        self.faults.values().filter(move |fault| fault.node() == Some(node))
+    }
+}
+
+fn lower<T: Ord + Copy>(limit: &mut Option<T>, other: T) {
+    *limit = Some(limit.map_or(other, |limit| limit.min(other)));
 }

@@ -321,7 +321,7 @@ impl FaultKind {
     /// not cover it.
     pub fn cuts(&self, from: NodeId, to: NodeId) -> bool {
         let place = |node: NodeId| Node(usize::try_from(node.0).expect("a usize has 32 bits or more"));
-        self.of_machines(place).is_some_and(|fault| fault.cuts(place(from), place(to)))
+        self.to_engine(place).cuts(place(from), place(to))
     }
 
     /// The link that the fault resets when it begins, and each time that it cuts it again.

@@ -4,8 +4,8 @@ use super::faults::FaultPlan;
 use super::world::Event;
 use crate::peer::links::ConnectionId;
 use bytes::Bytes;
-use sans_io_sim::parts::agenda::Agenda;
-use sans_io_sim::parts::link::{Piece, Pipe};
+use sans_io_sim::parts::EventQueue;
+use sans_io_sim::parts::{Pipe, Segment};
 use sans_io_sim::{Duration, Instant, Rng};
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ struct Connection {
 
 #[derive(Debug)]
 pub(super) struct Network {
-    pub(super) agenda: Agenda<Event>,
+    pub(super) agenda: EventQueue<Event>,
     pub(super) plan: FaultPlan,
     rng: Rng,
     latency_us: (u64, u64),
@@ -100,11 +100,11 @@ impl Network {
         self.plan.duration(self.agenda.now, max_ms, &mut self.rng)
     }
 
-    pub(super) fn send(&mut self, from: SocketId, piece: Piece<Bytes>) {
+    pub(super) fn send(&mut self, from: SocketId, piece: Segment<Bytes>) {
         let now = self.agenda.now;
         let is_swallowed = self.strikes(self.plan.packets.black_hole);
         let connection = &mut self.connections[from.connection];
-        if let Piece::Data(bytes) = &piece
+        if let Segment::Data(bytes) = &piece
             && from.is_dialler
             && connection.handshake.len() < 2
         {
@@ -132,7 +132,7 @@ impl Network {
     pub(super) fn close(&mut self, id: SocketId, is_silent: bool) {
         self.socket(id).state = SocketState::Closed;
         if !is_silent && !self.strikes(self.plan.packets.lose_close) {
-            self.send(id, Piece::End);
+            self.send(id, Segment::End);
         }
     }
 
@@ -144,7 +144,7 @@ impl Network {
 
     /// Handles a TCP reset at socket `id`: discards a random-length suffix of the unread data.
     pub(super) fn on_reset(&mut self, id: SocketId) {
-        let (now, pieces) = (self.agenda.now, self.socket(id).incoming.pieces());
+        let (now, pieces) = (self.agenda.now, self.socket(id).incoming.segments());
         let keep = self.rng.index(pieces + 1);
         let socket = self.socket(id);
         socket.is_reset = true;
@@ -177,8 +177,8 @@ impl Network {
         let mut messages = original.handshake.clone();
         let copy = self.create(original.sockets[1].node, original.sockets[0].node, false);
         messages.truncate(self.rng.index(3));
-        self.send(copy, Piece::Open);
-        messages.into_iter().for_each(|message| self.send(copy, Piece::Data(message)));
+        self.send(copy, Segment::Open);
+        messages.into_iter().for_each(|message| self.send(copy, Segment::Data(message)));
     }
 
     /// Picks one of the four most recent connections at random.

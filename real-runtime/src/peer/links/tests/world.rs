@@ -10,7 +10,7 @@ use crate::peer::links::{Action, CloseReason, ConnectionId, Interest};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant as NodeTime;
 use bytes::{Bytes, BytesMut};
-use sans_io_sim::parts::link::Piece;
+use sans_io_sim::parts::Segment;
 use sans_io_sim::{Duration, Instant, Rng};
 use std::collections::BTreeMap;
 use std::io;
@@ -141,7 +141,7 @@ impl World {
                 let node = self.network.socket(socket).node;
                 let SocketState::Connecting(id) = self.network.socket(socket).state else { return Ok(()) };
                 self.process(node).endpoint.on_resolved(now, id);
-                self.network.send(socket, Piece::Open);
+                self.network.send(socket, Segment::Open);
                 self.run_actions(node)
             }
             Event::Readable(socket) => self.read(socket),
@@ -242,19 +242,21 @@ impl World {
                 return Ok(());
             };
             match (state, piece) {
-                (SocketState::Unowned, Piece::Open) if !socket.is_dialler => self.accept(socket),
-                (SocketState::Connecting(id), Piece::Open) => {
+                (SocketState::Unowned, Segment::Open) if !socket.is_dialler => self.accept(socket),
+                (SocketState::Connecting(id), Segment::Open) => {
                     self.network.socket(socket).state = SocketState::Open(id);
                     let nonce = self.scenario.programs[node].nonce(self.rng.next_u64());
                     self.process(node).endpoint.on_connected(id, nonce);
                 }
-                (SocketState::Open(id), Piece::Data(bytes)) => {
+                (SocketState::Open(id), Segment::Data(bytes)) => {
                     self.process(node).endpoint.on_bytes(now, id, bytes);
                 }
                 (SocketState::Open(id) | SocketState::Connecting(id), _) => {
                     self.process(node).endpoint.on_closed(now, id, CloseReason::Closed);
                 }
-                (SocketState::Closed, Piece::Open | Piece::Data(_)) if !self.hosts[node].is_powered_off => {
+                (SocketState::Closed, Segment::Open | Segment::Data(_))
+                    if !self.hosts[node].is_powered_off =>
+                {
                     self.network.reset(socket.remote());
                 }
                 (SocketState::Closed | SocketState::Unowned, _) => {}
@@ -278,7 +280,7 @@ impl World {
         process.sockets.insert(id, socket);
         let accepted = self.network.socket(socket);
         (accepted.state, accepted.boot_epoch) = (SocketState::Open(id), host.boot_epoch);
-        self.network.send(socket, Piece::Open);
+        self.network.send(socket, Segment::Open);
     }
 
     /// Executes the pending actions of `node` and sets its timer, unless the node is down.
@@ -372,7 +374,7 @@ impl World {
         if self.network.socket(socket).is_reset {
             self.network.agenda.after(Duration::ZERO, Event::WriteFailed(socket));
         } else {
-            self.network.send(socket, Piece::Data(bytes));
+            self.network.send(socket, Segment::Data(bytes));
         }
     }
 

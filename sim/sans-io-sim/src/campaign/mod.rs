@@ -1,0 +1,287 @@
+//! Campaigns: many seeds in an ordinary `#[test]`.
+
+mod case;
+mod checks;
+mod drawing;
+mod failure;
+mod fault_class;
+mod generate;
+mod linearizable;
+mod reduce;
+mod steps;
+mod summary;
+
+pub use failure::Failure;
+pub use fault_class::FaultClass;
+pub use summary::Summary;
+
+use crate::fault::{Fault, Trigger};
+use crate::machine::{self, Client, Machine, Outcome, Plan, RunOptions, Setup};
+use crate::panics;
+use crate::rng::Rng;
+use crate::search::in_order;
+use crate::time::Duration;
+use crate::world::Network;
+use checks::Check;
+use std::any::Any;
+use std::ops::Range;
+
+/// Draws a request.
+type Workload<M> = Box<dyn Fn(&mut Rng) -> <M as Machine>::Request + Sync>;
+
+const FAULT_PERIOD: Duration = Duration::from_secs(4);
+/// So many seeds are run before their results are put together.
+const SEEDS_AT_ONCE: u64 = 4_096;
+/// One of so many seeds is run twice, to see whether the machine depends on something else.
+const SEEDS_A_REPETITION: u64 = 64;
+
+/// A system under test, what its clients do, what may go wrong, and what must hold all the same.
+///
+/// Give it what clients ask for, then the promises, then [`Campaign::run`] it.
+///
+/// ```
+/// use sans_io_sim::{Violation, Campaign, Halt, Input, Io, Machine};
+///
+/// /// Answers with twice the number that it is asked.
+/// struct Doubles;
+///
+/// impl Machine for Doubles {
+///     type Message = ();
+///     type Request = u64;
+///     type Answer = u64;
+///
+///     fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+///         Ok(Doubles)
+///     }
+///
+///     fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+///         if let Input::Request(id, number) = input {
+///             io.answer(id, 2 * number);
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// let campaign = Campaign::<Doubles>::new(|random| random.below(100)).check("answers are right", |history| {
+///     for operation in history.operations() {
+///         if let Some((_, answer)) = operation.answer
+///             && *answer != 2 * operation.request
+///         {
+///             return Err(Violation::from("an answer is wrong").about([operation.id]));
+///         }
+///     }
+///     Ok(())
+/// });
+/// assert_eq!(campaign.try_run(0..100).unwrap().runs, 100);
+/// ```
+pub struct Campaign<M: Machine> {
+    setup: Setup<M>,
+    /// `None` if the clients choose their own requests.
+    workload: Option<Workload<M>>,
+    clients: usize,
+    /// The number of requests of each client.
+    requests: u32,
+    fault_period: Duration,
+    fault_classes: Vec<FaultClass>,
+    /// The faults that every run has.
+    script: Vec<(Trigger, Duration, Fault)>,
+    /// The number of nodes that join during a run.
+    joining: usize,
+    checks: Vec<(&'static str, Check<M>)>,
+    required_markers: Vec<&'static str>,
+}
+
+impl<M: Machine> Campaign<M> {
+    /// Three nodes, the faults of [`FaultClass::USUAL`], and two clients that each send 12 requests from
+    /// `workload` to random nodes. [`Rng::next_u64`] gives values that are unique in practice.
+    pub fn new(workload: impl Fn(&mut Rng) -> M::Request + Sync + 'static) -> Self {
+        Campaign { workload: Some(Box::new(workload)), ..Campaign::without_clients() }
+    }
+
+    /// Like [`Campaign::new`], with clients that choose each request from their earlier answers.
+    /// `new_client` gets the index of the client.
+    pub fn with_clients<C: Client<M> + 'static>(new_client: impl Fn(usize) -> C + Sync + 'static) -> Self {
+        let mut campaign = Campaign::without_clients();
+        campaign.setup.new_client = Some(Box::new(move |index| Box::new(new_client(index))));
+        campaign
+    }
+
+    fn without_clients() -> Self {
+        let setup = Setup {
+            nodes: 3,
+            network: Network::default(),
+            version: 0,
+            request_timeout: FAULT_PERIOD / 8,
+            settle: Duration::from_secs(3),
+            last_request: None,
+            config: None,
+            new_client: None,
+            invariants: Vec::new(),
+            liveness: Vec::new(),
+        };
+        Campaign {
+            setup,
+            workload: None,
+            clients: 2,
+            requests: 12,
+            fault_period: FAULT_PERIOD,
+            fault_classes: FaultClass::USUAL.to_vec(),
+            script: Vec::new(),
+            joining: 0,
+            checks: Vec::new(),
+            required_markers: Vec::new(),
+        }
+    }
+
+    /// Sets the number of nodes.
+    #[must_use]
+    pub fn nodes(mut self, nodes: usize) -> Self {
+        self.setup.nodes = nodes;
+        self
+    }
+
+    /// Sets the number of clients, and the number of requests of each.
+    #[must_use]
+    pub fn clients(mut self, clients: usize, requests: u32) -> Self {
+        (self.clients, self.requests) = (clients, requests);
+        self
+    }
+
+    /// Sets the configuration that machines read with [`Io::config`](crate::Io::config).
+    #[must_use]
+    pub fn config(mut self, config: impl Any + Sync) -> Self {
+        self.setup.config = Some(Box::new(config));
+        self
+    }
+
+    /// Sets the longest time from the start of a run to the heal; the default is 4 s. The durations of
+    /// faults scale with it, and a request times out after an eighth of it.
+    #[must_use]
+    pub fn fault_period(mut self, period: Duration) -> Self {
+        (self.fault_period, self.setup.request_timeout) = (period, period / 8);
+        self
+    }
+
+    /// Sets the classes from which faults are drawn.
+    #[must_use]
+    pub fn fault_classes(mut self, classes: &[FaultClass]) -> Self {
+        self.fault_classes = classes.to_vec();
+        self
+    }
+
+    /// Adds a scripted fault to every run. `trigger` is an [`Instant`](crate::Instant) or a
+    /// [`PointTrigger`](crate::fault::PointTrigger). For scripted faults alone, pass no classes to
+    /// [`Campaign::fault_classes`].
+    #[must_use]
+    pub fn inject(mut self, trigger: impl Into<Trigger>, duration: Duration, fault: Fault) -> Self {
+        self.script.push((trigger.into(), duration, fault));
+        self
+    }
+
+    /// Keeps the last `nodes` nodes absent at first. Each joins at a random time before the heal.
+    #[must_use]
+    pub fn joining(mut self, nodes: usize) -> Self {
+        self.joining = nodes;
+        self
+    }
+
+    /// Tests upgrades: all nodes start with a version below `newest`, and each restarts with `newest` at a
+    /// random time. Machines read their version with [`Io::version`](crate::Io::version).
+    #[must_use]
+    pub fn versions(mut self, newest: u32) -> Self {
+        self.setup.version = newest;
+        self
+    }
+
+    /// Connects the nodes with datagrams instead of links.
+    #[must_use]
+    pub fn datagrams(mut self) -> Self {
+        self.setup.network = Network::Datagrams;
+        self
+    }
+
+    /// Sends `request` to each node `settle` after the heal, and requires an answer. Clients stop halfway
+    /// through that time. Checks find the answers with [`History::last_answers`](crate::History::last_answers).
+    #[must_use]
+    pub fn last(mut self, request: M::Request, settle: Duration) -> Self {
+        (self.setup.last_request, self.setup.settle) = (Some(request), settle);
+        self
+    }
+
+    /// Runs the seeds from 0 to `seeds` on all cores. In the environment, `SIM_SEEDS` replaces that
+    /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the small case in a file that a failure
+    /// has left.
+    ///
+    /// # Panics
+    /// With an account of the first failure, made as small as possible.
+    #[expect(clippy::disallowed_methods, reason = "a campaign is begun by people, in their shell")]
+    pub fn run(&self, seeds: u64) -> Summary {
+        let number = |name: &str| {
+            let text = std::env::var(name).ok()?;
+            Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number, and is '{text}'")))
+        };
+        let result = match (std::env::var("SIM_CASE"), number("SIM_SEED")) {
+            (Ok(file), _) => self.replay(&file),
+            (Err(_), Some(seed)) => self.run_all(seed, 1),
+            (Err(_), None) => self.run_all(0, number("SIM_SEEDS").unwrap_or(seeds)),
+        };
+        match result {
+            Ok(summary) => {
+                println!("{summary}");
+                summary
+            }
+            Err(failure) => {
+                eprintln!("{}", failure.filed());
+                panic!("broken: {}", failure.promise);
+            }
+        }
+    }
+
+    /// Runs these seeds. Stops at the first failure, and makes it small.
+    ///
+    /// # Errors
+    /// The failure.
+    ///
+    /// # Panics
+    /// If there are no seeds or no nodes.
+    pub fn try_run(&self, seeds: Range<u64>) -> Result<Summary, Box<Failure>> {
+        self.run_all(seeds.start, seeds.end.saturating_sub(seeds.start))
+    }
+
+    fn run_all(&self, first: u64, count: u64) -> Result<Summary, Box<Failure>> {
+        assert!(count > 0, "a campaign needs a seed");
+        assert!(self.setup.nodes > 0, "a campaign needs a node");
+        panics::listen();
+        let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+        let mut summary = Summary::default();
+        for from in (0..count).step_by(usize::try_from(SEEDS_AT_ONCE).expect("a small number")) {
+            let places: Vec<u64> = (from..count.min(from + SEEDS_AT_ONCE)).collect();
+            let perform = |place: &u64| self.perform_and_judge(first.wrapping_add(*place), *place);
+            let runs = in_order(&places, jobs, perform, || true, Option::is_none, |_| {});
+            for (place, run) in runs {
+                match run {
+                    Some(run) => summary.add(&run),
+                    None => return Err(Box::new(self.explain(first.wrapping_add(places[place]), jobs))),
+                }
+            }
+        }
+        match summary.is_void().or_else(|| summary.unreached(&self.required_markers).filter(|_| count > 1)) {
+            Some(failure) => Err(Box::new(failure)),
+            None => Ok(summary),
+        }
+    }
+
+    /// What a run came to. `None` if it fails, or is another one when it is repeated.
+    fn perform_and_judge(&self, seed: u64, place: u64) -> Option<Summary> {
+        let plan = self.plan(seed);
+        let outcome = self.perform(&plan, false);
+        let holds = self.judge(&outcome).is_none();
+        let same =
+            !place.is_multiple_of(SEEDS_A_REPETITION) || self.perform(&plan, false).hash == outcome.hash;
+        (holds && same).then(|| Summary::of(&outcome))
+    }
+
+    fn perform(&self, plan: &Plan<M::Request>, explain: bool) -> Outcome<M> {
+        machine::run(&self.setup, plan, RunOptions { explain, ..RunOptions::default() })
+    }
+}

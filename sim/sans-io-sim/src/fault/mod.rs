@@ -1,0 +1,449 @@
+//! Faults as data: their kinds, their effects, and the conditions that start them.
+
+mod active;
+mod describe;
+mod point;
+mod schedule;
+
+pub use crate::host::{CrashPoint, FaultAction, NodeFaults};
+pub use crate::net::{LinkFaults, PathFaults, retransmission_delay};
+/// The former name of [`Restart`].
+#[doc(hidden)]
+pub use Restart as Back;
+pub use active::Active;
+pub use point::{Label, Point, PointKind};
+pub use schedule::{PointTrigger, ScheduledFault, Trigger};
+
+use crate::host::Node;
+use serde::{Deserialize, Serialize};
+
+/// The name of a fault in a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct FaultId(pub u32);
+
+/// A fault of nodes, or of the network between them. It has a beginning and an end.
+#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Fault {
+    /// The process of a node is killed, and started again at the end. Writes that the operating
+    /// system had accepted survive.
+    Kill(Node),
+    /// The machine of a node loses power, and is started again at the end. Unsynced writes are
+    /// lost, torn, or survive out of order.
+    PowerLoss(Node),
+    /// The process of a node is suspended. It answers nothing.
+    Pause(Node),
+    /// The node goes down in the middle of a later disk call, and is started again at the end.
+    CrashAtDiskOp {
+        /// The node.
+        node: Node,
+        /// The number of the disk call. 1 is the next one.
+        ops: u32,
+        /// Whether the machine loses power. If not, only the process dies.
+        power: bool,
+    },
+    /// The node loses power, and its supervisor starts it again. The next recoveries lose power
+    /// too.
+    CrashInRecovery {
+        /// The node.
+        node: Node,
+        /// The number of the disk call in which a recovery loses power. 1 is the first one.
+        ops: u32,
+        /// The number of recoveries that lose power.
+        times: u32,
+    },
+    /// Syncs of a node's disk take longer.
+    SlowSync {
+        /// The node.
+        node: Node,
+        /// The extra time in milliseconds.
+        extra_ms: u64,
+    },
+    /// Syncs of a node's disk fail, until its process starts again.
+    FailSync(Node),
+    /// Writes to a node's disk fail, until its process starts again.
+    FailWrite(Node),
+    /// A node's disk has no space left.
+    DiskFull(Node),
+    /// A node is killed, bits of its synced data flip, and it is started again at the end.
+    BitRot {
+        /// The node.
+        node: Node,
+        /// The number of bits that flip.
+        bits: u32,
+    },
+    /// A node is killed, and started again with an empty disk at the end.
+    Wipe(Node),
+    /// The wall clock of a node jumps, and stays that way.
+    WallJump {
+        /// The node.
+        node: Node,
+        /// The size of the jump in milliseconds.
+        by_ms: i64,
+    },
+    /// The monotonic clock of a node runs fast, or slow if `ppm` is negative.
+    ClockRate {
+        /// The node.
+        node: Node,
+        /// The deviation in parts per million, above -500,000.
+        ppm: i32,
+    },
+    /// What one node sends to another takes longer.
+    Latency {
+        /// The sending node.
+        from: Node,
+        /// The receiving node.
+        to: Node,
+        /// The extra time in milliseconds.
+        extra_ms: u64,
+    },
+    /// The bandwidth from one node to another is low.
+    Bandwidth {
+        /// The sending node.
+        from: Node,
+        /// The receiving node.
+        to: Node,
+        /// The bandwidth in bytes per millisecond, at least 1.
+        bytes_per_ms: u64,
+    },
+    /// The link between two nodes is reset.
+    Reset(Node, Node),
+    /// Nothing gets from the first node to the second. The opposite direction works.
+    Block(Node, Node),
+    /// Nothing gets from one group of nodes to another. A node in no group is alone.
+    Partition(Vec<Vec<Node>>),
+    /// A node is cut off from all others.
+    Isolate(Node),
+    /// The nodes form two halves that hear nothing of each other, but one node hears both.
+    Bridge {
+        /// The node between the halves.
+        bridge: Node,
+        /// One of the halves. The remaining nodes form the other one.
+        half: Vec<Node>,
+    },
+    /// Each node hears only its neighbours on a ring. With three nodes, the ring is open between
+    /// the first and the last.
+    Ring(Vec<Node>),
+    /// The link between two nodes is cut and restored in turns, each for half a period.
+    Flap {
+        /// One of the two nodes.
+        a: Node,
+        /// The other node.
+        b: Node,
+        /// The period in milliseconds, at least 2.
+        period_ms: u64,
+    },
+    /// What a node sends and is sent is held up until the end.
+    Clog(Node),
+    /// Packets from one node to another are lost. A link stalls until TCP retransmits them; datagrams
+    /// are dropped.
+    PacketLoss {
+        /// The sending node.
+        from: Node,
+        /// The receiving node.
+        to: Node,
+        /// The share of lost packets.
+        percent: u8,
+    },
+    /// Limits the capacity of a node's disk. The limit remains after the fault ends.
+    SmallDisk {
+        /// The node.
+        node: Node,
+        /// The capacity in bytes.
+        bytes: u64,
+    },
+    /// A node is asked to shut down gracefully, and is restarted when the fault ends.
+    Stop(Node),
+    /// A node runs an older version from the start of the run. The fault stops the node, and its end
+    /// restarts the node with the next version.
+    Upgrade {
+        /// The node.
+        node: Node,
+        /// The older version.
+        from: u32,
+        /// Whether the node shuts down gracefully. Otherwise it is killed.
+        graceful: bool,
+    },
+    /// A node is absent from the start of the run, and starts for the first time with this fault.
+    Join(Node),
+    /// A fault of the byte streams of one client.
+    Client {
+        /// The index of the client.
+        client: usize,
+        /// The effect on its streams.
+        fault: ClientFault,
+    },
+    /// A fault that the [`System`](crate::world::System) carries out itself, with its description.
+    Custom(String),
+}
+
+/// A fault of the byte streams between one client and the nodes.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientFault {
+    /// Adds latency in both directions.
+    Latency {
+        /// The extra time in milliseconds.
+        extra_ms: u64,
+    },
+    /// Resets the client's streams.
+    Reset,
+    /// Drops all traffic of existing streams without notifying either end, and ignores new connections.
+    HalfOpen,
+    /// Holds data back until the fault ends.
+    Stall {
+        /// Holds back data for the node.
+        to_server: bool,
+        /// Holds back data for the client.
+        to_client: bool,
+    },
+    /// The client reads slowly, so the node's writes become partial.
+    SlowReader {
+        /// The number of bytes read every 10 ms.
+        bytes_per_10ms: u32,
+    },
+    /// Splits data into small segments.
+    Fragment {
+        /// The maximum size of a segment.
+        bytes_max: u32,
+    },
+}
+
+/// How a process comes back that a fault has brought down.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    /// The fault brings nothing down.
+    Never,
+    /// It is started when the fault ends.
+    AtTheEnd,
+    /// Its supervisor starts it, and the end of the fault does if it is still down.
+    BySupervisor,
+}
+
+/// What happens to a node at the beginning and at the end of a fault.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Effects {
+    /// Whether the process goes down first. `Some(true)` means that its machine loses power.
+    pub down: Option<bool>,
+    /// What then happens to the machine.
+    pub blow: FaultAction,
+    /// How the process comes back.
+    pub back: Restart,
+}
+
+impl Fault {
+    /// What happens to the fault's node at its beginning and its end. What lasts in between is in
+    /// [`Active`].
+    pub const fn effects(&self) -> Effects {
+        match *self {
+            Fault::Kill(_) | Fault::Upgrade { graceful: false, .. } => {
+                effects(Some(false), FaultAction::None, Restart::AtTheEnd)
+            }
+            Fault::Stop(_) | Fault::Upgrade { graceful: true, .. } => {
+                effects(None, FaultAction::None, Restart::AtTheEnd)
+            }
+            Fault::PowerLoss(_) => effects(Some(true), FaultAction::None, Restart::AtTheEnd),
+            Fault::BitRot { bits, .. } => effects(Some(false), FaultAction::Rot { bits }, Restart::AtTheEnd),
+            Fault::Wipe(_) => effects(Some(false), FaultAction::Wipe, Restart::AtTheEnd),
+            Fault::CrashAtDiskOp { ops, power, .. } => effects(
+                None,
+                FaultAction::Crash(CrashPoint::Serving { power }, before(ops)),
+                Restart::AtTheEnd,
+            ),
+            Fault::CrashInRecovery { ops, times, .. } => {
+                let ambush = CrashPoint::Recovering { ops: before(ops), times };
+                effects(Some(true), FaultAction::Crash(ambush, before(ops)), Restart::BySupervisor)
+            }
+            Fault::FailSync(_) => effects(None, FaultAction::FailSyncs, Restart::Never),
+            Fault::FailWrite(_) => effects(None, FaultAction::FailWrites, Restart::Never),
+            Fault::WallJump { by_ms, .. } => effects(None, FaultAction::WallJump { by_ms }, Restart::Never),
+            Fault::Pause(_)
+            | Fault::SlowSync { .. }
+            | Fault::DiskFull(_)
+            | Fault::ClockRate { .. }
+            | Fault::Latency { .. }
+            | Fault::Bandwidth { .. }
+            | Fault::Reset(..)
+            | Fault::Block(..)
+            | Fault::Partition(_)
+            | Fault::Isolate(_)
+            | Fault::Bridge { .. }
+            | Fault::Ring(_)
+            | Fault::Flap { .. }
+            | Fault::Clog(_)
+            | Fault::PacketLoss { .. }
+            | Fault::SmallDisk { .. }
+            | Fault::Join(_)
+            | Fault::Client { .. }
+            | Fault::Custom(_) => effects(None, FaultAction::None, Restart::Never),
+        }
+    }
+
+    /// The node whose machine or process the fault strikes. `None` for a fault of the network.
+    pub const fn node(&self) -> Option<Node> {
+        match *self {
+            Fault::Kill(node)
+            | Fault::PowerLoss(node)
+            | Fault::Pause(node)
+            | Fault::CrashAtDiskOp { node, .. }
+            | Fault::CrashInRecovery { node, .. }
+            | Fault::SlowSync { node, .. }
+            | Fault::FailSync(node)
+            | Fault::FailWrite(node)
+            | Fault::DiskFull(node)
+            | Fault::BitRot { node, .. }
+            | Fault::Wipe(node)
+            | Fault::WallJump { node, .. }
+            | Fault::ClockRate { node, .. }
+            | Fault::SmallDisk { node, .. }
+            | Fault::Stop(node)
+            | Fault::Upgrade { node, .. }
+            | Fault::Join(node) => Some(node),
+            Fault::Latency { .. }
+            | Fault::Bandwidth { .. }
+            | Fault::Reset(..)
+            | Fault::Block(..)
+            | Fault::Partition(_)
+            | Fault::Isolate(_)
+            | Fault::Bridge { .. }
+            | Fault::Ring(_)
+            | Fault::Flap { .. }
+            | Fault::Clog(_)
+            | Fault::PacketLoss { .. }
+            | Fault::Client { .. }
+            | Fault::Custom(_) => None,
+        }
+    }
+
+    /// The link that the fault resets when it begins. A flapping link is also reset each time that
+    /// it is cut again.
+    pub const fn resets(&self) -> Option<(Node, Node)> {
+        match *self {
+            Fault::Reset(a, b) | Fault::Flap { a, b, .. } => Some((a, b)),
+            _ => None,
+        }
+    }
+
+    /// Whether the fault lets nothing get from `from` to `to`. For [`Fault::Flap`], this holds
+    /// while the link is cut.
+    pub fn cuts(&self, from: Node, to: Node) -> bool {
+        let either = |node: &Node| from == *node || to == *node;
+        match self {
+            Fault::Block(one, other) => from == *one && to == *other,
+            Fault::Partition(groups) => {
+                let group = |node: Node| groups.iter().position(|group| group.contains(&node));
+                group(from).is_none_or(|group_of_from| group(to) != Some(group_of_from))
+            }
+            Fault::Isolate(node) => either(node),
+            Fault::Bridge { bridge, half } => !either(bridge) && half.contains(&from) != half.contains(&to),
+            Fault::Ring(order) => {
+                let place = |node: Node| order.iter().position(|one| *one == node);
+                let (Some(one), Some(other)) = (place(from), place(to)) else { return true };
+                let apart = one.abs_diff(other);
+                apart != 1 && (order.len() <= 3 || apart + 1 != order.len())
+            }
+            Fault::Flap { a, b, .. } => either(a) && either(b),
+            _ => false,
+        }
+    }
+
+    /// Replaces each node of the fault with the result of `map`.
+    #[must_use]
+    pub fn map_nodes(mut self, mut map: impl FnMut(Node) -> Node) -> Self {
+        let mut replace = |node: &mut Node| *node = map(*node);
+        match &mut self {
+            Fault::Kill(node)
+            | Fault::PowerLoss(node)
+            | Fault::Pause(node)
+            | Fault::CrashAtDiskOp { node, .. }
+            | Fault::CrashInRecovery { node, .. }
+            | Fault::SlowSync { node, .. }
+            | Fault::FailSync(node)
+            | Fault::FailWrite(node)
+            | Fault::DiskFull(node)
+            | Fault::BitRot { node, .. }
+            | Fault::Wipe(node)
+            | Fault::WallJump { node, .. }
+            | Fault::ClockRate { node, .. }
+            | Fault::Isolate(node)
+            | Fault::Clog(node)
+            | Fault::SmallDisk { node, .. }
+            | Fault::Stop(node)
+            | Fault::Upgrade { node, .. }
+            | Fault::Join(node) => replace(node),
+            Fault::Latency { from: a, to: b, .. }
+            | Fault::Bandwidth { from: a, to: b, .. }
+            | Fault::PacketLoss { from: a, to: b, .. }
+            | Fault::Reset(a, b)
+            | Fault::Block(a, b)
+            | Fault::Flap { a, b, .. } => [a, b].into_iter().for_each(replace),
+            Fault::Partition(groups) => groups.iter_mut().flatten().for_each(replace),
+            Fault::Bridge { bridge, half } => [bridge].into_iter().chain(half).for_each(replace),
+            Fault::Ring(order) => order.iter_mut().for_each(replace),
+            Fault::Client { .. } | Fault::Custom(_) => {}
+        }
+        self
+    }
+
+    /// The nodes that the fault names.
+    pub fn nodes(&self) -> Vec<Node> {
+        let mut nodes = Vec::new();
+        drop(self.clone().map_nodes(|node| {
+            nodes.push(node);
+            node
+        }));
+        nodes
+    }
+}
+
+const fn effects(down: Option<bool>, blow: FaultAction, back: Restart) -> Effects {
+    Effects { down, blow, back }
+}
+
+/// How many disk calls succeed before the one with this number.
+const fn before(ops: u32) -> u64 {
+    ops.saturating_sub(1) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Fault, Node};
+
+    /// Which nodes hear which others, among nodes from 1 to `count`. Each string holds the names of
+    /// the nodes that one node hears.
+    fn hears(fault: &Fault, count: usize) -> Vec<String> {
+        let heard = |to: usize| {
+            let others = (1..=count).filter(move |from| *from != to);
+            others.filter(move |from| !fault.cuts(Node(*from), Node(to))).map(|from| from.to_string())
+        };
+        (1..=count).map(|to| heard(to).collect()).collect()
+    }
+
+    fn nodes(names: &[usize]) -> Vec<Node> {
+        names.iter().copied().map(Node).collect()
+    }
+
+    #[test]
+    fn a_node_in_no_group_of_a_partition_is_alone() {
+        let fault = Fault::Partition(vec![nodes(&[1, 2]), nodes(&[3, 4])]);
+        assert_eq!(hears(&fault, 6), ["2", "1", "4", "3", "", ""]);
+    }
+
+    #[test]
+    fn a_bridge_hears_both_halves() {
+        let fault = Fault::Bridge { bridge: Node(3), half: nodes(&[1, 2]) };
+        assert_eq!(hears(&fault, 5), ["23", "13", "1245", "35", "34"]);
+    }
+
+    #[test]
+    fn on_a_ring_everybody_hears_a_majority_and_no_two_the_same() {
+        assert_eq!(hears(&Fault::Ring(nodes(&[1, 2, 3, 4, 5])), 5), ["25", "13", "24", "35", "14"]);
+        assert_eq!(hears(&Fault::Ring(nodes(&[2, 3, 1])), 3), ["3", "3", "12"]);
+    }
+
+    #[test]
+    fn a_block_has_one_direction_and_isolation_both() {
+        assert_eq!(hears(&Fault::Block(Node(1), Node(2)), 3), ["23", "3", "12"]);
+        assert_eq!(hears(&Fault::Isolate(Node(2)), 3), ["3", "", "1"]);
+    }
+}

@@ -1,0 +1,133 @@
+//! When a fault starts, and how long it lasts.
+
+use super::{Fault, FaultId, Label, Point, PointKind};
+use crate::host::Node;
+use crate::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+
+/// A fault with its start condition and its duration. The heal ends it at the latest.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ScheduledFault {
+    /// Identifies the fault in the history. It must be unique within a run.
+    pub id: FaultId,
+    /// The start condition.
+    pub trigger: Trigger,
+    /// The time from start to end.
+    pub duration: Duration,
+    /// The fault.
+    pub fault: Fault,
+}
+
+impl ScheduledFault {
+    /// Schedules `fault`.
+    pub fn new(id: FaultId, trigger: impl Into<Trigger>, duration: Duration, fault: Fault) -> Self {
+        ScheduledFault { id, trigger: trigger.into(), duration, fault }
+    }
+}
+
+/// The start condition of a fault.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum Trigger {
+    /// At a time.
+    At(Instant),
+    /// At an injection point. If the run never reaches the point, the fault does not happen.
+    On(PointTrigger),
+}
+
+impl From<Instant> for Trigger {
+    fn from(at: Instant) -> Self {
+        Trigger::At(at)
+    }
+}
+
+impl From<PointTrigger> for Trigger {
+    fn from(trigger: PointTrigger) -> Self {
+        Trigger::On(trigger)
+    }
+}
+
+/// Selects one occurrence of an injection point.
+///
+/// Without a delay, a kill or power loss of the node at the point interrupts that node's code: its
+/// later disk calls fail and its later outputs are dropped. Every other fault starts when the node has
+/// finished its current input.
+///
+/// ```
+/// use sans_io_sim::fault::{PointKind, PointTrigger};
+///
+/// // The third sync of the file `log`, on whichever node makes that call.
+/// let trigger = PointTrigger::new(PointKind::DiskSync).label("log").skip(2).relative();
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PointTrigger {
+    /// The kind of point.
+    pub kind: PointKind,
+    /// The label that the point must have. `None` matches every label.
+    pub label: Option<Label>,
+    /// The node at which the point must be reached. `None` matches every node.
+    pub node: Option<Node>,
+    /// Earlier points do not match.
+    pub not_before: Instant,
+    /// The number of matching points that pass before the trigger fires.
+    pub skip: u32,
+    /// The time from the point to the start of the fault.
+    pub delay: Duration,
+    /// Whether the fault numbers its nodes relative to the point: 0 is the point's node, 1 is its peer
+    /// if it has one, and the remaining nodes follow.
+    pub relative: bool,
+}
+
+impl PointTrigger {
+    /// Fires at the first point of this kind.
+    pub fn new(kind: PointKind) -> Self {
+        let (not_before, delay) = (Instant::ZERO, Duration::ZERO);
+        PointTrigger { kind, label: None, node: None, not_before, skip: 0, delay, relative: false }
+    }
+
+    /// Matches only points with this label.
+    #[must_use]
+    pub fn label(self, label: impl Into<Label>) -> Self {
+        PointTrigger { label: Some(label.into()), ..self }
+    }
+
+    /// Matches only points at this node.
+    #[must_use]
+    pub fn node(self, node: Node) -> Self {
+        PointTrigger { node: Some(node), ..self }
+    }
+
+    /// Ignores points before `at`.
+    #[must_use]
+    pub fn not_before(self, at: Instant) -> Self {
+        PointTrigger { not_before: at, ..self }
+    }
+
+    /// Lets `count` matching points pass first.
+    #[must_use]
+    pub fn skip(self, count: u32) -> Self {
+        PointTrigger { skip: count, ..self }
+    }
+
+    /// Starts the fault `delay` after the point.
+    #[must_use]
+    pub fn delay(self, delay: Duration) -> Self {
+        PointTrigger { delay, ..self }
+    }
+
+    /// Makes the fault's node numbers relative to the point.
+    #[must_use]
+    pub fn relative(self) -> Self {
+        PointTrigger { relative: true, ..self }
+    }
+
+    /// Whether `point`, reached at time `at`, counts for this trigger.
+    pub fn matches(&self, at: Instant, point: &Point) -> bool {
+        self.kind == point.kind
+            && at >= self.not_before
+            && self.node.is_none_or(|node| node == point.node)
+            && self.label.is_none_or(|label| label == point.label)
+    }
+}

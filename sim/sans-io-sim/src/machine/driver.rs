@@ -1,0 +1,341 @@
+//! The [`System`] that runs a [`Machine`] on each node, and the entry point for one run.
+
+use super::api::{Client, Input, Machine, RequestId};
+use super::clients::Clients;
+use super::history::{Event, History};
+use super::io::{Marks, Output};
+use super::monitor::{BuiltIn, Cluster, Finding, Liveness, Monitor, StateInvariant};
+use super::plan::Plan;
+use super::process::{Process, Work};
+use super::violation::Violation;
+use crate::fault::{Label, Point, PointKind};
+use crate::host::Node;
+use crate::time::{Duration, Instant};
+use crate::world::{
+    Ending, Exit, HistoryEvent, Network, Payload, PeerEvent, Probe, StopReason, System, TraceEvent,
+    TraceHash, World, WorldConfig,
+};
+use std::any::Any;
+use std::collections::BTreeMap;
+
+/// The time that each node has to answer its last request.
+pub(super) const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+type ClientFactory<M> = Box<dyn Fn(usize) -> Box<dyn Client<M>> + Sync>;
+
+/// The parameters that all runs of a campaign share.
+pub(crate) struct Setup<M: Machine> {
+    pub(crate) nodes: usize,
+    pub(crate) network: Network,
+    /// The newest program version.
+    pub(crate) version: u32,
+    pub(crate) request_timeout: Duration,
+    /// The time from the heal to the last requests.
+    pub(crate) settle: Duration,
+    pub(crate) last_request: Option<M::Request>,
+    pub(crate) config: Option<Box<dyn Any + Sync>>,
+    pub(crate) new_client: Option<ClientFactory<M>>,
+    pub(crate) invariants: Vec<StateInvariant<M>>,
+    pub(crate) liveness: Vec<Liveness<M>>,
+}
+
+/// Selects what a run records. Only `reseed` changes the run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RunOptions {
+    /// Keeps the trace and the states of the nodes, to explain the run.
+    pub(crate) explain: bool,
+    /// Keeps the injection points, to guide the search.
+    pub(crate) keep_points: bool,
+    /// See [`WorldConfig::reseed`].
+    pub(crate) reseed: Option<(Instant, u64)>,
+}
+
+/// The result of a run.
+pub(crate) struct Outcome<M: Machine> {
+    pub(crate) history: History<M>,
+    pub(crate) hash: TraceHash,
+    /// Empty without [`RunOptions::explain`].
+    pub(crate) trace: Vec<TraceEvent>,
+    /// Empty without [`RunOptions::explain`].
+    pub(crate) states: Vec<StateChange>,
+    /// Empty without [`RunOptions::keep_points`].
+    pub(crate) points: Vec<(Instant, Point)>,
+    /// How often each marker was reached. A `sometimes` condition that was always false has the count 0.
+    pub(crate) markers: BTreeMap<&'static str, u64>,
+    /// The number of events, which measures the cost of the run.
+    pub(crate) events: u64,
+    pub(crate) end: Instant,
+    /// The first invariant that failed during the run. The checks of the history are not included.
+    pub(crate) finding: Option<Finding>,
+}
+
+/// The state of a node from a time on.
+#[derive(Clone, Debug)]
+pub(crate) struct StateChange {
+    pub(crate) at: Instant,
+    pub(crate) node: Node,
+    /// The result of [`Machine::describe`], or `None` while the node is down.
+    pub(crate) fields: Option<Vec<(&'static str, String)>>,
+}
+
+/// Runs `plan`.
+pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options: RunOptions) -> Outcome<M> {
+    let last_deadline = setup.settle + setup.request_timeout + LAST_REQUEST_TIMEOUT;
+    let deadline = setup.liveness.iter().map(|liveness| liveness.within).fold(last_deadline, Duration::max);
+    let mut world = World::new(WorldConfig {
+        network: setup.network,
+        version: setup.version,
+        faults: plan.faults.clone(),
+        heal_at: plan.heal_at,
+        end_at: plan.heal_at + deadline,
+        reseed: options.reseed,
+        keep_trace: options.explain,
+        keep_points: options.keep_points,
+        ..WorldConfig::new(plan.seed, setup.nodes)
+    });
+    let mut driver = Driver {
+        setup,
+        plan,
+        machines: (0..setup.nodes).map(|_| None).collect(),
+        processes: (0..setup.nodes).map(|_| Process::default()).collect(),
+        clients: Clients::new(setup, plan),
+        monitor: Monitor::new(&setup.invariants, &setup.liveness),
+        probe: world.probe().clone(),
+        marks: Marks::new(plan.seed, plan.buggify),
+        outputs: Vec::new(),
+        messages_sent: 0,
+        states: options.explain.then(Vec::new),
+        finding: None,
+    };
+    let ending = world.run(&mut driver);
+    let finding = driver.finding.take().or_else(|| driver.final_finding(&world, ending));
+    let (events, run) = (world.events(), world.finish());
+    let history = History::from_engine(run.history);
+    let mut states = driver.states.unwrap_or_default();
+    if options.explain {
+        states.extend(history.records.iter().filter_map(|record| match record.what {
+            Event::Down { node, .. } => Some(StateChange { at: record.at, node, fields: None }),
+            _ => None,
+        }));
+        // A process that ends and restarts at one instant is down before it is up.
+        states.sort_by_key(|change| (change.at, change.fields.is_some()));
+    }
+    Outcome {
+        history,
+        hash: run.hash,
+        trace: run.trace.unwrap_or_default(),
+        states,
+        points: run.points,
+        markers: driver.marks.hits,
+        events,
+        end: run.end,
+        finding,
+    }
+}
+
+/// The nodes, clients and checks of one run.
+pub(super) struct Driver<'a, M: Machine> {
+    pub(super) setup: &'a Setup<M>,
+    pub(super) plan: &'a Plan<M::Request>,
+    /// `None` while a node is down, or has failed and is about to go down.
+    pub(super) machines: Vec<Option<M>>,
+    pub(super) processes: Vec<Process<M>>,
+    pub(super) clients: Clients<M>,
+    pub(super) monitor: Monitor<'a, M>,
+    pub(super) probe: Probe,
+    pub(super) marks: Marks,
+    /// The outputs of the current call.
+    pub(super) outputs: Vec<Output<M>>,
+    pub(super) messages_sent: u64,
+    pub(super) states: Option<Vec<StateChange>>,
+    pub(super) finding: Option<Finding>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum DriverEvent {
+    // Events of a process.
+    Turn,
+    Wake,
+    FlushOutbox,
+    SyncDone,
+    // Events of the clients and the checks.
+    SendRequest(usize),
+    DeliverRequest(RequestId),
+    DeliverAnswer(RequestId),
+    Timeout(RequestId),
+    SendLastRequests,
+    LivenessDeadline,
+}
+
+/// A message in transit.
+#[derive(Clone)]
+pub(super) struct Envelope<T> {
+    number: u64,
+    /// The length of the `Debug` text stands in for the size on the wire.
+    size: usize,
+    label: Option<Label>,
+    message: T,
+}
+
+impl<T> Envelope<T> {
+    pub(super) fn new(number: u64, message: T, text: &str, labelled: bool) -> Self {
+        Envelope { number, size: text.len(), label: labelled.then(|| Label::of_debug(text)), message }
+    }
+}
+
+impl<T> Payload for Envelope<T> {
+    fn size(&self) -> usize {
+        self.size
+    }
+}
+
+impl<M: Machine> System for Driver<'_, M> {
+    type Message = Envelope<M::Message>;
+    type Event = DriverEvent;
+    type Record = Event<M>;
+
+    fn begin(&mut self, world: &mut World<Self>) {
+        for node in (0..self.setup.nodes).map(Node) {
+            // The first call makes the disk record its syncs.
+            world.host(node).disk.take_synced();
+        }
+        world.context.schedule(self.plan.heal_at + self.setup.settle, DriverEvent::SendLastRequests);
+        for client in self.clients.numbers() {
+            self.schedule_next_request(world, client);
+        }
+    }
+
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+        self.open(world, node).inspect_err(|_| self.outputs.clear())
+    }
+
+    fn on_started(&mut self, world: &mut World<Self>, node: Node) {
+        self.finish_step(world, node);
+    }
+
+    fn on_stopped(&mut self, node: Node) {
+        (self.machines[node.0], self.processes[node.0]) = (None, Process::default());
+    }
+
+    fn request_shutdown(&mut self, world: &mut World<Self>, node: Node) {
+        self.enqueue(world, node, Work::Shutdown);
+    }
+
+    fn is_shut_down(&self, _: &World<Self>, node: Node) -> bool {
+        self.processes[node.0].is_idle()
+    }
+
+    fn handle_event(&mut self, world: &mut World<Self>, event: DriverEvent) {
+        match event {
+            DriverEvent::SendRequest(client) => self.send_next_request(world, client),
+            DriverEvent::DeliverRequest(id) => self.deliver_request(world, id),
+            DriverEvent::DeliverAnswer(id) => self.complete(world, id, false),
+            DriverEvent::Timeout(id) => self.complete(world, id, true),
+            DriverEvent::SendLastRequests => self.send_last_requests(world),
+            DriverEvent::LivenessDeadline => self.check_invariants(world),
+            DriverEvent::Turn | DriverEvent::Wake | DriverEvent::FlushOutbox | DriverEvent::SyncDone => {
+                unreachable!("{event:?} is an event of a process")
+            }
+        }
+        self.end_if_done(world);
+    }
+
+    fn handle_process_event(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        event: DriverEvent,
+    ) -> Result<(), Exit> {
+        match event {
+            DriverEvent::Turn => self.turn(world, node)?,
+            DriverEvent::Wake => self.wake(world, node),
+            DriverEvent::FlushOutbox => self.flush_outbox(world, node),
+            DriverEvent::SyncDone => self.complete_sync(world, node),
+            _ => unreachable!("{event:?} is not an event of a process"),
+        }
+        self.end_if_done(world);
+        Ok(())
+    }
+
+    fn on_clock_change(&mut self, world: &mut World<Self>, node: Node) {
+        self.schedule_wake(world, node);
+    }
+
+    fn on_peer_event(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        peer: Node,
+        event: PeerEvent<Self::Message>,
+    ) {
+        let ends = [node.0 as u64, peer.0 as u64];
+        let input = match event {
+            PeerEvent::Message(Envelope { number, label, message, .. }) => {
+                world.context.trace("arrive", &[ends[0], ends[1], number], b"");
+                if let Some(label) = label {
+                    self.probe.reach(Point::new(PointKind::Receive, label, node).with_peer(peer));
+                }
+                Input::Message(peer, message)
+            }
+            PeerEvent::Up => Input::LinkUp(peer),
+            PeerEvent::Down => Input::LinkDown(peer),
+        };
+        self.enqueue(world, node, input.into());
+    }
+
+    fn on_healed(&mut self, world: &mut World<Self>) {
+        self.marks.buggify = false;
+        self.monitor.on_healed(world.now());
+        for liveness in &self.setup.liveness {
+            world.context.schedule(world.now() + liveness.within, DriverEvent::LivenessDeadline);
+        }
+    }
+}
+
+impl<M: Machine> Driver<'_, M> {
+    pub(super) fn check_invariants(&mut self, world: &mut World<Self>) {
+        if let Err(finding) = self.monitor.check(&Cluster { machines: &self.machines, now: world.now() }) {
+            self.fail(world, finding);
+        }
+    }
+
+    /// Ends the run. The first finding counts.
+    pub(super) fn fail(&mut self, world: &mut World<Self>, finding: Finding) {
+        self.finding.get_or_insert(finding);
+        world.end_run();
+    }
+
+    fn end_if_done(&self, world: &mut World<Self>) {
+        if self.clients.are_done() && self.monitor.is_satisfied() {
+            world.end_run();
+        }
+    }
+
+    /// Checks the state at the end of a run in which no invariant has failed.
+    fn final_finding(&self, world: &World<Self>, ending: Ending) -> Option<Finding> {
+        match ending {
+            Ending::Panic(node, message) => {
+                let violation = Violation::from(format!("node {node} panics: {message}")).at_nodes([node]);
+                Some(BuiltIn::NoPanic.violated(violation))
+            }
+            Ending::Livelock => Some(
+                BuiltIn::Termination
+                    .violated("simulated time barely advances: nodes keep waking themselves or each other"),
+            ),
+            Ending::Requested | Ending::TimeUp => {
+                unrecovered(world, self.setup.nodes).or_else(|| self.clients.unanswered())
+            }
+        }
+    }
+}
+
+/// Reports a node that is down after the heal.
+fn unrecovered<M: Machine>(world: &World<Driver<'_, M>>, nodes: usize) -> Option<Finding> {
+    let node = (0..nodes).map(Node).find(|node| !world.is_running(*node))?;
+    let error = world.context.history().iter().rev().find_map(|entry| match &entry.event {
+        HistoryEvent::NodeDown(of, StopReason::Halted(error)) if *of == node => Some(format!(": {error}")),
+        _ => None,
+    });
+    let message = format!("node {node} does not recover after the heal{}", error.unwrap_or_default());
+    Some(BuiltIn::Recovery.violated(Violation::from(message).at_nodes([node])))
+}

@@ -1,0 +1,236 @@
+//! The handle through which a machine reads the time, uses its disk and produces outputs.
+
+use super::api::{Machine, RequestId, SyncId};
+use crate::disk::{Disk, DiskError, PendingSync};
+use crate::fault::{Label, Point, PointKind};
+use crate::host::Node;
+use crate::rng::RngStream;
+use crate::time::{Duration, Instant};
+use crate::world::Probe;
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt;
+
+/// The share of runs in which a `buggify` point is enabled, and the share of its calls that then return
+/// true. These are FoundationDB's defaults.
+const BUGGIFY_PERCENT: u8 = 25;
+
+/// The environment of a machine while it handles an input.
+pub struct Io<'a, M: Machine> {
+    pub(super) node: Node,
+    pub(super) nodes: usize,
+    pub(super) version: u32,
+    pub(super) now: Instant,
+    pub(super) wall_ms: u64,
+    pub(super) disk: &'a Disk,
+    pub(super) rng: &'a mut RngStream,
+    pub(super) probe: &'a Probe,
+    pub(super) config: Option<&'a dyn Any>,
+    pub(super) marks: &'a mut Marks,
+    pub(super) timers: &'a mut Timers,
+    pub(super) outputs: &'a mut Vec<Output<M>>,
+    /// The duration of each blocking sync during this input.
+    pub(super) sync_time: Duration,
+    /// The number of syncs before this input.
+    pub(super) syncs_before: u64,
+}
+
+/// The timer and the sync counter of one process.
+#[derive(Default)]
+pub(super) struct Timers {
+    /// The expiry of the timer, on the process's own clock.
+    pub(super) wake_at: Option<Instant>,
+    syncs_started: u64,
+}
+
+/// The markers, `sometimes` assertions and `buggify` points of one run.
+pub(super) struct Marks {
+    seed: u64,
+    /// False after the heal, and in runs without `buggify`.
+    pub(super) buggify: bool,
+    /// The random stream of each `buggify` point that is enabled in this run.
+    buggify_points: BTreeMap<&'static str, Option<RngStream>>,
+    /// How often each marker was reached or each condition was true. A condition that was always false
+    /// has the count 0.
+    pub(super) hits: BTreeMap<&'static str, u64>,
+}
+
+impl Marks {
+    pub(super) fn new(seed: u64, buggify: bool) -> Self {
+        Marks { seed, buggify, buggify_points: BTreeMap::new(), hits: BTreeMap::new() }
+    }
+}
+
+/// An output, with the time that the process had spent in syncs before producing it.
+pub(super) struct Output<M: Machine> {
+    pub(super) after: Duration,
+    pub(super) action: Action<M>,
+}
+
+pub(super) enum Action<M: Machine> {
+    /// A message with its `Debug` text.
+    Send(Node, M::Message, String),
+    Answer(RequestId, M::Answer),
+    Log(String),
+    Marker(&'static str),
+    Applied(u64, String),
+    Role(&'static str),
+    Sync(SyncId, Result<PendingSync, DiskError>),
+}
+
+impl<M: Machine> Io<'_, M> {
+    /// The monotonic clock. It starts at zero in each process, may drift, and advances during syncs.
+    pub fn now(&self) -> Instant {
+        self.now + self.busy()
+    }
+
+    /// The wall clock, in milliseconds since 1970. It may jump.
+    pub fn wall_ms(&self) -> u64 {
+        self.wall_ms + u64::try_from(self.busy().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// This node. Nodes are numbered from 0.
+    pub fn node(&self) -> Node {
+        self.node
+    }
+
+    /// The other nodes.
+    pub fn peers(&self) -> impl Iterator<Item = Node> + use<M> {
+        let node = self.node;
+        (0..self.nodes).map(Node).filter(move |peer| *peer != node)
+    }
+
+    /// The program version of this process. See [`Campaign::versions`](crate::Campaign::versions).
+    pub fn version(&self) -> u32 {
+        self.version
+    }
+
+    /// The value that was given to [`Campaign::config`](crate::Campaign::config).
+    ///
+    /// # Panics
+    /// If the campaign has no configuration of type `T`.
+    pub fn config<T: Any>(&self) -> &T {
+        self.config.and_then(|config| config.downcast_ref()).unwrap_or_else(|| {
+            panic!(
+                "the campaign has no configuration of type `{}`; pass one to `Campaign::config`",
+                std::any::type_name::<T>()
+            )
+        })
+    }
+
+    /// The node's disk. Data is durable only after a sync. A sync blocks the node, and delays the outputs
+    /// that follow it.
+    pub fn disk(&self) -> &Disk {
+        self.disk
+    }
+
+    /// Starts a sync of `file` without blocking. It covers the data written so far.
+    /// [`Machine::sync_done`] receives the result.
+    pub fn sync_async(&mut self, file: &str) -> SyncId {
+        self.timers.syncs_started += 1;
+        let id = SyncId(self.timers.syncs_started);
+        self.output(Action::Sync(id, self.disk.begin_sync(file)));
+        id
+    }
+
+    /// A random number. This is the only randomness that a machine may use.
+    pub fn random(&mut self) -> u64 {
+        self.rng.next_u64()
+    }
+
+    /// Sends a message to another node.
+    pub fn send(&mut self, to: Node, message: M::Message) {
+        let text = format!("{message:?}");
+        let point =
+            self.probe.is_enabled().then(|| Point::new(PointKind::Send, Label::of_debug(&text), self.node));
+        self.output(Action::Send(to, message, text));
+        if let Some(point) = point {
+            self.probe.reach_in_process(point.with_peer(to), self.disk);
+        }
+    }
+
+    /// Answers a client's request.
+    pub fn answer(&mut self, request: RequestId, answer: M::Answer) {
+        let label = self.probe.is_enabled().then(|| Label::of_debug(&format!("{answer:?}")));
+        self.output(Action::Answer(request, answer));
+        if let Some(label) = label {
+            self.probe.reach_in_process(Point::new(PointKind::Answer, label, self.node), self.disk);
+        }
+    }
+
+    /// Adds a line to the history, for checks and reports.
+    pub fn log(&mut self, text: impl fmt::Display) {
+        self.output(Action::Log(text.to_string()));
+    }
+
+    /// Reports that this replica has applied `entry` at `index` of a replicated log. The run fails if any
+    /// process applies an entry with another `Debug` text at that index.
+    pub fn applied(&mut self, index: u64, entry: &impl fmt::Debug) {
+        self.output(Action::Applied(index, format!("{entry:?}")));
+    }
+
+    /// Marks a place in the code, typically where some work is half done. The search injects faults at
+    /// markers, and [`Campaign::reachable`](crate::Campaign::reachable) asserts that a run gets there.
+    pub fn marker(&mut self, name: &'static str) {
+        if !self.disk.is_crashed() {
+            *self.marks.hits.entry(name).or_default() += 1;
+            self.output(Action::Marker(name));
+            self.probe.reach_in_process(Point::new(PointKind::Marker, name, self.node), self.disk);
+        }
+    }
+
+    /// Asserts that `condition` is true in at least one run of the campaign. A true condition also acts
+    /// as a [marker](Io::marker).
+    pub fn sometimes(&mut self, name: &'static str, condition: bool) {
+        self.marks.hits.entry(name).or_default();
+        if condition {
+            self.marker(name);
+        }
+    }
+
+    /// Returns whether to take a legal but unusual path, such as a tiny batch or an early timeout. A point
+    /// is enabled in a quarter of the runs, and then returns true for a quarter of its calls until the
+    /// heal. A true result also acts as a [marker](Io::marker).
+    pub fn buggify(&mut self, name: &'static str) -> bool {
+        if !self.marks.buggify {
+            return false;
+        }
+        let seed = self.marks.seed;
+        let point = self.marks.buggify_points.entry(name).or_insert_with(|| {
+            let mut rng = RngStream::new(seed, &format!("buggify {name}"));
+            rng.percent(BUGGIFY_PERCENT).then_some(rng)
+        });
+        let fires = point.as_mut().is_some_and(|rng| rng.percent(BUGGIFY_PERCENT));
+        if fires {
+            self.marker(name);
+        }
+        fires
+    }
+
+    /// Sets the timer that delivers [`Input::Wake`](crate::Input::Wake) once. It replaces an earlier timer.
+    pub fn wake_at(&mut self, at: Instant) {
+        self.timers.wake_at = Some(at);
+    }
+
+    /// Like [`Io::wake_at`], for `delay` from now.
+    pub fn wake_in(&mut self, delay: Duration) {
+        self.wake_at(self.now() + delay);
+    }
+
+    /// The time that this input has spent in blocking syncs.
+    pub(super) fn busy(&self) -> Duration {
+        self.sync_time * u32::try_from(count_syncs(self.disk) - self.syncs_before).unwrap_or(u32::MAX)
+    }
+
+    fn output(&mut self, action: Action<M>) {
+        // The code of a crashed process runs on to its end, but must have no further effect.
+        if !self.disk.is_crashed() {
+            self.outputs.push(Output { after: self.busy(), action });
+        }
+    }
+}
+
+pub(super) fn count_syncs(disk: &Disk) -> u64 {
+    let counters = disk.counters();
+    counters.syncs + counters.dir_syncs
+}

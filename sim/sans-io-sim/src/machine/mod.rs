@@ -1,0 +1,21 @@
+//! Runs a sans-IO state machine on the engine, with clients that send requests and wait for answers.
+
+mod api;
+mod clients;
+mod driver;
+mod history;
+mod io;
+mod monitor;
+mod plan;
+mod process;
+mod violation;
+
+pub use api::{Client, Halt, Input, Machine, RequestId, SyncId};
+pub use history::{Event, History, Operation, Record};
+pub use io::Io;
+pub use monitor::Cluster;
+pub use violation::Violation;
+
+pub(crate) use driver::{Outcome, RunOptions, Setup, run};
+pub(crate) use monitor::{BuiltIn, Finding, Liveness, StateInvariant};
+pub(crate) use plan::{Plan, PlannedRequest, When};

@@ -1,0 +1,37 @@
+//! The requests and faults of one run, as data that can be replayed, mutated and shrunk.
+
+use super::api::RequestId;
+use crate::fault::ScheduledFault;
+use crate::host::Node;
+use crate::time::{Duration, Instant};
+
+/// The inputs of one run that vary within a campaign.
+#[derive(Clone, Debug)]
+pub(crate) struct Plan<R> {
+    /// The seed of latencies, sync times and all other draws during the run.
+    pub(crate) seed: u64,
+    /// Each client makes its requests in this order.
+    pub(crate) requests: Vec<PlannedRequest<R>>,
+    pub(crate) faults: Vec<ScheduledFault>,
+    pub(crate) heal_at: Instant,
+    /// Whether [`Io::buggify`](crate::Io::buggify) can return true.
+    pub(crate) buggify: bool,
+}
+
+/// The time at which a client makes a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum When {
+    /// This long after the previous request has completed or timed out.
+    After(Duration),
+    /// At this time, or as soon as the previous request has completed or timed out.
+    At(Instant),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct PlannedRequest<R> {
+    pub(crate) id: RequestId,
+    pub(crate) client: usize,
+    pub(crate) when: When,
+    /// The node and the request. `None` if a [`Client`](crate::Client) chooses both during the run.
+    pub(crate) request: Option<(Node, R)>,
+}

@@ -1,0 +1,312 @@
+//! Runs the code of a machine: its input queue, its timer, and the outputs that wait for its disk.
+
+use super::api::{Halt, Input, Machine, SyncId};
+use super::driver::{Driver, DriverEvent, Envelope, StateChange};
+use super::history::Event;
+use super::io::{Action, Io, Output, Timers, count_syncs};
+use super::monitor::BuiltIn;
+use super::violation::Violation;
+use crate::disk::{DiskError, PendingSync};
+use crate::fault::{Point, PointKind};
+use crate::host::Node;
+use crate::panics;
+use crate::rng::Span;
+use crate::time::{Duration, Instant};
+use crate::world::{Exit, Network, World};
+use std::collections::{BTreeSet, VecDeque};
+
+/// The duration of a sync without faults, in microseconds.
+const SYNC_US: Span = Span { min: 500, max: 3_000 };
+
+/// The driver's state of one process.
+pub(super) struct Process<M: Machine> {
+    inbox: VecDeque<Work<M>>,
+    turn_scheduled: bool,
+    /// The peers for which the machine has handled `LinkUp` and no later `LinkDown`.
+    linked: BTreeSet<Node>,
+    timers: Timers,
+    /// The world time for which a timer event is in the queue.
+    wake_scheduled: Option<Instant>,
+    /// The end of the blocking syncs of the latest input.
+    busy_until: Instant,
+    /// The outputs that wait for a blocking sync, each with its time of departure.
+    outbox: VecDeque<(Instant, Action<M>)>,
+    /// The asynchronous syncs in progress, in the order of their completion.
+    syncs: VecDeque<(Instant, SyncId, Result<PendingSync, DiskError>)>,
+    role: &'static str,
+}
+
+pub(super) enum Work<M: Machine> {
+    Input(Input<M>),
+    SyncDone(SyncId, Result<(), DiskError>),
+    Shutdown,
+}
+
+impl<M: Machine> From<Input<M>> for Work<M> {
+    fn from(input: Input<M>) -> Self {
+        Work::Input(input)
+    }
+}
+
+impl<M: Machine> Default for Process<M> {
+    fn default() -> Self {
+        Process {
+            inbox: VecDeque::new(),
+            turn_scheduled: false,
+            linked: BTreeSet::new(),
+            timers: Timers::default(),
+            wake_scheduled: None,
+            busy_until: Instant::ZERO,
+            outbox: VecDeque::new(),
+            syncs: VecDeque::new(),
+            role: "",
+        }
+    }
+}
+
+impl<M: Machine> Process<M> {
+    pub(super) fn is_idle(&self) -> bool {
+        self.inbox.is_empty() && self.outbox.is_empty() && self.syncs.is_empty()
+    }
+
+    /// Whether the machine knows the current link to `peer`. A message for a link that has since been
+    /// lost must not travel over the next link.
+    fn is_linked(&self, peer: Node) -> bool {
+        let is_change = |work: &Work<M>| matches!(work, Work::Input(Input::LinkUp(of) | Input::LinkDown(of)) if *of == peer);
+        self.linked.contains(&peer) && !self.inbox.iter().any(is_change)
+    }
+}
+
+impl<M: Machine> Driver<'_, M> {
+    pub(super) fn open(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+        self.machines[node.0] = Some(self.call(world, node, M::open)?);
+        Ok(())
+    }
+
+    /// Queues work for the node's process, if it has one.
+    pub(super) fn enqueue(&mut self, world: &mut World<Self>, node: Node, work: Work<M>) {
+        if self.machines[node.0].is_none() {
+            return;
+        }
+        let process = &mut self.processes[node.0];
+        process.inbox.push_back(work);
+        if !std::mem::replace(&mut process.turn_scheduled, true) {
+            let id = world.process(node);
+            let (host, context) = world.host_mut(node);
+            let at = context.now() + Duration::from_micros(5 + host.rng.below(50));
+            context.schedule_for(id, at.max(process.busy_until), DriverEvent::Turn);
+        }
+    }
+
+    /// Handles queued work until the inbox is empty or a sync blocks the process.
+    pub(super) fn turn(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+        self.processes[node.0].turn_scheduled = false;
+        while self.finding.is_none() {
+            let process = &mut self.processes[node.0];
+            if process.busy_until > world.now() && !process.inbox.is_empty() {
+                process.turn_scheduled = true;
+                world.context.schedule_for(world.process(node), process.busy_until, DriverEvent::Turn);
+                break;
+            }
+            let Some(work) = process.inbox.pop_front() else { break };
+            match work {
+                Work::Input(Input::LinkUp(peer)) => drop(process.linked.insert(peer)),
+                Work::Input(Input::LinkDown(peer)) => drop(process.linked.remove(&peer)),
+                _ => {}
+            }
+            let Some(mut machine) = self.machines[node.0].take() else { break };
+            let result = self.call(world, node, |io| match work {
+                Work::Input(input) => machine.handle(input, io),
+                Work::SyncDone(id, result) => machine.sync_done(id, result, io),
+                Work::Shutdown => machine.shutdown(io),
+            });
+            if let Err(exit) = result {
+                // The state of a failed machine may be half updated, so no invariant may see it.
+                self.release_outputs(world, node);
+                if matches!(exit, Exit::Panic(_)) {
+                    return Err(exit);
+                }
+                world.exit_after(node, self.processes[node.0].busy_until.saturating_since(world.now()), exit);
+                break;
+            }
+            self.machines[node.0] = Some(machine);
+            self.finish_step(world, node);
+        }
+        Ok(())
+    }
+
+    /// Records the effects of a successful call, and checks the invariants.
+    pub(super) fn finish_step(&mut self, world: &mut World<Self>, node: Node) {
+        let (process, machine) = (&mut self.processes[node.0], self.machines[node.0].as_ref());
+        let machine = machine.expect("the call succeeded");
+        let busy = process.busy_until.saturating_since(world.now());
+        let role = machine.role();
+        if std::mem::replace(&mut process.role, role) != role {
+            // A role that is reached before a sync is visible to invariants at once.
+            self.outputs.push(Output { after: Duration::ZERO, action: Action::Role(role) });
+            world.probe().reach(Point::new(PointKind::Role, role, node));
+        }
+        world.probe().delay_triggered(busy);
+        if let Some(states) = &mut self.states {
+            let fields = machine.describe();
+            let previous = states.iter().rev().find(|change| change.node == node);
+            if previous.is_none_or(|previous| previous.fields.as_ref() != Some(&fields)) {
+                states.push(StateChange { at: world.now(), node, fields: Some(fields) });
+            }
+        }
+        self.release_outputs(world, node);
+        self.schedule_wake(world, node);
+        self.check_invariants(world);
+    }
+
+    pub(super) fn wake(&mut self, world: &mut World<Self>, node: Node) {
+        let (now, process) = (world.now(), &mut self.processes[node.0]);
+        let local = world.host(node).clock.local(now);
+        process.wake_scheduled.take_if(|at| *at <= now);
+        if process.timers.wake_at.take_if(|at| *at <= local).is_some() {
+            self.enqueue(world, node, Input::Wake.into());
+        }
+    }
+
+    pub(super) fn schedule_wake(&mut self, world: &mut World<Self>, node: Node) {
+        let process = &mut self.processes[node.0];
+        let Some(local) = process.timers.wake_at else { return };
+        // The minimum delay lets time advance for a machine that always asks to be woken at once.
+        let at = world.host(node).clock.world(local).max(world.now() + Duration::from_micros(1));
+        if process.wake_scheduled.replace(at) != Some(at) {
+            world.context.schedule_for(world.process(node), at, DriverEvent::Wake);
+        }
+    }
+
+    /// Carries out the outputs whose blocking syncs have ended.
+    pub(super) fn flush_outbox(&mut self, world: &mut World<Self>, node: Node) {
+        let now = world.now();
+        while let Some((_, action)) = self.processes[node.0].outbox.pop_front_if(|(at, _)| *at <= now) {
+            self.perform(world, node, action);
+        }
+    }
+
+    /// Completes the oldest asynchronous sync.
+    pub(super) fn complete_sync(&mut self, world: &mut World<Self>, node: Node) {
+        let (_, id, pending) = self.processes[node.0].syncs.pop_front().expect("each sync has one event");
+        if self.machines[node.0].is_none() {
+            return;
+        }
+        let result = pending.and_then(|pending| world.host(node).disk.finish_sync(&pending));
+        trace_syncs(world, node, Duration::ZERO);
+        if world.host(node).disk.is_crashed() {
+            self.machines[node.0] = None;
+            return world.exit_after(node, Duration::ZERO, crashed());
+        }
+        self.enqueue(world, node, Work::SyncDone(id, result));
+    }
+
+    /// Runs the machine's code. Its outputs are left in `self.outputs`.
+    fn call<T>(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        code: impl FnOnce(&mut Io<'_, M>) -> Result<T, Halt>,
+    ) -> Result<T, Exit> {
+        let (now, version) = (world.now(), world.version(node));
+        let (host, process) = (world.host_mut(node).0, &mut self.processes[node.0]);
+        let mut io = Io {
+            node,
+            nodes: self.setup.nodes,
+            version,
+            now: host.clock.local(now),
+            wall_ms: host.clock.wall(now),
+            sync_time: host.sync_time(SYNC_US),
+            syncs_before: count_syncs(&host.disk),
+            disk: &host.disk,
+            rng: &mut host.rng,
+            probe: &self.probe,
+            config: self.setup.config.as_deref().map(|config| config as _),
+            marks: &mut self.marks,
+            timers: &mut process.timers,
+            outputs: &mut self.outputs,
+        };
+        let result = panics::guarded(|| code(&mut io));
+        let (busy, is_crashed) = (io.busy(), io.disk.is_crashed());
+        process.busy_until = now + busy;
+        trace_syncs(world, node, busy);
+        let exit = match result {
+            // After an injected crash, the machine's reaction to the disk error is irrelevant.
+            _ if is_crashed => crashed(),
+            Ok(Ok(value)) => return Ok(value),
+            Ok(Err(Halt(error))) => Exit::Error(error),
+            Err(message) => Exit::Panic(message),
+        };
+        world.probe().delay_triggered(busy);
+        Err(exit)
+    }
+
+    /// Carries out the outputs of the latest call, or queues them behind their syncs.
+    fn release_outputs(&mut self, world: &mut World<Self>, node: Node) {
+        let mut outputs = std::mem::take(&mut self.outputs);
+        for Output { after, action } in outputs.drain(..) {
+            if after.is_zero() {
+                self.perform(world, node, action);
+                continue;
+            }
+            let (at, outbox) = (world.now() + after, &mut self.processes[node.0].outbox);
+            if outbox.back().is_none_or(|(last, _)| *last != at) {
+                world.context.schedule_for(world.process(node), at, DriverEvent::FlushOutbox);
+            }
+            outbox.push_back((at, action));
+        }
+        self.outputs = outputs;
+    }
+
+    fn perform(&mut self, world: &mut World<Self>, node: Node, action: Action<M>) {
+        match action {
+            Action::Send(to, message, text) => self.send(world, node, to, message, &text),
+            Action::Answer(id, answer) => self.send_answer(world, node, id, answer),
+            Action::Log(text) => {
+                world.context.trace("log", &[node.0 as u64], text.as_bytes());
+                world.context.record(Event::Told { node, words: text });
+            }
+            Action::Marker(name) => world.context.record(Event::Marker { node, name }),
+            Action::Role(role) => world.context.record(Event::Role { node, role }),
+            Action::Applied(index, entry) => {
+                world.context.trace("applied", &[node.0 as u64, index], entry.as_bytes());
+                let agreement = self.monitor.applied(node, index, &entry);
+                world.context.record(Event::Applied { node, index, entry });
+                if let Err(finding) = agreement {
+                    self.fail(world, finding);
+                }
+            }
+            Action::Sync(id, pending) => {
+                let syncs = &mut self.processes[node.0].syncs;
+                let at = world.now() + world.host_mut(node).0.sync_time(SYNC_US);
+                let at = syncs.back().map_or(at, |(previous, ..)| at.max(*previous));
+                syncs.push_back((at, id, pending));
+                world.context.schedule_for(world.process(node), at, DriverEvent::SyncDone);
+            }
+        }
+    }
+
+    fn send(&mut self, world: &mut World<Self>, from: Node, to: Node, message: M::Message, text: &str) {
+        self.messages_sent += 1;
+        let number = self.messages_sent;
+        world.context.trace("send", &[from.0 as u64, to.0 as u64, number], text.as_bytes());
+        if from == to || to.0 >= self.setup.nodes {
+            let violation =
+                Violation::from(format!("node {from} sends a message to node {to}")).at_nodes([from]);
+            self.fail(world, BuiltIn::ValidDestination.violated(violation));
+        } else if self.setup.network == Network::Datagrams || self.processes[from.0].is_linked(to) {
+            world.send(from, to, Envelope::new(number, message, text, self.probe.is_enabled()));
+        }
+    }
+}
+
+fn crashed() -> Exit {
+    Exit::Error("the host crashed".to_owned())
+}
+
+/// Traces the files that the node has synced, for the time at which the syncs end.
+fn trace_syncs<M: Machine>(world: &mut World<Driver<'_, M>>, node: Node, busy: Duration) {
+    for file in world.host(node).disk.take_synced() {
+        world.context.trace_at(world.now() + busy, "synced", &[node.0 as u64], file.as_bytes());
+    }
+}

@@ -1,0 +1,35 @@
+//! The result of a check that fails.
+
+use super::api::RequestId;
+use crate::host::Node;
+
+/// The reason why an invariant does not hold. Any string converts into it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Violation {
+    pub(crate) message: String,
+    pub(crate) requests: Vec<RequestId>,
+    pub(crate) nodes: Vec<Node>,
+}
+
+impl<T: Into<String>> From<T> for Violation {
+    fn from(message: T) -> Self {
+        Violation { message: message.into(), requests: Vec::new(), nodes: Vec::new() }
+    }
+}
+
+impl Violation {
+    /// Names the requests that are involved, with the request that shows the violation last. Reports and
+    /// timelines highlight them.
+    #[must_use]
+    pub fn about(mut self, requests: impl IntoIterator<Item = RequestId>) -> Self {
+        self.requests.extend(requests);
+        self
+    }
+
+    /// Names the nodes that are involved, with the node that shows the violation last.
+    #[must_use]
+    pub fn at_nodes(mut self, nodes: impl IntoIterator<Item = Node>) -> Self {
+        self.nodes.extend(nodes);
+        self
+    }
+}

@@ -1,0 +1,175 @@
+//! The links between all nodes.
+
+use super::channel::LinkFaults;
+use super::link::{Link, LinkConfig, LinkEvent, PeerEvent};
+use super::pair::{Pair, Side};
+use super::pipe::Payload;
+use crate::event_queue::EventQueue;
+use crate::host::{BootEpoch, Node};
+use std::collections::BTreeMap;
+
+/// What the links need to know of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProcessState {
+    /// The life of its process, while that is up.
+    pub(crate) epoch: Option<BootEpoch>,
+    /// Whether the process is suspended.
+    pub(crate) paused: bool,
+}
+
+/// What a node is to be told of its link to another one.
+#[derive(Debug)]
+pub(crate) struct Delivery<T> {
+    /// The node.
+    pub(crate) node: Node,
+    /// The node at the other end.
+    pub(crate) peer: Node,
+    /// What it is told, in order. After an `Up` or a `Down`, [`Mesh::listen`] must be called.
+    pub(crate) events: Vec<PeerEvent<T>>,
+}
+
+/// A network in which every node has a link to every other one.
+#[derive(Debug)]
+pub(crate) struct Mesh<T> {
+    links: BTreeMap<Pair, Link<T>>,
+}
+
+impl<T: Payload> Mesh<T> {
+    /// The network between `nodes` nodes, without links so far.
+    pub(crate) fn new(seed: u64, nodes: usize, config: LinkConfig) -> Self {
+        let all = (0..nodes).flat_map(|one| (0..one).map(move |other| (Node(one), Node(other))));
+        let pairs = all.filter_map(|(one, other)| Pair::of(one, other));
+        Mesh { links: pairs.map(|pair| (pair, Link::new(seed, pair, config))).collect() }
+    }
+
+    /// A process of `node` is running, so links are made to it.
+    pub(crate) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, node: Node) {
+        for (pair, link) in &mut self.links {
+            if let Some(side) = pair.side(node) {
+                link.process_up(queue, side);
+            }
+        }
+    }
+
+    /// The process of `node` is gone. If `silent`, its machine has no power and tells nobody.
+    pub(crate) fn process_down<E: From<LinkEvent>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        node: Node,
+        silent: bool,
+    ) {
+        for (pair, link) in &mut self.links {
+            if let Some(side) = pair.side(node) {
+                link.process_down(queue, side, silent);
+            }
+        }
+    }
+
+    /// One node sends a frame to another.
+    ///
+    /// # Panics
+    /// If both are the same node, or one is not there.
+    pub(crate) fn send<E: From<LinkEvent>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        from: Node,
+        to: Node,
+        frame: T,
+    ) {
+        let pair = Pair::of(from, to).expect("a node sends no frame to itself");
+        let side = pair.side(from).expect("it is one of the two");
+        self.links.get_mut(&pair).expect("all nodes have links to each other").send(queue, side, frame);
+    }
+
+    /// Something happens to a link. `who` tells the state of a node. Returns what one of the two
+    /// nodes is to be told.
+    pub(crate) fn handle<E: From<LinkEvent>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        event: LinkEvent,
+        state_of: impl Fn(Node) -> ProcessState,
+    ) -> Option<Delivery<T>> {
+        let (LinkEvent::Dial(pair)
+        | LinkEvent::Join(pair, _)
+        | LinkEvent::Arrive(pair, _)
+        | LinkEvent::Silence(pair, _)) = event;
+        let link = self.links.get_mut(&pair)?;
+        let [low, high] = Side::BOTH.map(|side| state_of(pair.node(side)));
+        let awake = !low.paused && !high.paused;
+        let (side, events) = match event {
+            LinkEvent::Dial(_) => {
+                // Links to a process that is down are made when that starts.
+                link.dial(queue, low.epoch.is_some() && high.epoch.is_some(), awake);
+                return None;
+            }
+            // The attempt succeeds if both processes are still there. A suspended one answers none.
+            LinkEvent::Join(_, attempt) => {
+                let epochs = [low.epoch?, high.epoch?];
+                if !awake {
+                    return None;
+                }
+                link.join(queue, attempt, epochs)?
+            }
+            LinkEvent::Arrive(_, side) => (side, link.arrive(queue, side, state_of(pair.node(side)).epoch)),
+            LinkEvent::Silence(_, side) => {
+                // A suspended process does not notice it.
+                if state_of(pair.node(side)).paused || !link.is_silent(queue.now, side) {
+                    return None;
+                }
+                (side, link.give_up(queue, side).into_iter().collect())
+            }
+        };
+        Some(Delivery { node: pair.node(side), peer: pair.node(side.other()), events })
+    }
+
+    /// Updates what the ends of all links can hear.
+    pub(crate) fn update_silence<E: From<LinkEvent>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        state_of: impl Fn(Node) -> ProcessState,
+    ) {
+        for (pair, link) in &mut self.links {
+            for side in Side::BOTH {
+                link.update_silence(queue, side, state_of(pair.node(side.other())).paused);
+            }
+        }
+    }
+
+    /// The network changes. `weather` tells its state from one node to another. Afterwards,
+    /// [`Mesh::listen`] must be called.
+    pub(crate) fn set_faults<E: From<LinkEvent>>(
+        &mut self,
+        queue: &mut EventQueue<E>,
+        faults: impl Fn(Node, Node) -> LinkFaults,
+    ) {
+        for (pair, link) in &mut self.links {
+            for to in Side::BOTH {
+                link.set_faults(queue, to, faults(pair.node(to.other()), pair.node(to)));
+            }
+        }
+    }
+
+    /// The link between two nodes is reset.
+    pub(crate) fn reset<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, a: Node, b: Node) {
+        if let Some(link) = Pair::of(a, b).and_then(|pair| self.links.get_mut(&pair)) {
+            link.reset(queue);
+        }
+    }
+
+    /// Resets the dead links whose ends were not told.
+    pub(crate) fn heal<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>) {
+        for link in self.links.values_mut().filter(|link| link.is_black_holed()) {
+            link.reset(queue);
+        }
+    }
+
+    /// How many random numbers each link has drawn, for the trace.
+    pub(crate) fn draws(&self) -> impl Iterator<Item = u64> {
+        self.links.values().map(Link::draws)
+    }
+
+    /// See [`RngStream::reseed`](crate::rng::RngStream::reseed).
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.links.values_mut().for_each(|link| link.reseed(seed));
+    }
+}

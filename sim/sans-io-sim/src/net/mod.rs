@@ -1,0 +1,20 @@
+//! The simulated network: links between nodes, and byte streams between clients and nodes.
+
+mod channel;
+mod link;
+mod mesh;
+mod packet_loss;
+mod pair;
+mod pipe;
+mod stream;
+
+pub use channel::LinkFaults;
+pub use link::{LINK_TIMEOUT, LinkConfig, PeerEvent};
+pub use packet_loss::retransmission_delay;
+pub use pipe::{Payload, Pipe, Segment};
+pub use stream::{PathFaults, StreamId};
+
+pub(crate) use link::LinkEvent;
+pub(crate) use mesh::{Delivery, Mesh, ProcessState};
+pub(crate) use packet_loss::LossyChannel;
+pub(crate) use stream::{Path, Stream, StreamPoll, Toward};

@@ -1,0 +1,115 @@
+//! Random numbers for the parts of the world. Each part has its own named stream, and counts its
+//! draws for the trace.
+
+use super::{Rng, mix};
+use crate::time::Duration;
+use serde::{Deserialize, Serialize};
+
+/// A range to draw from, both ends included. The unit is in the name of the field that holds it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// The lowest.
+    pub min: u64,
+    /// The highest.
+    pub max: u64,
+}
+
+impl Span {
+    /// A range that contains only `value`.
+    pub const fn exactly(value: u64) -> Self {
+        Span { min: value, max: value }
+    }
+}
+
+/// The random stream of one part.
+#[derive(Clone, Debug)]
+pub struct RngStream {
+    rng: Rng,
+    draws: u64,
+}
+
+impl RngStream {
+    /// The stream called `name`, in the run with `seed`.
+    pub fn new(seed: u64, name: &str) -> Self {
+        RngStream { rng: Rng::from_seed(seed).fork(name), draws: 0 }
+    }
+
+    /// How many draws were made.
+    pub fn draws(&self) -> u64 {
+        self.draws
+    }
+
+    /// From now on, the draws are those of another seed.
+    pub fn reseed(&mut self, seed: u64) {
+        self.rng = Rng::from_seed(self.next_u64() ^ mix(seed));
+    }
+
+    /// The stream itself, for code that draws any number of times. This counts as one draw.
+    pub fn stream(&mut self) -> &mut Rng {
+        self.draws += 1;
+        &mut self.rng
+    }
+
+    /// A separate stream for a part, by name.
+    pub fn fork(&self, name: &str) -> Rng {
+        self.rng.fork(name)
+    }
+
+    /// The next 64 random bits.
+    pub fn next_u64(&mut self) -> u64 {
+        self.draws += 1;
+        self.rng.next_u64()
+    }
+
+    /// A number below `bound`, which is not 0.
+    pub fn below(&mut self, bound: u64) -> u64 {
+        self.draws += 1;
+        self.rng.below(bound)
+    }
+
+    /// An index below `len`, which is not 0.
+    pub fn index(&mut self, len: usize) -> usize {
+        usize::try_from(self.below(len as u64)).expect("below a length")
+    }
+
+    /// A number in `span`, or the lower end if the span is empty. A span of one number needs no
+    /// draw.
+    pub fn span(&mut self, span: Span) -> u64 {
+        if span.min >= span.max { span.min } else { span.min + self.below(span.max - span.min + 1) }
+    }
+
+    /// A number of microseconds in `span`.
+    pub fn micros(&mut self, span: Span) -> Duration {
+        Duration::from_micros(self.span(span))
+    }
+
+    /// A number of milliseconds in `span`.
+    pub fn millis(&mut self, span: Span) -> Duration {
+        Duration::from_millis(self.span(span))
+    }
+
+    /// True in `percent` of 100 cases. 0 and 100 percent need no draw.
+    pub fn percent(&mut self, percent: u8) -> bool {
+        match percent {
+            0 => false,
+            1..100 => self.below(100) < u64::from(percent),
+            _ => true,
+        }
+    }
+
+    /// The position of one of `weights`, drawn by weight. `None` if all weights are 0.
+    pub fn weighted(&mut self, weights: &[u16]) -> Option<usize> {
+        let sum: u64 = weights.iter().map(|weight| u64::from(*weight)).sum();
+        if sum == 0 {
+            return None;
+        }
+        let mut left = self.below(sum);
+        for (place, weight) in weights.iter().enumerate() {
+            match left.checked_sub(u64::from(*weight)) {
+                Some(rest) => left = rest,
+                None => return Some(place),
+            }
+        }
+        unreachable!("a draw below the sum of all weights falls on one of them")
+    }
+}

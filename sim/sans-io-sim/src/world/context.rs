@@ -1,0 +1,245 @@
+//! The part of a world that does not depend on hosts or a network: time, the event queue, the fault
+//! schedule, the history and the trace.
+
+use super::config::WorldConfig;
+use super::history::{Entry, History, HistoryEvent, StopReason};
+use crate::event_queue::EventQueue;
+use crate::fault::{Active, Fault, FaultId, LinkFaults, Point, ScheduledFault, Trigger};
+use crate::host::{BootEpoch, Node};
+use crate::net::{LinkEvent, LossyChannel, StreamPoll};
+use crate::rng::Rng;
+use crate::time::{Duration, Instant};
+use crate::trace::{Trace, TraceEvent, TraceHash};
+use std::collections::BTreeMap;
+
+/// Identifies one process: a node and one of its starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProcessId {
+    /// The node.
+    pub node: Node,
+    /// The start.
+    pub epoch: BootEpoch,
+}
+
+/// An entry of the event queue.
+#[derive(Debug)]
+pub(super) enum Event<E> {
+    System(E),
+    Process(ProcessId, E),
+    Start(Node),
+    /// A process ends. The flag tells whether a supervisor restarts it.
+    Exit(Box<(ProcessId, StopReason, bool)>),
+    ShutdownCheck(ProcessId),
+    Link(LinkEvent),
+    Datagram(u64),
+    Stream(StreamPoll),
+    /// The fault at this index of the schedule starts.
+    FaultStart(usize),
+    FaultEnd(FaultId),
+    /// A flapping or lossy link changes its state.
+    FaultStep(FaultId),
+    Heal,
+}
+
+impl<E> From<LinkEvent> for Event<E> {
+    fn from(event: LinkEvent) -> Self {
+        Event::Link(event)
+    }
+}
+
+impl<E> From<StreamPoll> for Event<E> {
+    fn from(poll: StreamPoll) -> Self {
+        Event::Stream(poll)
+    }
+}
+
+/// Time, the event queue, the fault schedule, the history and the trace of a run. `E` and `R` are the
+/// system's event and record types.
+#[derive(Debug)]
+pub struct Context<E, R> {
+    pub(super) queue: EventQueue<Event<E>>,
+    pub(super) schedule: Vec<ScheduledFault>,
+    pub(super) seed: u64,
+    /// Whether the heal has begun. From then on no fault starts.
+    pub(super) healing: bool,
+    pub(super) healed: bool,
+    heal_at: Instant,
+    active: Active,
+    /// The channels that lose packets, each with its sender and receiver.
+    lossy: BTreeMap<FaultId, ((Node, Node), LossyChannel)>,
+    history: History<R>,
+    trace: Trace,
+}
+
+/// The result of a run.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Run<R> {
+    /// The history.
+    pub history: History<R>,
+    /// The hash of the trace. Equal runs have equal hashes.
+    pub hash: TraceHash,
+    /// The number of trace events.
+    pub trace_len: u64,
+    /// The trace, with [`WorldConfig::keep_trace`].
+    pub trace: Option<Vec<TraceEvent>>,
+    /// The injection points that were reached before the heal, with [`WorldConfig::keep_points`].
+    pub points: Vec<(Instant, Point)>,
+    /// The time of the last event.
+    pub end: Instant,
+}
+
+impl<E, R> Context<E, R> {
+    /// Creates the context of a run at time zero. A [`World`](super::World) creates its own; this is for
+    /// nodes that run outside the simulator. See [`Context::poll`].
+    pub fn new(config: &WorldConfig) -> Self {
+        Context {
+            queue: EventQueue::default(),
+            schedule: config.faults.clone(),
+            seed: config.seed,
+            healing: false,
+            healed: false,
+            heal_at: config.heal_at,
+            active: Active::default(),
+            lossy: BTreeMap::new(),
+            history: Vec::new(),
+            trace: Trace::new(config.keep_trace),
+        }
+    }
+
+    /// The simulated time.
+    pub fn now(&self) -> Instant {
+        self.queue.now
+    }
+
+    /// Whether the fault period is over.
+    pub fn is_healed(&self) -> bool {
+        self.healing
+    }
+
+    /// Schedules `event` for `at`, or for now if `at` is in the past. Events of the same time keep the
+    /// order in which they were scheduled.
+    pub fn schedule(&mut self, at: Instant, event: E) {
+        self.queue.schedule(at, Event::System(event));
+    }
+
+    /// Schedules `event` for a process. The event waits while the process is paused, and is discarded if
+    /// the process ends.
+    pub fn schedule_for(&mut self, process: ProcessId, at: Instant, event: E) {
+        self.queue.schedule(at, Event::Process(process, event));
+    }
+
+    /// Adds a record to the history.
+    pub fn record(&mut self, record: R) {
+        self.record_event(HistoryEvent::System(record));
+    }
+
+    /// Adds an event to the trace, whose hash reveals nondeterminism.
+    #[inline]
+    pub fn trace(&mut self, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
+        self.trace.event(self.queue.now, kind, numbers, bytes);
+    }
+
+    /// The history so far.
+    pub fn history(&self) -> &[Entry<R>] {
+        &self.history
+    }
+
+    /// The active faults.
+    pub fn faults(&self) -> &Active {
+        &self.active
+    }
+
+    /// Schedules the timed faults and the heal. [`World::run`](super::World::run) calls this itself.
+    pub fn schedule_faults(&mut self) {
+        for index in 0..self.schedule.len() {
+            if let Trigger::At(at) = self.schedule[index].trigger {
+                self.schedule_fault(index, at);
+            }
+        }
+        self.queue.schedule(self.heal_at, Event::Heal);
+    }
+
+    /// Ends the run.
+    pub fn finish(self) -> Run<R> {
+        let trace_len = self.trace.count();
+        let (hash, trace) = self.trace.finish();
+        Run { history: self.history, hash, trace_len, trace, points: Vec::new(), end: self.queue.now }
+    }
+
+    /// Like [`Context::trace`], for an event that completes at `at`.
+    pub(crate) fn trace_at(&mut self, at: Instant, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
+        self.trace.event(at, kind, numbers, bytes);
+    }
+
+    pub(super) fn trace_len(&self) -> u64 {
+        self.trace.count()
+    }
+
+    pub(super) fn record_event(&mut self, event: HistoryEvent<R>) {
+        self.history.push(Entry { at: self.queue.now, event });
+    }
+
+    pub(super) fn schedule_fault(&mut self, index: usize, at: Instant) {
+        let ScheduledFault { id, duration, .. } = self.schedule[index];
+        self.queue.schedule(at, Event::FaultStart(index));
+        self.queue.schedule(at + duration, Event::FaultEnd(id));
+    }
+
+    pub(super) fn start_fault(&mut self, id: FaultId, name: &str, fault: &Fault) {
+        self.trace("fault", &[id.0.into()], name.as_bytes());
+        self.record_event(HistoryEvent::FaultStarted(id, fault.clone()));
+        self.active.begin(id, fault.clone());
+        if let Fault::PacketLoss { from, to, percent } = *fault {
+            let rng = Rng::from_seed(self.seed).fork(&format!("packet loss {id}"));
+            self.lossy.insert(id, ((from, to), LossyChannel::new(rng, percent)));
+        }
+        self.schedule_step(id);
+    }
+
+    /// Returns the fault, unless it was not active.
+    pub(super) fn end_fault(&mut self, id: FaultId) -> Option<Fault> {
+        let fault = self.active.end(id)?;
+        self.lossy.remove(&id);
+        self.trace("fault end", &[id.0.into()], b"");
+        self.record_event(HistoryEvent::FaultEnded(id));
+        Some(fault)
+    }
+
+    /// Advances a flapping or lossy link. Returns whether a flapping link is cut again, or `None` if the
+    /// fault has ended.
+    pub(super) fn step_fault(&mut self, id: FaultId) -> Option<bool> {
+        let is_cut = matches!(self.active.get(id)?, Fault::Flap { .. }) && self.active.flap(id);
+        self.schedule_step(id);
+        Some(is_cut)
+    }
+
+    /// Records the heal, after all faults have ended.
+    pub(super) fn record_heal(&mut self) {
+        self.healed = true;
+        self.trace("heal", &[], b"");
+        self.record_event(HistoryEvent::Healed);
+    }
+
+    /// Returns the queue, and the effect of the active faults on each link, including the stalls of
+    /// packet loss.
+    pub(super) fn link_faults(&mut self) -> (&mut EventQueue<Event<E>>, impl Fn(Node, Node) -> LinkFaults) {
+        let (active, lossy) = (&self.active, &self.lossy);
+        (&mut self.queue, move |from, to| {
+            let mut faults = active.link_faults(from, to);
+            faults.clogged |=
+                lossy.values().any(|(ends, channel)| *ends == (from, to) && channel.is_stalled());
+            faults
+        })
+    }
+
+    fn schedule_step(&mut self, id: FaultId) {
+        if let Some(Fault::Flap { period_ms, .. }) = self.active.get(id) {
+            self.queue.after(Duration::from_millis((period_ms / 2).max(1)), Event::FaultStep(id));
+        }
+        if let Some((_, channel)) = self.lossy.get_mut(&id) {
+            self.queue.after(channel.step(), Event::FaultStep(id));
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Carries messages between nodes, over links or as datagrams.
+
+use super::config::{Network, WorldConfig};
+use super::context::Event;
+use super::engine::World;
+use super::history::HistoryEvent;
+use super::system::System;
+use crate::host::Node;
+use crate::net::{Delivery, LinkConfig, LinkEvent, Mesh, Payload, PeerEvent};
+use crate::rng::{RngStream, Span};
+use std::collections::BTreeMap;
+
+const DATAGRAM_LATENCY_US: Span = Span { min: 50, max: 1_000 };
+/// Datagrams are lost only until the heal.
+const DATAGRAMS_LOST_PERCENT: u8 = 5;
+const DATAGRAMS_DUPLICATED_PERCENT: u8 = 3;
+
+pub(super) struct PeerNetwork<M> {
+    /// Has no links unless the network is [`Network::Links`].
+    pub(super) mesh: Mesh<M>,
+    /// The datagrams in transit, each with its sender and receiver.
+    datagrams: BTreeMap<u64, (Node, Node, M)>,
+    next_datagram: u64,
+    /// The random stream of each pair of sender and receiver.
+    routes: BTreeMap<(Node, Node), RngStream>,
+    /// The seed of the routes that have not been used yet.
+    seed: u64,
+}
+
+impl<M: Payload> PeerNetwork<M> {
+    pub(super) fn new(config: &WorldConfig) -> Self {
+        let mesh = match config.network {
+            Network::Links(links) => Mesh::new(config.seed, config.nodes.len(), links),
+            Network::Datagrams | Network::None => Mesh::new(config.seed, 0, LinkConfig::default()),
+        };
+        PeerNetwork {
+            mesh,
+            datagrams: BTreeMap::new(),
+            next_datagram: 0,
+            routes: BTreeMap::new(),
+            seed: config.seed,
+        }
+    }
+
+    pub(super) fn reseed(&mut self, seed: u64) {
+        self.mesh.reseed(seed);
+        self.routes.values_mut().for_each(|rng| rng.reseed(seed));
+        self.seed ^= seed;
+    }
+}
+
+impl<S: System> World<S> {
+    /// Sends a message to another node. Without a link to that node, the message is lost.
+    ///
+    /// # Panics
+    /// If the network has links, and `to` is the sender or does not exist.
+    pub fn send(&mut self, from: Node, to: Node, message: S::Message) {
+        match self.config.network {
+            Network::Links(_) => self.peers.mesh.send(&mut self.context.queue, from, to, message),
+            Network::Datagrams => self.send_datagram(from, to, &message),
+            Network::None => {}
+        }
+    }
+
+    pub(super) fn link_event(&mut self, system: &mut S, event: LinkEvent) {
+        let nodes = &self.nodes;
+        let delivery = self.peers.mesh.handle(&mut self.context.queue, event, |node| nodes[node.0].state());
+        let Some(Delivery { node, peer, events }) = delivery else { return };
+        let mut link_changed = false;
+        for event in events {
+            match event {
+                PeerEvent::Up => self.context.record_event(HistoryEvent::LinkUp(node, peer)),
+                PeerEvent::Down => self.context.record_event(HistoryEvent::LinkDown(node, peer)),
+                PeerEvent::Message(_) => {}
+            }
+            link_changed |= !matches!(event, PeerEvent::Message(_));
+            if self.is_running(node) {
+                system.on_peer_event(self, node, peer, event);
+            }
+        }
+        if link_changed {
+            self.update_silence();
+        }
+    }
+
+    pub(super) fn deliver_datagram(&mut self, system: &mut S, number: u64) {
+        let (from, to, message) = self.peers.datagrams.remove(&number).expect("a datagram arrives once");
+        if self.is_running(to) {
+            system.on_peer_event(self, to, from, PeerEvent::Message(message));
+        }
+    }
+
+    /// Updates the timeouts of the link ends that receive nothing.
+    pub(super) fn update_silence(&mut self) {
+        let nodes = &self.nodes;
+        self.peers.mesh.update_silence(&mut self.context.queue, |node| nodes[node.0].state());
+    }
+
+    pub(super) fn apply_link_faults(&mut self) {
+        let (queue, faults) = self.context.link_faults();
+        self.peers.mesh.set_faults(queue, faults);
+        self.update_silence();
+    }
+
+    fn send_datagram(&mut self, from: Node, to: Node, message: &S::Message) {
+        let faults = self.context.faults().link_faults(from, to);
+        let loss_percent = self.context.faults().packet_loss(from, to).max(DATAGRAMS_LOST_PERCENT);
+        let peers = &mut self.peers;
+        // The name selects the random stream: another name would change the run of every seed.
+        let rng = peers
+            .routes
+            .entry((from, to))
+            .or_insert_with(|| RngStream::new(peers.seed, &format!("air {from} {to}")));
+        if faults.is_closed() || !self.context.healing && rng.percent(loss_percent) {
+            return;
+        }
+        for _ in 0..=u8::from(rng.percent(DATAGRAMS_DUPLICATED_PERCENT)) {
+            peers.next_datagram += 1;
+            peers.datagrams.insert(peers.next_datagram, (from, to, message.clone()));
+            let delay = rng.micros(DATAGRAM_LATENCY_US) + faults.extra;
+            self.context.queue.after(delay, Event::Datagram(peers.next_datagram));
+        }
+    }
+}

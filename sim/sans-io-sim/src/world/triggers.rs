@@ -1,0 +1,174 @@
+//! Matches the injection points of a run against the triggers of its faults.
+
+use crate::disk::{Disk, Operation};
+use crate::fault::{Fault, Label, Point, PointKind, PointTrigger, ScheduledFault, Trigger};
+use crate::host::Node;
+use crate::time::{Duration, Instant};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// Reports injection points to the world. Clones refer to the same world.
+#[derive(Clone, Debug)]
+pub struct Probe {
+    /// `None` if the run has no triggers and keeps no points.
+    state: Option<Rc<RefCell<Triggers>>>,
+}
+
+#[derive(Debug)]
+struct Triggers {
+    now: Instant,
+    nodes: usize,
+    armed: Vec<Armed>,
+    fired: Vec<Fired>,
+    /// The node whose code a trigger has interrupted, and whether that node loses power.
+    interrupted: Option<(Node, bool)>,
+    points: Option<Vec<(Instant, Point)>>,
+    /// False from the heal on.
+    enabled: bool,
+}
+
+#[derive(Debug)]
+struct Armed {
+    index: usize,
+    trigger: PointTrigger,
+    fault: Fault,
+}
+
+/// A fault whose trigger has fired.
+#[derive(Debug)]
+pub(super) struct Fired {
+    /// The index of the fault in the schedule.
+    pub(super) index: usize,
+    pub(super) starts_at: Instant,
+    /// The fault with absolute node numbers.
+    pub(super) fault: Fault,
+}
+
+impl Probe {
+    pub(super) fn new(faults: &[ScheduledFault], nodes: usize, keep_points: bool) -> Self {
+        let armed = faults.iter().enumerate().filter_map(|(index, scheduled)| match &scheduled.trigger {
+            Trigger::On(trigger) => {
+                Some(Armed { index, trigger: trigger.clone(), fault: scheduled.fault.clone() })
+            }
+            Trigger::At(_) => None,
+        });
+        let triggers = Triggers {
+            now: Instant::ZERO,
+            nodes,
+            armed: armed.collect(),
+            fired: Vec::new(),
+            interrupted: None,
+            points: keep_points.then(Vec::new),
+            enabled: true,
+        };
+        let is_needed = keep_points || !triggers.armed.is_empty();
+        Probe { state: is_needed.then(|| Rc::new(RefCell::new(triggers))) }
+    }
+
+    /// Whether a point can have an effect. If not, a caller can skip the work of labelling it.
+    pub fn is_enabled(&self) -> bool {
+        self.with(|triggers| triggers.enabled).unwrap_or(false)
+    }
+
+    /// Reports a point that is reached outside a node's code, or after that code has finished.
+    pub fn reach(&self, point: Point) {
+        self.with(|triggers| triggers.reach(point, false));
+    }
+
+    /// Reports a point that is reached inside a node's code. If a trigger kills the node at this point,
+    /// `disk` fails every further call, and [`Disk::is_crashed`] tells the system to drop the node's
+    /// further outputs.
+    pub fn reach_in_process(&self, point: Point, disk: &Disk) {
+        if !disk.is_crashed() && self.with(|triggers| triggers.reach(point, true)) == Some(true) {
+            disk.crash();
+        }
+    }
+
+    /// Delays the faults that the current event has triggered, because the node's code took `time`.
+    pub fn delay_triggered(&self, time: Duration) {
+        self.with(|triggers| {
+            triggers.fired.iter_mut().for_each(|fired| fired.starts_at = fired.starts_at + time);
+        });
+    }
+
+    /// Reports the calls on a node's disk as points.
+    pub(super) fn watch_disk(&self, node: Node, disk: &Disk) {
+        let Some(state) = self.state.clone() else { return };
+        disk.observe(move |operation, file| {
+            let kind = match operation {
+                Operation::Write => PointKind::DiskWrite,
+                Operation::Sync => PointKind::DiskSync,
+                Operation::Rename => PointKind::DiskRename,
+            };
+            state.borrow_mut().reach(Point::new(kind, Label::of_file(file), node), true)
+        });
+    }
+
+    pub(super) fn set_time(&self, now: Instant) {
+        self.with(|triggers| (triggers.now, triggers.interrupted) = (now, None));
+    }
+
+    pub(super) fn disable(&self) {
+        self.with(|triggers| triggers.enabled = false);
+    }
+
+    pub(super) fn take_fired(&self) -> Vec<Fired> {
+        self.with(|triggers| std::mem::take(&mut triggers.fired)).unwrap_or_default()
+    }
+
+    /// If a trigger has interrupted `node` during the current event: whether the node loses power.
+    pub(super) fn interruption(&self, node: Node) -> Option<bool> {
+        let (interrupted, power) = self.with(|triggers| triggers.interrupted)??;
+        (interrupted == node).then_some(power)
+    }
+
+    pub(super) fn take_points(&self) -> Vec<(Instant, Point)> {
+        self.with(|triggers| triggers.points.take()).flatten().unwrap_or_default()
+    }
+
+    #[inline]
+    fn with<T>(&self, action: impl FnOnce(&mut Triggers) -> T) -> Option<T> {
+        self.state.as_ref().map(|state| action(&mut state.borrow_mut()))
+    }
+}
+
+impl Triggers {
+    /// Returns whether a fault interrupts the code of the point's node.
+    fn reach(&mut self, point: Point, in_process: bool) -> bool {
+        if !self.enabled {
+            return false;
+        }
+        let now = self.now;
+        if let Some(points) = &mut self.points {
+            points.push((now, point));
+        }
+        let fires = |armed: &mut Armed| {
+            if !armed.trigger.matches(now, &point) {
+                return false;
+            }
+            let is_due = armed.trigger.skip == 0;
+            armed.trigger.skip = armed.trigger.skip.saturating_sub(1);
+            is_due
+        };
+        let mut interrupts = false;
+        for Armed { index, trigger, fault } in self.armed.extract_if(.., fires) {
+            let fault = if trigger.relative { resolve(fault, &point, self.nodes) } else { fault };
+            let crashes_here = trigger.delay.is_zero() && fault.node() == Some(point.node);
+            if let Some(power) = fault.effects().down.filter(|_| in_process && crashes_here) {
+                self.interrupted.get_or_insert((point.node, power));
+                interrupts = true;
+            }
+            self.fired.push(Fired { index, starts_at: now + trigger.delay, fault });
+        }
+        interrupts
+    }
+}
+
+/// Converts node numbers that are relative to `point` into absolute ones.
+fn resolve(fault: Fault, point: &Point, nodes: usize) -> Fault {
+    let peer = point.peer.filter(|peer| *peer != point.node && peer.0 < nodes);
+    let others =
+        (1..nodes).map(|offset| Node((point.node.0 + offset) % nodes)).filter(|node| Some(*node) != peer);
+    let order: Vec<Node> = [point.node].into_iter().chain(peer).chain(others).collect();
+    fault.map_nodes(|node| order[node.0])
+}

@@ -1,0 +1,81 @@
+//! The environment of a client, and the commands that the client gives to it.
+
+use super::store::Store;
+use crate::context::{CoreTime, SimContext};
+use crate::history::What;
+use crate::scenario::{FaultKind, Milestone, StepId};
+use broker_core::ids::ConnId;
+use broker_core::time::{Duration, Instant};
+use bytes::Bytes;
+
+/// A client's command to the network, or its report to the script.
+#[derive(Debug)]
+pub(crate) enum Command {
+    Open(ConnId),
+    Write(ConnId, Bytes),
+    /// The flag tells whether the close is orderly.
+    Close(ConnId, bool),
+    /// A step has reached a milestone.
+    Reached(StepId, Milestone),
+    /// The client has received this many PUBLISH packets in total.
+    Received(u32),
+}
+
+/// The combined effect of the active faults on the behaviour of a client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ClientFaults {
+    /// The client is suspended.
+    pub(super) stalled: bool,
+    /// The extra delay of its acknowledgements.
+    pub(super) late: Duration,
+    /// The client sends no acknowledgements.
+    pub(super) mute: bool,
+}
+
+impl ClientFaults {
+    pub(crate) fn combine<'a>(active: impl Iterator<Item = &'a FaultKind>) -> Self {
+        let mut faults = ClientFaults::default();
+        for kind in active {
+            match kind {
+                FaultKind::ClientStall { .. } => faults.stalled = true,
+                FaultKind::LateAck { extra_ms, .. } => faults.late += Duration::from_millis(*extra_ms),
+                FaultKind::NoAck { .. } => faults.mute = true,
+                _ => {}
+            }
+        }
+        faults
+    }
+}
+
+/// Counters over all clients.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    /// The number of connections that clients have opened.
+    pub(crate) connections: u64,
+    /// The time of the latest packet, other than pings and the nodes' `$SYS` reports.
+    pub(crate) last_packet_at: Instant,
+}
+
+/// Everything that a client uses besides its own state.
+pub(crate) struct ClientContext<'a> {
+    pub(crate) context: &'a mut SimContext,
+    pub(crate) traffic: &'a mut Traffic,
+    pub(crate) store: &'a mut Store,
+    pub(crate) commands: &'a mut Vec<Command>,
+}
+
+impl ClientContext<'_> {
+    pub(super) fn now(&self) -> Instant {
+        self.context.core_now()
+    }
+
+    pub(super) fn record(&mut self, what: What) {
+        self.context.record(what);
+    }
+
+    /// Allocates the number of a new connection.
+    pub(super) fn new_conn(&mut self) -> ConnId {
+        self.traffic.connections += 1;
+        ConnId(self.traffic.connections)
+    }
+}

@@ -1,0 +1,243 @@
+//! All clients of a run, with their session stores, their script and their faults. The simulator and
+//! the external engines share this code.
+
+use crate::client::{Client, ClientContext, ClientFaults, Command, Store, Traffic};
+use crate::cluster_view::ClusterView;
+use crate::context::{ClientEvent, CoreTime, SimContext, SimEvent};
+use crate::history::{ClientNo, Closer};
+use crate::scenario::{ClientSpec, FaultKind, Scenario};
+use crate::script::Script;
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::time::{Duration, Instant};
+use bytes::Bytes;
+use sans_io_sim::fault::FaultId;
+use sans_io_sim::world::FaultPhase;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A run is quiescent when its clients have exchanged nothing but pings for this long.
+const QUIET_TIME: Duration = Duration::from_millis(1_500);
+/// The same for a cluster, whose nodes must first reconnect and elect leaders.
+const QUIET_TIME_OF_CLUSTER: Duration = Duration::from_secs(5);
+const QUIESCENCE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The network that carries the clients' connections.
+pub(crate) trait Transport {
+    fn context(&mut self) -> &mut SimContext;
+    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId);
+    fn write(&mut self, conn: ConnId, bytes: Bytes);
+    fn close(&mut self, conn: ConnId, orderly: bool);
+}
+
+#[derive(Debug)]
+pub(crate) struct Clients {
+    clients: Vec<Client>,
+    /// The time of each client's earliest scheduled timer.
+    timers: Vec<Option<Instant>>,
+    stores: Vec<Store>,
+    /// The index of each client's store. Clients with the same client identifier share a store.
+    store_of: Vec<usize>,
+    /// The clients that use each store.
+    users: Vec<Vec<ClientNo>>,
+    /// The active faults of each client.
+    faults: Vec<BTreeMap<FaultId, FaultKind>>,
+    script: Script,
+    traffic: Traffic,
+    /// A buffer that is empty between calls.
+    commands: Vec<Command>,
+}
+
+impl Clients {
+    /// Creates the clients, and schedules the timed steps of the script.
+    pub(crate) fn new(scenario: &Scenario, context: &mut SimContext) -> Self {
+        let count = scenario.clients.len();
+        let numbers = (0..count).map(|index| ClientNo(index as u32));
+        let strangers = scenario.strangers();
+        let store_of = assign_stores(scenario, &strangers);
+        let mut users = vec![Vec::new(); count];
+        numbers.clone().for_each(|number| users[store_of[number.index()]].push(number));
+        Clients {
+            clients: numbers
+                .map(|number| Client::new(scenario, number, strangers.contains(&number)))
+                .collect(),
+            timers: vec![None; count],
+            stores: store_of.iter().map(|_| Store::default()).collect(),
+            store_of,
+            users,
+            faults: vec![BTreeMap::new(); count],
+            script: Script::begin(scenario, context),
+            traffic: Traffic::default(),
+            commands: Vec::new(),
+        }
+    }
+
+    /// Schedules the first timer of each client.
+    pub(crate) fn begin(&mut self, context: &mut SimContext) {
+        self.numbers().for_each(|number| self.schedule_timer(context, number));
+    }
+
+    /// Whether a client has opened `conn`.
+    pub(crate) fn has_opened(&self, conn: ConnId) -> bool {
+        (1..=self.traffic.connections).contains(&conn.0)
+    }
+
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.clients.iter_mut().for_each(|client| client.reseed(seed));
+    }
+
+    pub(crate) fn handle(&mut self, transport: &mut impl Transport, scenario: &Scenario, event: ClientEvent) {
+        match event {
+            ClientEvent::Timer(number) => {
+                let now = transport.context().core_now();
+                self.timers[number.index()].take_if(|scheduled| *scheduled <= now);
+                self.drive(transport, number, Client::on_time);
+            }
+            ClientEvent::Step(id) => {
+                if let Some(step) = Script::step(scenario, id).filter(|_| !transport.context().is_healed()) {
+                    self.drive(transport, step.client, |client, cx| client.act(cx, step.id, &step.action));
+                }
+            }
+        }
+    }
+
+    pub(crate) fn on_bytes(
+        &mut self,
+        transport: &mut impl Transport,
+        number: ClientNo,
+        conn: ConnId,
+        bytes: &[u8],
+    ) {
+        self.drive(transport, number, |client, cx| client.on_bytes(cx, conn, bytes));
+    }
+
+    pub(crate) fn on_closed(
+        &mut self,
+        transport: &mut impl Transport,
+        number: ClientNo,
+        conn: ConnId,
+        by: Closer,
+    ) {
+        self.drive(transport, number, |client, cx| client.on_end(cx, conn, by));
+    }
+
+    /// Applies the start or the end of a fault to the behaviour of its client, if it has one.
+    pub(crate) fn on_fault(
+        &mut self,
+        transport: &mut impl Transport,
+        id: FaultId,
+        kind: &FaultKind,
+        phase: FaultPhase,
+    ) {
+        let Some(number) = kind.client() else { return };
+        let (active, has_started) = (&mut self.faults[number.index()], phase == FaultPhase::Started);
+        match has_started {
+            true => active.insert(id, kind.clone()),
+            false => active.remove(&id),
+        };
+        let is_crash = |kind: &FaultKind| matches!(kind, FaultKind::ClientCrash { .. });
+        let stays_down = active.values().any(is_crash);
+        self.clients[number.index()].set_faults(ClientFaults::combine(active.values()));
+        self.schedule_timer(transport.context(), number);
+        if has_started && is_crash(kind) {
+            self.drive(transport, number, Client::crash);
+        } else if !has_started && !stays_down {
+            self.drive(transport, number, Client::restart);
+        }
+    }
+
+    /// Restarts all clients, lets one client of each session connect, and starts the quiescence checks.
+    pub(crate) fn on_healed(&mut self, transport: &mut impl Transport) {
+        for number in self.numbers() {
+            let keeps_session = self.session_keeper(number) == number;
+            self.drive(transport, number, |client, cx| {
+                client.restart(cx);
+                client.heal(cx, keeps_session);
+            });
+        }
+        let context = transport.context();
+        self.traffic.last_packet_at = context.core_now();
+        context.schedule_in(QUIESCENCE_CHECK_INTERVAL, SimEvent::QuiescenceCheck);
+    }
+
+    /// Returns whether the run can end: the clients are quiet and have finished their work, and the
+    /// cluster has settled. Otherwise schedules the next check.
+    pub(crate) fn check_quiescence(
+        &self,
+        context: &mut SimContext,
+        scenario: &Scenario,
+        view: &ClusterView,
+    ) -> bool {
+        let quiet_time = if scenario.nodes_have_links() { QUIET_TIME_OF_CLUSTER } else { QUIET_TIME };
+        let is_quiet = context.core_now().saturating_since(self.traffic.last_packet_at) >= quiet_time;
+        let is_quiescent = is_quiet && view.is_settled(scenario) && self.unfinished().next().is_none();
+        if !is_quiescent {
+            context.schedule_in(QUIESCENCE_CHECK_INTERVAL, SimEvent::QuiescenceCheck);
+        }
+        is_quiescent
+    }
+
+    /// The clients that have unfinished work.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = ClientNo> {
+        let is_unfinished =
+            |client: &&Client| !client.is_at_rest(&self.stores[self.store_of[client.number.index()]]);
+        self.clients.iter().filter(is_unfinished).map(|client| client.number)
+    }
+
+    fn numbers(&self) -> impl Iterator<Item = ClientNo> + use<> {
+        (0..self.clients.len()).map(|index| ClientNo(index as u32))
+    }
+
+    /// Runs `action` on a client, carries out its commands, and schedules its next timer.
+    fn drive(
+        &mut self,
+        transport: &mut impl Transport,
+        number: ClientNo,
+        action: impl FnOnce(&mut Client, &mut ClientContext<'_>),
+    ) {
+        let client = &mut self.clients[number.index()];
+        let store = &mut self.stores[self.store_of[number.index()]];
+        let (traffic, commands) = (&mut self.traffic, &mut self.commands);
+        action(client, &mut ClientContext { context: transport.context(), traffic, store, commands });
+        transport.context().trace("client", &[u64::from(number.0), client.draws()], b"");
+        for command in self.commands.drain(..) {
+            match command {
+                Command::Open(conn) => transport.open(conn, number, client.node()),
+                Command::Write(conn, bytes) => transport.write(conn, bytes),
+                Command::Close(conn, orderly) => transport.close(conn, orderly),
+                Command::Reached(step, milestone) => {
+                    self.script.reached(transport.context(), step, milestone)
+                }
+                Command::Received(count) => self.script.received(transport.context(), number, count),
+            }
+        }
+        self.schedule_timer(transport.context(), number);
+    }
+
+    fn schedule_timer(&mut self, context: &mut SimContext, number: ClientNo) {
+        let Some(deadline) = self.clients[number.index()].deadline() else { return };
+        let (at, scheduled) = (deadline.max(context.core_now()), &mut self.timers[number.index()]);
+        if scheduled.is_none_or(|scheduled| at < scheduled) {
+            *scheduled = Some(at);
+            context.schedule_at(at, SimEvent::Client(ClientEvent::Timer(number)));
+        }
+    }
+
+    /// The client that continues the session of `number` after the heal: the client whose connection owns
+    /// the store, or else the store's first client.
+    fn session_keeper(&self, number: ClientNo) -> ClientNo {
+        let store = self.store_of[number.index()];
+        let users = &self.users[store];
+        let owner = users.iter().find(|user| self.clients[user.index()].owns(&self.stores[store]));
+        *owner.or(users.first()).expect("a store belongs to a client")
+    }
+}
+
+/// The index of each client's store. Clients with the same client identifier use the store of the first
+/// such client. A client without an identifier, or with another user's identifier, has its own store.
+fn assign_stores<'a>(scenario: &'a Scenario, strangers: &BTreeSet<ClientNo>) -> Vec<usize> {
+    let mut first: BTreeMap<&'a str, usize> = BTreeMap::new();
+    let store = |(index, spec): (usize, &'a ClientSpec)| {
+        let is_alone = spec.client_id.is_empty() || strangers.contains(&ClientNo(index as u32));
+        if is_alone { index } else { *first.entry(&spec.client_id).or_insert(index) }
+    };
+    scenario.clients.iter().enumerate().map(store).collect()
+}

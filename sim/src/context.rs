@@ -1,0 +1,66 @@
+//! The events that the broker's simulation schedules, and the engine's context for them.
+
+use crate::history::{ClientNo, What};
+use crate::scenario::StepId;
+use crate::time;
+use broker_core::ids::ConnId;
+use broker_core::time::{Duration, Instant};
+use sans_io_sim::world::Context;
+
+/// The engine's time, event queue, history and trace.
+pub(crate) type SimContext = Context<SimEvent, What>;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum SimEvent {
+    Node(NodeEvent),
+    Client(ClientEvent),
+    /// The operator's request with this number times out.
+    OperatorTimeout(u64),
+    /// Checks whether the run has become quiescent.
+    QuiescenceCheck,
+}
+
+/// An event of a broker process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum NodeEvent {
+    /// The core handles its queued inputs.
+    Turn,
+    /// The core's deadline is due.
+    Wake,
+    SyncDone,
+    /// Writes that nobody waits for are due to be synced.
+    SyncDue,
+    /// A node that is short of disk space checks the space again.
+    SpaceCheck,
+    SnapshotDone,
+    /// The credentials of this connection have been verified.
+    Authenticated(ConnId),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum ClientEvent {
+    Timer(ClientNo),
+    /// A step of the scenario's script is due.
+    Step(StepId),
+}
+
+/// Scheduling in the core's time type.
+pub(crate) trait CoreTime {
+    fn core_now(&self) -> Instant;
+    fn schedule_at(&mut self, at: Instant, event: SimEvent);
+    fn schedule_in(&mut self, delay: Duration, event: SimEvent);
+}
+
+impl CoreTime for SimContext {
+    fn core_now(&self) -> Instant {
+        time::to_core(self.now())
+    }
+
+    fn schedule_at(&mut self, at: Instant, event: SimEvent) {
+        self.schedule(time::to_engine(at), event);
+    }
+
+    fn schedule_in(&mut self, delay: Duration, event: SimEvent) {
+        self.schedule(self.now() + delay, event);
+    }
+}

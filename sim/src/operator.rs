@@ -1,0 +1,58 @@
+//! The cluster's operator, who requests membership changes one at a time and retries each request
+//! until a node answers.
+
+use crate::scenario::FaultKind;
+use broker_core::Input;
+use broker_core::membership::{Change, Member};
+use broker_core::time::Duration;
+use sans_io_sim::world::FaultPhase;
+use std::collections::VecDeque;
+
+/// The time after which the operator repeats a request at another node.
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub(crate) struct Operator {
+    /// The changes that have no answer yet. The first one is in progress.
+    pending: VecDeque<Change>,
+    /// The number of the latest request.
+    request: u64,
+}
+
+impl Operator {
+    /// Queues the change that a fault calls for, if any. Returns whether to send a request now.
+    pub(crate) fn on_fault(&mut self, kind: &FaultKind, phase: FaultPhase) -> bool {
+        let change = match (phase, kind) {
+            (FaultPhase::Started, &FaultKind::Join { node }) => {
+                Change::Join { node, member: Member::plain(node, "") }
+            }
+            (FaultPhase::Started, &FaultKind::Leave { node }) => Change::Leave(node),
+            (FaultPhase::Started, &FaultKind::Drain { node }) => Change::Drain(node),
+            (FaultPhase::Ended, &FaultKind::Drain { node }) => Change::Serve(node),
+            (FaultPhase::Started, &FaultKind::Replace { old, new, .. }) => {
+                Change::Replace { old, new, address: String::new() }
+            }
+            (FaultPhase::Started, &FaultKind::SetReplicas { replicas }) => Change::Replicas(replicas),
+            _ => return false,
+        };
+        self.pending.push_back(change);
+        self.pending.len() == 1
+    }
+
+    /// Creates a new request for the change in progress. Returns its number too.
+    pub(crate) fn next_request(&mut self) -> Option<(u64, Input)> {
+        let change = self.pending.front()?.clone();
+        self.request += 1;
+        Some((self.request, Input::ChangeMembers { request: self.request, change }))
+    }
+
+    /// Whether the operator waits for the answer to this request.
+    pub(crate) fn awaits(&self, request: u64) -> bool {
+        !self.pending.is_empty() && self.request == request
+    }
+
+    /// Completes the change in progress. A refused change is not repeated.
+    pub(crate) fn complete(&mut self) {
+        self.pending.pop_front();
+    }
+}

@@ -1,0 +1,110 @@
+//! Translates the faults of a scenario into faults of the engine.
+
+use super::{Direction, FaultKind};
+use crate::history::ClientNo;
+use broker_core::FeatureLevel;
+use broker_core::ids::NodeId;
+use sans_io_sim::Node;
+use sans_io_sim::fault::{ClientFault, Effects, Fault};
+
+impl FaultKind {
+    /// The effect of the fault on a host, for engines that simulate hosts of their own. `None` if the fault
+    /// needs more than a host: a client, a leader, a graceful shutdown, or a capacity.
+    pub fn effects(&self) -> Option<Effects> {
+        // The effect does not depend on which node it concerns.
+        match self.to_engine(|_| Node(0)) {
+            Fault::Custom(_)
+            | Fault::Client { .. }
+            | Fault::Stop(_)
+            | Fault::Upgrade { .. }
+            | Fault::SmallDisk { .. }
+            | Fault::PacketLoss { .. } => None,
+            fault => Some(fault.effects()),
+        }
+    }
+
+    /// The part of the fault that the engine carries out. `place` gives a node's index in the topology.
+    /// A fault of a leader must be resolved first, and is a custom fault until then.
+    pub(crate) fn to_engine(&self, place: impl Fn(NodeId) -> Node) -> Fault {
+        let of_client = |client: ClientNo, fault| Fault::Client { client: client.index(), fault };
+        let upgrade = |node, level: FeatureLevel, graceful| Fault::Upgrade {
+            node: place(node),
+            from: level.number().into(),
+            graceful,
+        };
+        let all = |nodes: &[NodeId]| nodes.iter().map(|node| place(*node)).collect::<Vec<Node>>();
+        match *self {
+            FaultKind::Kill { node } => Fault::Kill(place(node)),
+            FaultKind::PowerLoss { node } => Fault::PowerLoss(place(node)),
+            FaultKind::Pause { node } => Fault::Pause(place(node)),
+            FaultKind::CrashAtDiskOp { node, ops, power } => {
+                Fault::CrashAtDiskOp { node: place(node), ops, power }
+            }
+            FaultKind::CrashInRecovery { node, ops, times } => {
+                Fault::CrashInRecovery { node: place(node), ops, times }
+            }
+            FaultKind::SlowSync { node, extra_ms } => Fault::SlowSync { node: place(node), extra_ms },
+            FaultKind::FailSync { node } => Fault::FailSync(place(node)),
+            FaultKind::FailWrite { node } => Fault::FailWrite(place(node)),
+            FaultKind::DiskFull { node } => Fault::DiskFull(place(node)),
+            FaultKind::BitRot { node, bits } => Fault::BitRot { node: place(node), bits },
+            FaultKind::Wipe { node } => Fault::Wipe(place(node)),
+            FaultKind::WallJump { node, by_ms } => Fault::WallJump { node: place(node), by_ms },
+            FaultKind::ClockRate { node, ppm } => Fault::ClockRate { node: place(node), ppm },
+            FaultKind::PeerLatency { from, to, extra_ms } => {
+                Fault::Latency { from: place(from), to: place(to), extra_ms }
+            }
+            FaultKind::PeerBandwidth { from, to, bytes_per_ms } => {
+                Fault::Bandwidth { from: place(from), to: place(to), bytes_per_ms }
+            }
+            FaultKind::PeerReset { a, b } => Fault::Reset(place(a), place(b)),
+            FaultKind::PeerBlock { from, to } => Fault::Block(place(from), place(to)),
+            FaultKind::Partition { ref groups } => {
+                Fault::Partition(groups.iter().map(|group| all(group)).collect())
+            }
+            FaultKind::Isolate { node } => Fault::Isolate(place(node)),
+            FaultKind::Bridge { bridge, ref half } => {
+                Fault::Bridge { bridge: place(bridge), half: all(half) }
+            }
+            FaultKind::MajoritiesRing { ref order } => Fault::Ring(all(order)),
+            FaultKind::Flap { a, b, period_ms } => Fault::Flap { a: place(a), b: place(b), period_ms },
+            FaultKind::Clog { node } => Fault::Clog(place(node)),
+            FaultKind::PacketLoss { from, to, percent } => {
+                Fault::PacketLoss { from: place(from), to: place(to), percent }
+            }
+            FaultKind::SmallDisk { node, bytes } => Fault::SmallDisk { node: place(node), bytes },
+            FaultKind::Stop { node } => Fault::Stop(place(node)),
+            FaultKind::Upgrade { node, orderly } => upgrade(node, FeatureLevel::FIRST, orderly),
+            FaultKind::UpgradeFrom { node, level, orderly } => upgrade(node, level, orderly),
+            FaultKind::Latency { client, extra_ms } => of_client(client, ClientFault::Latency { extra_ms }),
+            FaultKind::Reset { client } => of_client(client, ClientFault::Reset),
+            FaultKind::HalfOpen { client } => of_client(client, ClientFault::HalfOpen),
+            FaultKind::Stall { client, direction } => {
+                let (to_server, to_client) =
+                    (direction != Direction::ToClient, direction != Direction::ToBroker);
+                of_client(client, ClientFault::Stall { to_server, to_client })
+            }
+            FaultKind::ClientStall { client } => {
+                of_client(client, ClientFault::Stall { to_server: false, to_client: true })
+            }
+            FaultKind::SlowReader { client, bytes_per_10ms } => {
+                of_client(client, ClientFault::SlowReader { bytes_per_10ms })
+            }
+            FaultKind::Fragment { client, bytes_max } => {
+                of_client(client, ClientFault::Fragment { bytes_max })
+            }
+            FaultKind::CrashLeader { .. }
+            | FaultKind::IsolateLeader { .. }
+            | FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. }
+            | FaultKind::PermanentFailure { .. }
+            | FaultKind::Replace { .. }
+            | FaultKind::ClientCrash { .. }
+            | FaultKind::LateAck { .. }
+            | FaultKind::NoAck { .. }
+            | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
+        }
+    }
+}

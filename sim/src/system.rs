@@ -1,0 +1,343 @@
+//! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
+
+use crate::clients::{Clients, Transport};
+use crate::cluster_view::ClusterView;
+use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
+use crate::history::{ClientNo, Closer, What};
+use crate::node::{NodeContext, Process};
+use crate::opener::Opener;
+use crate::operator::{self, Operator};
+use crate::scenario::{FaultKind, Scenario};
+use crate::world_config::{engine_fault, engine_node, fault_kind};
+use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::{FeatureLevel, Input, Output};
+use bytes::Bytes;
+use sans_io_sim::fault::{Fault, FaultId};
+use sans_io_sim::world::{ClientEvent, Exit, FaultPhase, PeerEvent, ServerEvent, StreamId, System, World};
+use sans_io_sim::{Node, StopReason};
+use std::collections::BTreeMap;
+
+pub(crate) struct BrokerSystem<'a> {
+    scenario: &'a Scenario,
+    opener: &'a dyn Opener,
+    /// The process of each node, by its index in the topology.
+    processes: Vec<Option<Box<Process>>>,
+    /// Whether each node last reported itself as a member of its cluster.
+    is_member: Vec<bool>,
+    clients: Clients,
+    view: ClusterView,
+    operator: Operator,
+    /// A buffer that is empty between events.
+    outputs: Vec<Output>,
+    /// The number of frames between nodes.
+    pub(crate) frames: u64,
+    pub(crate) frame_bytes: u64,
+}
+
+impl<'a> System for BrokerSystem<'a> {
+    type Message = Bytes;
+    type Event = SimEvent;
+    type Record = What;
+
+    fn begin(&mut self, world: &mut World<Self>) {
+        self.clients.begin(&mut world.context);
+    }
+
+    fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
+        let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
+        let process = Process::open(
+            &mut node_context(world, self.scenario, &mut self.view, node),
+            self.opener,
+            program,
+        )?;
+        self.processes[node.0] = Some(Box::new(process));
+        Ok(())
+    }
+
+    fn on_started(&mut self, world: &mut World<Self>, node: Node) {
+        self.with_process(world, node, Process::schedule_turn);
+    }
+
+    fn on_stopped(&mut self, node: Node) {
+        self.processes[node.0] = None;
+        self.view.directories.remove(&self.id(node));
+    }
+
+    fn request_shutdown(&mut self, world: &mut World<Self>, node: Node) {
+        self.input(world, node, Input::Shutdown);
+    }
+
+    fn is_shut_down(&self, _: &World<Self>, node: Node) -> bool {
+        self.processes[node.0].as_deref().is_none_or(Process::is_idle)
+    }
+
+    fn handle_event(&mut self, world: &mut World<Self>, event: SimEvent) {
+        match event {
+            SimEvent::Client(event) => {
+                self.clients.handle(&mut Streams(world, self.scenario), self.scenario, event)
+            }
+            SimEvent::OperatorTimeout(request) => {
+                if self.operator.awaits(request) {
+                    self.send_operator_request(world);
+                }
+            }
+            SimEvent::QuiescenceCheck => {
+                if self.clients.check_quiescence(&mut world.context, self.scenario, &self.view) {
+                    world.end_run();
+                }
+            }
+            SimEvent::Node(event) => unreachable!("{event:?} is scheduled for a process"),
+        }
+    }
+
+    fn handle_process_event(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        event: SimEvent,
+    ) -> Result<(), Exit> {
+        let SimEvent::Node(event) = event else { unreachable!("{event:?} is not scheduled for a process") };
+        self.step(world, node, event)
+    }
+
+    fn on_clock_change(&mut self, world: &mut World<Self>, node: Node) {
+        self.with_process(world, node, Process::schedule_wake);
+    }
+
+    fn on_peer_event(&mut self, world: &mut World<Self>, node: Node, peer: Node, event: PeerEvent<Bytes>) {
+        let peer = self.id(peer);
+        let input = match event {
+            PeerEvent::Up => Input::PeerUp { peer },
+            PeerEvent::Down => Input::PeerDown { peer },
+            PeerEvent::Message(frame) => Input::PeerFrame { peer, frame },
+            other => unreachable!("the broker has no input for {other:?}"),
+        };
+        self.input(world, node, input);
+    }
+
+    fn on_server_event(&mut self, world: &mut World<Self>, node: Node, stream: StreamId, event: ServerEvent) {
+        let conn = conn_of(stream);
+        let input = match event {
+            ServerEvent::Accepted(client) => {
+                Input::ClientOpened { conn, peer: ClientNo(client as u32).to_string() }
+            }
+            ServerEvent::Data(bytes) => Input::ClientBytes { conn, bytes },
+            ServerEvent::Written(bytes) => Input::ClientSent { conn, bytes },
+            ServerEvent::Closed => Input::ClientClosed { conn },
+            other => unreachable!("the broker has no input for {other:?}"),
+        };
+        self.input(world, node, input);
+    }
+
+    fn on_client_event(
+        &mut self,
+        world: &mut World<Self>,
+        client: usize,
+        stream: StreamId,
+        event: ClientEvent,
+    ) {
+        let (streams, client, conn) =
+            (&mut Streams(world, self.scenario), ClientNo(client as u32), conn_of(stream));
+        match event {
+            ClientEvent::Data(bytes) => self.clients.on_bytes(streams, client, conn, &bytes),
+            ClientEvent::Closed => self.clients.on_closed(streams, client, conn, Closer::Broker),
+            ClientEvent::Reset => self.clients.on_closed(streams, client, conn, Closer::Network),
+            other => unreachable!("a client has no input for {other:?}"),
+        }
+    }
+
+    fn resolve_fault(&mut self, id: FaultId, _: Fault) -> Fault {
+        engine_fault(self.scenario, &self.view.resolve(fault_kind(self.scenario, id)))
+    }
+
+    fn fault_name(&self, id: FaultId, _: &Fault) -> &'static str {
+        fault_kind(self.scenario, id).name()
+    }
+
+    fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
+        let kind = fault_kind(self.scenario, id);
+        self.clients.on_fault(&mut Streams(world, self.scenario), id, kind, phase);
+        if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
+            && phase == FaultPhase::Started
+        {
+            self.retire(world, engine_node(self.scenario, node), StopReason::PowerLost);
+        }
+        if self.operator.on_fault(kind, phase) {
+            self.send_operator_request(world);
+        }
+    }
+
+    fn on_healed(&mut self, world: &mut World<Self>) {
+        self.clients.on_healed(&mut Streams(world, self.scenario));
+    }
+
+    fn reseed(&mut self, seed: u64) {
+        self.clients.reseed(seed);
+    }
+}
+
+impl<'a> BrokerSystem<'a> {
+    pub(crate) fn new(scenario: &'a Scenario, opener: &'a dyn Opener, context: &mut SimContext) -> Self {
+        let nodes = &scenario.topology.nodes;
+        BrokerSystem {
+            scenario,
+            opener,
+            processes: nodes.iter().map(|_| None).collect(),
+            is_member: vec![false; nodes.len()],
+            clients: Clients::new(scenario, context),
+            view: ClusterView::default(),
+            operator: Operator::default(),
+            outputs: Vec::new(),
+            frames: 0,
+            frame_bytes: 0,
+        }
+    }
+
+    /// The clients that have unfinished work.
+    pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
+        self.clients.unfinished().collect()
+    }
+
+    /// A description of each shard on each node. A node that is down has none.
+    pub(crate) fn states(&self) -> BTreeMap<NodeId, BTreeMap<ShardId, String>> {
+        let nodes = self.scenario.topology.nodes.iter().zip(&self.processes);
+        nodes
+            .map(|(spec, process)| (spec.node, process.as_deref().map(Process::states).unwrap_or_default()))
+            .collect()
+    }
+
+    fn id(&self, node: Node) -> NodeId {
+        self.scenario.topology.nodes[node.0].node
+    }
+
+    /// Runs `action` on the node's process. Returns `None` if the node is down.
+    fn with_process<T>(
+        &mut self,
+        world: &mut World<Self>,
+        node: Node,
+        action: impl FnOnce(&mut Process, &mut NodeContext<'_>) -> T,
+    ) -> Option<T> {
+        let process = self.processes[node.0].as_deref_mut()?;
+        Some(action(process, &mut node_context(world, self.scenario, &mut self.view, node)))
+    }
+
+    fn input(&mut self, world: &mut World<Self>, node: Node, input: Input) {
+        self.with_process(world, node, |process, cx| process.enqueue(cx, input));
+    }
+
+    /// Lets a process handle an event. Outputs that precede a failure are still sent.
+    fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), Exit> {
+        let mut outputs = std::mem::take(&mut self.outputs);
+        let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
+        outputs.drain(..).for_each(|output| self.send_output(world, node, output));
+        self.outputs = outputs;
+        result.expect("the engine delivers events only to running processes")
+    }
+
+    fn send_output(&mut self, world: &mut World<Self>, node: Node, output: Output) {
+        let index = node.0 as u64;
+        let stream = |conn| self.clients.has_opened(conn).then(|| stream_of(conn));
+        match output {
+            Output::SendPeer { peer, frame } => {
+                world.context.trace("send frame", &[index, peer.0.into()], &frame);
+                self.frames += 1;
+                self.frame_bytes += frame.len() as u64;
+                world.send(node, engine_node(self.scenario, peer), frame);
+            }
+            Output::SendClient { conn, bytes } => {
+                world.context.trace("send", &[index, conn.0], &bytes);
+                let written = stream(conn).map_or(0, |stream| world.server_write(stream, bytes));
+                if written > 0 {
+                    self.input(world, node, Input::ClientSent { conn, bytes: written });
+                }
+            }
+            Output::CloseClient { conn } => {
+                world.context.trace("close", &[index, conn.0], b"");
+                if let Some(stream) = stream(conn) {
+                    world.server_close(stream);
+                }
+            }
+            Output::ReadClient { conn, on } => {
+                world.context.trace("read", &[index, conn.0, on.into()], b"");
+                if let Some(stream) = stream(conn) {
+                    world.set_server_reads(stream, on);
+                }
+            }
+            Output::Members { members, .. } => {
+                // A node that has left its cluster is switched off.
+                let is_member = members.contains_key(&self.id(node));
+                if std::mem::replace(&mut self.is_member[node.0], is_member) && !is_member {
+                    self.retire(world, node, StopReason::Stopped);
+                }
+            }
+            Output::MembersChanged { request, .. } => {
+                if self.operator.awaits(request) {
+                    self.operator.complete();
+                    self.send_operator_request(world);
+                }
+            }
+            Output::Persist { .. } | Output::Snapshot(_) | Output::Authenticate { .. } | Output::Event(_) => {
+                unreachable!("the process handles {output:?} itself")
+            }
+        }
+    }
+
+    fn retire(&mut self, world: &mut World<Self>, node: Node, reason: StopReason) {
+        world.stop_node(self, node, reason);
+        world.retire(node);
+    }
+
+    /// Sends the operator's pending change to a running node. Successive requests try different nodes.
+    fn send_operator_request(&mut self, world: &mut World<Self>) {
+        let Some((request, input)) = self.operator.next_request() else { return };
+        let (first, count) = (usize::try_from(request).unwrap_or(0), self.processes.len());
+        if let Some(node) =
+            (0..count).map(|offset| Node((first + offset) % count)).find(|node| world.is_running(*node))
+        {
+            self.input(world, node, input);
+        }
+        world.context.schedule_in(operator::REQUEST_TIMEOUT, SimEvent::OperatorTimeout(request));
+    }
+}
+
+fn node_context<'a>(
+    world: &'a mut World<BrokerSystem<'_>>,
+    scenario: &'a Scenario,
+    view: &'a mut ClusterView,
+    node: Node,
+) -> NodeContext<'a> {
+    let process = world.process(node);
+    let (host, context) = world.host_mut(node);
+    NodeContext { process, scenario, spec: &scenario.topology.nodes[node.0], host, context, view }
+}
+
+/// Carries the clients' connections over the engine's streams.
+struct Streams<'w, 'a>(&'w mut World<BrokerSystem<'a>>, &'a Scenario);
+
+impl Transport for Streams<'_, '_> {
+    fn context(&mut self) -> &mut SimContext {
+        &mut self.0.context
+    }
+
+    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+        let stream = self.0.connect(client.index(), engine_node(self.1, node));
+        assert_eq!(conn_of(stream), conn, "connections are opened in the order of their numbers");
+    }
+
+    fn write(&mut self, conn: ConnId, bytes: Bytes) {
+        self.0.client_write(stream_of(conn), bytes);
+    }
+
+    fn close(&mut self, conn: ConnId, orderly: bool) {
+        self.0.client_close(stream_of(conn), orderly);
+    }
+}
+
+/// Connections are numbered from 1, and streams from 0.
+fn conn_of(stream: StreamId) -> ConnId {
+    ConnId(stream.0 as u64 + 1)
+}
+
+fn stream_of(conn: ConnId) -> StreamId {
+    StreamId(usize::try_from(conn.0 - 1).expect("each connection has a stream in memory"))
+}
