@@ -1,7 +1,10 @@
-//! A run as data: its scenario and the core that it ran on. So a run can be written to a file and
-//! repeated later, whatever becomes of its story.
+//! One run as data: a scenario, a seeded bug, and the story that decides which invariants apply.
+//!
+//! `run.json` stores the complete scenario, so the run stays reproducible when its story or a default
+//! changes. [`crate::scenario_file`] is the short format for people.
 
 use crate::mistakes::Mistake;
+use crate::scenario_file::ScenarioFile;
 use crate::stories::{self, Story};
 use crate::trial::{self, Trial};
 use serde::{Deserialize, Serialize};
@@ -10,20 +13,24 @@ use sim::{Outcome, RunOptions};
 use std::path::Path;
 use std::process::Command;
 
+/// The story name in the `run.json` of a run that came from a scenario file. The scenario itself then
+/// decides which invariants apply.
+const STORY_FROM_FILE: &str = "scenario-file";
+
 /// A run of the simulator.
 #[derive(Clone, Debug)]
 pub struct Case {
     /// The story whose rules judge the run.
     pub story: &'static Story,
-    /// What happens.
+    /// The nodes, clients, faults and seed.
     pub scenario: Scenario,
-    /// The mistake that is planted at the core on purpose, if any.
+    /// The seeded bug that is enabled in every node, if any.
     pub mistake: Mistake,
 }
 
-/// The contents of a case file.
+/// The contents of `run.json`.
 #[derive(Serialize, Deserialize)]
-struct Written<T> {
+struct RunJson<T> {
     story: String,
     /// The version of the program on which the run failed.
     commit: Option<String>,
@@ -32,33 +39,45 @@ struct Written<T> {
 }
 
 impl Case {
-    /// The run of a seed.
+    /// The run of `story` with `seed`.
     pub fn of(story: &'static Story, seed: u64, mistake: Mistake) -> Self {
         Case { story, scenario: story.scenario(seed), mistake }
     }
 
-    /// Reads a case from a file.
+    /// Reads a case from a `run.json`.
     ///
     /// # Errors
-    /// If the file holds no case of this program. The text says why.
+    /// If the file is unreadable or invalid, or names a story that this program lacks.
     pub fn load(path: &Path) -> Result<Self, String> {
         let failed = |why: String| format!("cannot read a run from {}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
-        let written: Written<Scenario> =
+        let written: RunJson<Scenario> =
             serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
-        let story = stories::find(&written.story)
-            .ok_or_else(|| failed(format!("this program has no scenario '{}'", written.story)))?;
         written.scenario.check().map_err(failed)?;
+        let story = match written.story.as_str() {
+            STORY_FROM_FILE => {
+                ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
+            }
+            name => {
+                stories::find(name).ok_or_else(|| failed(format!("this program has no scenario '{name}'")))?
+            }
+        };
         Ok(Case { story, scenario: written.scenario, mistake: written.mistake })
     }
 
-    /// Writes the case to a file.
+    /// Converts the case that was loaded from `path` into a scenario file, which runs with any seed.
+    pub fn into_scenario_file(self, path: &Path) -> ScenarioFile {
+        ScenarioFile::from_scenario(path, self.scenario, self.mistake)
+    }
+
+    /// Writes the case in the format of `run.json`.
     ///
     /// # Errors
-    /// If that fails. The text says why.
+    /// If the file cannot be written.
     pub fn store(&self, path: &Path) -> Result<(), String> {
         let Case { story, scenario, mistake } = self;
-        let written = Written { story: story.name.to_owned(), commit: commit(), mistake: *mistake, scenario };
+        let story = if story.is_from_file() { STORY_FROM_FILE } else { story.name };
+        let written = RunJson { story: story.to_owned(), commit: commit(), mistake: *mistake, scenario };
         let text = serde_json::to_string_pretty(&written).map_err(|error| error.to_string());
         text.and_then(|text| std::fs::write(path, text + "\n").map_err(|error| error.to_string()))
             .map_err(|error| format!("cannot write {}: {error}", path.display()))
@@ -75,8 +94,8 @@ impl Case {
     }
 }
 
-/// The version of the sources in the current folder, if git knows it. Without the version a seed is
-/// only a number.
+/// The commit of the sources in the current folder, if git knows it. A seed reproduces a run only at
+/// the same commit.
 pub fn commit() -> Option<String> {
     let output = Command::new("git").args(["describe", "--always", "--dirty=, changed"]).output().ok()?;
     let text = String::from_utf8(output.stdout).ok()?;

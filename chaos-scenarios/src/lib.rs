@@ -1,10 +1,10 @@
 //! Stories, the swarm generator, the checkers and the `chaos` command. This crate decides which
 //! promises are checked, on which runs.
 //!
-//! A [`sim::scenario::Scenario`] comes from a seed and from a [`stories::Story`] or the
-//! [`generator`]. The simulator runs it and records a history. [`model::Model`] reads the history,
-//! the [`checkers`] judge it, and [`situations`] counts which situations the run reached. A
-//! [`campaign`] does this for many seeds.
+//! A [`sim::scenario::Scenario`] comes from a seed and from a [`stories::Story`], the
+//! [`generator`] or a [`scenario_file`]. The simulator runs it and records a history. [`model::Model`]
+//! reads the history, the [`checkers`] judge it, and [`situations`] counts which situations the run
+//! reached. A [`campaign`] does this for many seeds.
 //!
 //! # Example
 //!
@@ -34,6 +34,7 @@ pub mod mistakes;
 pub mod model;
 pub mod regressions;
 pub mod report;
+pub mod scenario_file;
 pub mod shrink;
 pub mod situations;
 pub mod stories;

@@ -2,6 +2,7 @@
 
 use crate::checkers::{self, Because, CONVERGES, Verdict};
 use crate::coverage::Coverage;
+use crate::mistakes::Mistake;
 use crate::model::Model;
 use crate::situations;
 use crate::stories::Story;
@@ -140,7 +141,11 @@ impl Trial {
 /// Runs `story` with `seed` and judges the run.
 pub fn run(story: &Story, seed: u64) -> Trial {
     let scenario = story.scenario(seed);
-    judge(story, &scenario, &perform(&scenario))
+    let outcome = match story.mistake {
+        Mistake::None => perform(&scenario),
+        mistake => sim::run(&scenario, &mistake, RunOptions::default()),
+    };
+    judge(story, &scenario, &outcome)
 }
 
 /// Runs a scenario on the production core.
@@ -185,10 +190,21 @@ pub fn judge(story: &Story, scenario: &Scenario, outcome: &Outcome) -> Trial {
         connections: outcome.stats.connections,
         faults,
         broken,
-        crash: outcome.crash.clone(),
+        crash: crash(story, outcome),
         situations,
         coverage: Coverage::of(scenario, &outcome.history),
     }
+}
+
+/// The crash of a run. In a scenario file, the event limit may also mean that the scenario is too large.
+fn crash(story: &Story, outcome: &Outcome) -> Option<String> {
+    let (crash, events_max) = (outcome.crash.clone()?, RunOptions::default().events_max);
+    if story.is_from_file() && outcome.stats.events > events_max {
+        return Some(format!(
+            "{crash}, or the scenario needs more than {events_max} events; try a smaller one"
+        ));
+    }
+    Some(crash)
 }
 
 /// A sentence without what is particular to one run. Words that contain a digit, a quotation mark,

@@ -10,6 +10,7 @@ mod documents;
 mod farm;
 mod full_disks;
 mod merge;
+mod scenario_files;
 mod turmoil;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.

@@ -21,7 +21,10 @@ mod will_at_node_death;
 
 use crate::architectures::{self, Architecture, Shortcoming};
 use crate::generator;
+use crate::mistakes::Mistake;
 use sim::scenario::Scenario;
+use std::fmt::Debug;
+use std::panic::RefUnwindSafe;
 
 /// A family of scenarios.
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +36,9 @@ pub struct Story {
     /// Where it happened: a public issue, or `ours`.
     pub source: &'static str,
     /// The scenario of a seed.
-    make: fn(u64) -> Scenario,
+    make: Source,
+    /// The seeded bug that its campaigns enable by default.
+    pub(crate) mistake: Mistake,
     /// The promises that its histories may leave undecided.
     open: Open,
     /// The story takes only one in this many of its turns. The number is above one for stories that
@@ -45,6 +50,19 @@ pub struct Story {
     mixed: bool,
     /// What the architecture that the story runs on cannot do.
     shortcomings: &'static [Shortcoming],
+}
+
+/// A family of scenarios that is defined at run time.
+pub(crate) trait Template: Debug + Sync + RefUnwindSafe {
+    /// The scenario for `seed`.
+    fn scenario(&self, seed: u64) -> Scenario;
+}
+
+/// Creates the scenarios of a story.
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    BuiltIn(fn(u64) -> Scenario),
+    Template(&'static dyn Template),
 }
 
 /// The nodes that a story runs on.
@@ -124,13 +142,41 @@ impl Story {
             name,
             about,
             source,
-            make,
+            make: Source::BuiltIn(make),
+            mistake: Mistake::None,
             open: Open::None,
             rarity: 1,
             scene: Scene::Own,
             mixed: true,
             shortcomings: &[],
         }
+    }
+
+    /// A story whose scenarios come from a file.
+    pub(crate) fn from_template(
+        name: &'static str,
+        template: &'static dyn Template,
+        mistake: Mistake,
+        shortcomings: &'static [Shortcoming],
+        may_lose_data: bool,
+    ) -> Self {
+        Story {
+            name,
+            about: "a scenario file",
+            source: name,
+            make: Source::Template(template),
+            mistake,
+            open: if may_lose_data { Open::AfterCrash } else { Open::None },
+            rarity: 1,
+            scene: Scene::Own,
+            mixed: false,
+            shortcomings,
+        }
+    }
+
+    /// Whether the story's scenarios come from a file.
+    pub(crate) fn is_from_file(&self) -> bool {
+        matches!(self.make, Source::Template(_))
     }
 
     /// The same story, but acknowledged data may be lost in it.
@@ -185,7 +231,10 @@ impl Story {
 
     /// The scenario of `seed`.
     pub fn scenario(&self, seed: u64) -> Scenario {
-        let mut scenario = (self.make)(seed);
+        let mut scenario = match self.make {
+            Source::BuiltIn(make) => make(seed),
+            Source::Template(template) => return template.scenario(seed),
+        };
         match self.scene {
             Scene::Own => {}
             Scene::Cluster => scenario = generator::cluster::in_cluster(scenario),

@@ -19,6 +19,7 @@ pub(crate) fn command() -> Command {
         .after_help(
             "Examples:\n  chaos run --seeds 2000                break one node in 2,000 ways\n  \
              chaos run --cluster --seeds 1000      break clusters\n  \
+             chaos run plant.toml --seeds 1000     run your own scenario file\n  \
              chaos replay qos2-replay 5            make one run again\n  \
              chaos shrink qos2-replay 5            make a run that fails small, and explain it\n\n\
              Exit status: 0 all promises hold, 1 one is violated, 2 wrong use, 3 something stays stuck after everything \
@@ -54,8 +55,8 @@ fn a_run() -> [Arg; 2] {
         story("scenario")
             .value_name("SCENARIO|FILE")
             .required(true)
-            .help("A name from `chaos list`, or a run.json from `chaos shrink`"),
-        seed.help("The seed; a file has its own"),
+            .help("A name from `chaos list`, a scenario file in TOML, or a run.json from `chaos shrink`"),
+        seed.help("The seed [default for a file: its own]"),
     ]
 }
 
@@ -105,6 +106,12 @@ fn run() -> Command {
     Command::new("run")
         .about("Runs many seeds and judges each run")
         .next_help_heading("What to run")
+        .arg(
+            Arg::new("file")
+                .value_name("FILE")
+                .conflicts_with_all(["scenario", "cluster", "architecture"])
+                .help("A scenario file in TOML; see docs/reference/scenario-files.md"),
+        )
         .arg(
             story("scenario").long("scenario").help("Only this scenario [default: all of one node, in turn]"),
         )
@@ -227,7 +234,7 @@ fn shrink() -> Command {
         .args(a_run())
         .args([mistake(), jobs()])
         .arg(Arg::new("out").long("out").value_name("DIR").value_parser(value_parser!(PathBuf)).help(
-            "The folder for run.json, report.txt and timeline.html [default: target/findings/SCENARIO-SEED]",
+            "The folder for run.toml, run.json, report.txt and timeline.html [default: target/findings/SCENARIO-SEED]",
         ))
 }
 

@@ -3,6 +3,7 @@
 mod command;
 mod compare;
 mod failover;
+mod file;
 mod interrupt;
 mod merge;
 mod part;
@@ -131,6 +132,9 @@ fn list() -> Result<u8, String> {
 
 /// The story that an argument names.
 fn story(options: &ArgMatches) -> Result<Option<&'static stories::Story>, String> {
+    if let Ok(Some(path)) = options.try_get_one::<String>("file") {
+        return file::story(path, engine(options)?).map(Some);
+    }
     let Some(name) = options.get_one::<String>("scenario") else { return Ok(None) };
     let found = stories::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
     found.map(Some).ok_or_else(|| format!("there is no scenario '{name}'; `chaos list` names them all"))
@@ -139,9 +143,8 @@ fn story(options: &ArgMatches) -> Result<Option<&'static stories::Story>, String
 /// The run that the arguments name: a seed of a scenario, or a file.
 fn case(options: &ArgMatches) -> Result<Case, String> {
     let name = options.get_one::<String>("scenario").map_or("", String::as_str);
-    let mut case = match (options.get_one::<u64>("seed"), shrink::is_file(name)) {
-        (None, true) => shrink::load(name)?,
-        (Some(_), true) => return Err(format!("{name} is a run and has its seed: leave the other one out")),
+    let mut case = match (options.get_one::<u64>("seed"), file::is_path(name)) {
+        (seed, true) => file::case(name, seed.copied())?,
         (None, false) => return Err(format!("which seed of {name}?")),
         (Some(seed), false) => {
             let story = story(options)?.ok_or("a scenario is required")?;

@@ -1,10 +1,11 @@
-//! `chaos replay`.
+//! `chaos replay`: repeats one run, verifies that it is deterministic, and reports the verdict.
 
 use super::print::print;
-use super::{case, engine};
+use super::{case, engine, file};
 use chaos_scenarios::case::{Case, commit};
 use chaos_scenarios::engines::{Engine, apart};
 use chaos_scenarios::report::{self, Report};
+use chaos_scenarios::scenario_file::shell_argument;
 use chaos_scenarios::trial;
 use clap::ArgMatches;
 use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
@@ -12,19 +13,17 @@ use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
 pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
     let engine = engine(options)?;
-    let travels = ["until", "dump"].iter().any(|name| options.contains_id(name)) || options.get_flag("step");
-    if travels {
+    let inspects = ["until", "dump"].iter().any(|name| options.contains_id(name)) || options.get_flag("step");
+    if inspects {
         if engine != Engine::Des {
-            return Err("only the simulator goes to any time of a run: leave --engine out".to_owned());
+            return Err("--until, --dump and --step work only with the simulator; remove --engine".to_owned());
         }
         return super::travel::travel(options, &case);
     }
     if engine != Engine::Des && options.contains_id("timeline") {
-        return Err(
-            "only the simulator knows when packets arrive: leave --engine or --timeline out".to_owned()
-        );
+        return Err("--timeline works only with the simulator; remove --engine or --timeline".to_owned());
     }
-    let (case, first, again) = twice(options, engine, case)?;
+    let (case, first, again) = run_twice(options, engine, case)?;
     let strict = options.get_flag("strict");
     let story = if strict { &case.story.without_excuses() } else { case.story };
     let judged = trial::judge(story, &case.scenario, &first);
@@ -59,19 +58,23 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     Ok(status)
 }
 
-/// The second run: the hash and the lines of its trace.
-type Again = Option<(TraceHash, Vec<String>)>;
+/// The trace hash and trace lines of the second run; `None` if the engine is not deterministic.
+type SecondTrace = Option<(TraceHash, Vec<String>)>;
 
-/// Makes the run, and makes it again if the engine is deterministic.
-fn twice(options: &ArgMatches, engine: Engine, mut case: Case) -> Result<(Case, Outcome, Again), String> {
+/// Runs the case, and repeats it if the engine is deterministic.
+fn run_twice(
+    options: &ArgMatches,
+    engine: Engine,
+    mut case: Case,
+) -> Result<(Case, Outcome, SecondTrace), String> {
     if engine == Engine::Des {
         let run = || case.perform(RunOptions { events: true, ..RunOptions::default() });
         let (first, again) = (run(), run());
         return Ok((case, first, Some((again.trace, lines_of(again.events.as_deref())))));
     }
     let (story, seed) = (case.story, case.scenario.seed);
-    if options.get_one::<u64>("seed").is_none() || options.contains_id("mistake") {
-        return Err("runs from files, and mistakes, are for the simulator: leave --engine out".to_owned());
+    if file_argument(options).is_some() || options.contains_id("mistake") {
+        return Err("files and --mistake work only with the simulator; remove --engine".to_owned());
     }
     let adapted = engine.adapted(case.scenario);
     case.scenario =
@@ -89,7 +92,7 @@ fn lines_of(events: Option<&[TraceEvent]>) -> Vec<String> {
     events.into_iter().flatten().map(ToString::to_string).collect()
 }
 
-/// The command that makes this replay again.
+/// The command line that repeats this replay.
 fn command(options: &ArgMatches, engine: Engine, case: &Case) -> String {
     let mut command = String::from("chaos replay");
     if engine != Engine::Des {
@@ -101,8 +104,15 @@ fn command(options: &ArgMatches, engine: Engine, case: &Case) -> String {
     if let Some(mistake) = options.get_one::<String>("mistake") {
         command.push_str(&format!(" --mistake {mistake}"));
     }
+    let name = file_argument(options).unwrap_or_else(|| case.story.name.to_owned());
     match options.get_one::<u64>("seed") {
-        Some(seed) => command + &format!(" {} {seed}", case.story.name),
-        None => command + " " + options.get_one::<String>("scenario").map_or("", String::as_str),
+        Some(seed) => format!("{command} {name} {seed}"),
+        None => format!("{command} {name}"),
     }
+}
+
+/// The replayed file, quoted for a shell. `None` for a built-in scenario.
+fn file_argument(options: &ArgMatches) -> Option<String> {
+    let name = options.get_one::<String>("scenario").filter(|name| file::is_path(name))?;
+    Some(shell_argument(name.as_ref()))
 }

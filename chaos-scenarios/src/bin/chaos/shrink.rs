@@ -1,36 +1,38 @@
-//! `chaos shrink`.
+//! `chaos shrink`: minimizes a failing run, and writes it with a report and a timeline.
 
-use super::print::print;
+use super::print::{note, print};
 use super::{case, interrupt, jobs};
 use chaos_scenarios::case::{Case, commit};
 use chaos_scenarios::report::Report;
+use chaos_scenarios::scenario_file::{shell_argument, to_toml};
 use chaos_scenarios::shrink::{Shrunk, Size, shrink_while};
 use chaos_scenarios::trial::{self, Ending};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use sim::RunOptions;
+use sim::scenario::Scenario;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How many events of a run without an end are told and drawn. It repeats itself, and no browser
-/// shows all of it.
+/// The number of events that the report and the timeline keep of a run that never ends.
 const EVENTS_DRAWN: u64 = 50_000;
+/// Keeps the default folder's name within the 255 bytes that file systems allow.
+const FOLDER_NAME_CHARS_MAX: usize = 50;
 
 pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
-    let name = format!("{}-{}", case.story.name.replace('/', "-"), case.scenario.seed);
     let folder = options.get_one::<PathBuf>("out").cloned();
-    let folder = folder.unwrap_or_else(|| Path::new("target/findings").join(name));
+    let folder = folder.unwrap_or_else(|| default_folder(&case.scenario));
     interrupt::listen()?;
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
-    let heard = |size: Size, runs: usize| {
+    let show_progress = |size: Size, runs: usize| {
         let Size { faults, clients, published, .. } = size;
         bar.set_message(format!(
             "{faults} faults, {clients} clients, {published} messages after {runs} runs"
         ));
     };
-    let shrunk = shrink_while(&case, jobs(options)?, &heard, &interrupt::goes_on);
+    let shrunk = shrink_while(&case, jobs(options)?, &show_progress, &interrupt::goes_on);
     let is_stopped = !interrupt::goes_on();
     bar.finish_and_clear();
     let shrunk = shrunk.ok_or("this run holds: there is nothing to explain")?;
@@ -58,8 +60,7 @@ pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
 /// the run ended.
 fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Ending), String> {
     let Shrunk { case, .. } = shrunk;
-    let file = folder.join("run.json");
-    case.store(&file)?;
+    let file = store(case, folder)?;
     let perform = |events_max| {
         let outcome = case.perform(RunOptions { events: true, events_max, ..RunOptions::default() });
         let trial = trial::judge(case.story, &case.scenario, &outcome);
@@ -69,7 +70,7 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
     if trial.cause().as_ref() != Some(&shrunk.cause) {
         (outcome, trial) = perform(RunOptions::default().events_max);
     }
-    let (replay, commit) = (replay_of(&file), commit());
+    let (replay, commit) = (format!("chaos replay {}", shell_argument(&file)), commit());
     let report = Report {
         scenario: &case.scenario,
         outcome: &outcome,
@@ -79,24 +80,37 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         commit: commit.as_deref(),
     };
     let text = report.text();
-    for (name, content) in [("report.txt", &text), ("timeline.html", &report.page())] {
-        let path = folder.join(name);
-        std::fs::write(&path, content)
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
-    }
+    write_file(&folder.join("report.txt"), &text)?;
+    write_file(&folder.join("timeline.html"), &report.page())?;
     Ok((text, trial.ending()))
 }
 
-fn replay_of(file: &Path) -> String {
-    format!("chaos replay {}", file.display())
+/// Writes the case as `run.json` and `run.toml`, and returns the file that the report refers to.
+fn store(case: &Case, folder: &Path) -> Result<PathBuf, String> {
+    let (json, toml) = (folder.join("run.json"), folder.join("run.toml"));
+    case.store(&json)?;
+    match to_toml(&case.scenario, case.mistake) {
+        Ok(text) => write_file(&toml, &text).map(|()| toml),
+        Err(cause) => {
+            note(&format!("chaos: writing only run.json, because run.toml would be invalid: {cause}"));
+            // A file from an earlier invocation would describe another run.
+            if toml.exists() {
+                std::fs::remove_file(&toml)
+                    .map_err(|error| format!("cannot remove {}: {error}", toml.display()))?;
+            }
+            Ok(json)
+        }
+    }
 }
 
-/// Whether `name` is a file that holds a run, and not a scenario.
-pub(crate) fn is_file(name: &str) -> bool {
-    Path::new(name).extension().is_some_and(|extension| extension == "json")
+fn write_file(path: &Path, content: &str) -> Result<(), String> {
+    std::fs::write(path, content).map_err(|error| format!("cannot write {}: {error}", path.display()))
 }
 
-/// Loads the run in a file.
-pub(crate) fn load(name: &str) -> Result<Case, String> {
-    Case::load(Path::new(name))
+/// `target/findings/NAME-SEED`. The name may come from a file, so it must not select another folder.
+fn default_folder(scenario: &Scenario) -> PathBuf {
+    let safe =
+        |character: char| if character.is_alphanumeric() || character == '_' { character } else { '-' };
+    let name: String = scenario.name.chars().map(safe).take(FOLDER_NAME_CHARS_MAX).collect();
+    Path::new("target/findings").join(format!("{name}-{}", scenario.seed))
 }

@@ -1,0 +1,52 @@
+//! Arguments that name a scenario file or a `run.json`.
+
+use super::print::note;
+use chaos_scenarios::case::Case;
+use chaos_scenarios::engines::Engine;
+use chaos_scenarios::engines::conformance::SCRIPTS;
+use chaos_scenarios::scenario_file::ScenarioFile;
+use chaos_scenarios::stories::{self, Story};
+use std::path::Path;
+
+/// Whether `name` is a path rather than the name of a built-in scenario.
+pub(crate) fn is_path(name: &str) -> bool {
+    let is_built_in = stories::find(name).is_some() || SCRIPTS.iter().any(|script| script.name == name);
+    !is_built_in && (has_extension(name, "toml") || has_extension(name, "json") || Path::new(name).is_file())
+}
+
+/// Loads a file for a campaign.
+pub(crate) fn story(name: &str, engine: Engine) -> Result<&'static Story, String> {
+    if stories::find(name).is_some() {
+        return Err(format!("{name} is a built-in scenario; use `chaos run --scenario {name}`"));
+    }
+    if engine != Engine::Des {
+        return Err("scenario files run only in the simulator; remove --engine".to_owned());
+    }
+    Ok(load(name)?.into_story())
+}
+
+/// Loads one run of a file. Without `seed`, the file's own seed applies.
+pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<Case, String> {
+    if seed.is_none() && has_extension(name, "json") {
+        return Case::load(name.as_ref());
+    }
+    let file = load(name)?;
+    let (seed, mistake) = (seed.unwrap_or(file.seed()), file.mistake());
+    Ok(Case::of(file.into_story(), seed, mistake))
+}
+
+fn load(name: &str) -> Result<ScenarioFile, String> {
+    let path = Path::new(name);
+    if has_extension(name, "json") {
+        return Ok(Case::load(path)?.into_scenario_file(path));
+    }
+    let file = ScenarioFile::load(path)?;
+    for warning in file.warnings() {
+        note(&format!("chaos: warning: {warning}"));
+    }
+    Ok(file)
+}
+
+fn has_extension(name: &str, wanted: &str) -> bool {
+    Path::new(name).extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted))
+}

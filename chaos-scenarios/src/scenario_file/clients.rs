@@ -1,0 +1,241 @@
+//! The `[[client]]` tables.
+
+use super::diagnostic::excerpt;
+use super::fields::{Choice, Fields};
+use super::limits::{CLIENTS_MAX, PAYLOAD_BYTES_MAX};
+use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range, SECONDS};
+use super::values::{Flag, List, NONE, NodeRef, Optional, SubscriptionWith, Text};
+use broker_core::RoutingPolicy;
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use sim::history::{Qos, Version};
+use sim::scenario::{
+    Architecture, CleanStart, ClientSpec, Conduct, Roams, Scenario, Span, Weights, WillSpec, Workload,
+};
+
+const VERSIONS: [(&str, Version); 2] = [("5.0", Version::V5), ("3.1.1", Version::V311)];
+const ROAMING: [(&str, Roams); 3] = [("stay", Roams::Stay), ("next", Roams::Next), ("random", Roams::Random)];
+const CLEAN_STARTS: [(&str, CleanStart); 4] = [
+    ("never", CleanStart::Never),
+    ("first", CleanStart::First),
+    ("always", CleanStart::Always),
+    ("sometimes", CleanStart::Sometimes { percent: 50 }),
+];
+
+/// In a cluster, a CONNECT may have to wait for an election.
+const CLUSTER_RESPONSE_TIMEOUT_MS: u64 = 3_000;
+
+/// Visits all clients, and returns their names.
+pub(super) fn visit(fields: &mut Fields<'_>, scenario: &mut Scenario, nodes: &[NodeId]) -> Vec<String> {
+    let (architecture, end) = (scenario.architecture, scenario.phases.heal_at());
+    let mut names: Vec<String> = Vec::new();
+    let mut client_ids: Vec<String> = Vec::new();
+    let blank = ClientSpec::durable("", Version::V5);
+    fields.array("client", (&mut scenario.clients, &blank), CLIENTS_MAX, |fields, client| {
+        let mut name = unique_name(&client.client_id, &names);
+        fields.required("name", &mut name, &Text::Name);
+        fields.ensure(name != NONE && !names.contains(&name), "name", || {
+            format!(
+                "the client name \"{}\" is taken; rename this client, and set `client_id`",
+                excerpt(&name)
+            )
+        });
+        fields.optional("client_id", &mut client.client_id, name.clone(), &Text::Any);
+        let first_with_id = client_ids.iter().position(|other| *other == client.client_id);
+        let default_nodes = default_nodes(architecture, nodes, first_with_id.unwrap_or(names.len()));
+        fields.optional("nodes", &mut client.nodes, default_nodes, &List(NodeRef(nodes)));
+        fields.ensure(!client.nodes.is_empty(), "nodes", || "`nodes` is empty; list at least one".to_owned());
+        visit_connection(fields, client);
+        visit_workload(fields, client, end);
+        visit_will(fields, &mut client.will);
+        visit_behavior(fields, &mut client.conduct, architecture);
+        names.push(name);
+        client_ids.push(client.client_id.clone());
+    });
+    names
+}
+
+/// The name under which a client is written: its identifier, if that is a valid and unused name.
+fn unique_name(client_id: &str, taken: &[String]) -> String {
+    let is_valid = !client_id.is_empty() && client_id != NONE && !client_id.contains(char::is_control);
+    let mut name = if is_valid { client_id.to_owned() } else { "client".to_owned() };
+    while taken.contains(&name) {
+        name = format!("{name}-{}", taken.len());
+    }
+    name
+}
+
+/// Spreads clients over the nodes. A client stays at one node if its session cannot move.
+fn default_nodes(architecture: Architecture, nodes: &[NodeId], position: usize) -> Vec<NodeId> {
+    let (first, count) = match architecture {
+        Architecture::Centralized => (0, 1),
+        Architecture::Federated(federation) if federation.policy != RoutingPolicy::Routes => (position, 1),
+        Architecture::Federated(_) | Architecture::Ownership { .. } => (position, nodes.len()),
+    };
+    nodes.iter().copied().cycle().skip(first).take(count).collect()
+}
+
+fn visit_connection(fields: &mut Fields<'_>, client: &mut ClientSpec) {
+    let roams = if client.nodes.len() > 1 { Roams::Next } else { Roams::Stay };
+    fields.optional("roam", &mut client.roams, roams, &Choice(&ROAMING));
+    fields.optional("version", &mut client.version, Version::V5, &Choice(&VERSIONS));
+    fields.optional("connect_at", &mut client.connect_at, Some(Instant::ZERO), &Optional(NANOS));
+    fields.optional("clean_start", &mut client.clean_start, CleanStart::Never, &Choice(&CLEAN_STARTS));
+    if let CleanStart::Sometimes { percent } = &mut client.clean_start {
+        fields.optional("clean_start_percent", percent, 50, &PERCENT);
+    }
+    fields.optional("session_expiry", &mut client.session_expiry_s, 3_600, &SECONDS);
+    fields.optional("keep_alive", &mut client.keep_alive_s, 0, &SECONDS);
+    fields.optional("receive_max", &mut client.receive_max, None, &Optional(POSITIVE));
+    fields.optional("packet_bytes_max", &mut client.packet_bytes_max, None, &Optional(BYTES.at_least(1)));
+    fields.optional("topic_alias_max", &mut client.topic_alias_max, 0, &COUNT);
+    fields.optional("use_aliases", &mut client.uses_aliases, false, &Flag);
+}
+
+fn visit_workload(fields: &mut Fields<'_>, client: &mut ClientSpec, end: Instant) {
+    const ACTIVITIES: [&str; 3] = ["publish", "subscribe", "weights"];
+    const SETTINGS: [&str; 9] = [
+        "qos",
+        "every",
+        "from",
+        "until",
+        "payload",
+        "initial_subscriptions",
+        "subscription_ids",
+        "expiry_percent",
+        "expiry",
+    ];
+    let start = client.connect_at.unwrap_or(Instant::ZERO);
+    if fields.is_reading() {
+        let mut workload = blank_workload();
+        visit_workload_keys(fields, &mut workload, start, end);
+        client.workload = ACTIVITIES.iter().any(|key| fields.contains(key)).then_some(workload);
+        for key in SETTINGS {
+            fields.ensure(client.workload.is_some() || !fields.contains(key), key, || {
+                format!("`{key}` has no effect; add `publish` or `subscribe` to this client")
+            });
+        }
+    } else if let Some(workload) = &mut client.workload {
+        visit_workload_keys(fields, workload, start, end);
+    }
+}
+
+fn visit_workload_keys(fields: &mut Fields<'_>, workload: &mut Workload, start: Instant, end: Instant) {
+    let has_topics = !workload.topics.is_empty();
+    let has_subscriptions = !workload.subscriptions.is_empty();
+    // Even a workload without topics and subscriptions needs a key, or it would not be read back.
+    fields.visit("publish", &mut workload.topics, has_topics || !has_subscriptions, &List(Text::Topic));
+    let mut qos = main_qos(workload);
+    fields.optional("qos", &mut qos, Qos::AtLeastOnce, &COUNT);
+    fields.optional("subscribe", &mut workload.subscriptions, Vec::new(), &List(SubscriptionWith(qos)));
+
+    let default_weights = if workload.topics.is_empty() { Weights::default() } else { publishes_only(qos) };
+    if fields.is_reading() || workload.weights != default_weights {
+        fields.table("weights", |fields| visit_weights(fields, &mut workload.weights));
+    }
+    if fields.is_reading() && !fields.contains("weights") {
+        workload.weights = default_weights;
+    }
+
+    fields.optional("every", &mut workload.pause_ms, Span { min: 20, max: 100 }, &Range(MILLIS));
+    fields.optional("from", &mut workload.from, start, &NANOS);
+    let until = if workload.weights == Weights::default() { workload.from } else { end };
+    fields.optional("until", &mut workload.until, until, &NANOS);
+    let payload = Range(BYTES.at_most(PAYLOAD_BYTES_MAX));
+    fields.optional("payload", &mut workload.payload_bytes, Span { min: 0, max: 200 }, &payload);
+    let all = u16::try_from(workload.subscriptions.len()).unwrap_or(u16::MAX);
+    fields.optional("initial_subscriptions", &mut workload.initial, all, &COUNT);
+    fields.optional("subscription_ids", &mut workload.subscription_ids, false, &Flag);
+    fields.optional("expiry", &mut workload.expiry_s, Span::default(), &Range(SECONDS));
+    let percent = if workload.expiry_s == Span::default() { 0 } else { 100 };
+    fields.optional("expiry_percent", &mut workload.expiry_percent, percent, &PERCENT);
+}
+
+fn blank_workload() -> Workload {
+    Workload {
+        from: Instant::ZERO,
+        until: Instant::ZERO,
+        pause_ms: Span::default(),
+        weights: Weights::default(),
+        topics: Vec::new(),
+        subscriptions: Vec::new(),
+        initial: 0,
+        subscription_ids: false,
+        payload_bytes: Span::default(),
+        expiry_percent: 0,
+        expiry_s: Span::default(),
+    }
+}
+
+/// The value of `qos` with which a workload needs the fewest other keys.
+fn main_qos(workload: &Workload) -> Qos {
+    let levels = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
+    let published = levels.into_iter().find(|qos| workload.weights == publishes_only(*qos));
+    published.or(workload.subscriptions.first().map(|first| first.qos)).unwrap_or(Qos::AtLeastOnce)
+}
+
+fn publishes_only(qos: Qos) -> Weights {
+    let weight = |level: Qos| u16::from(qos == level);
+    Weights {
+        publish_qos0: weight(Qos::AtMostOnce),
+        publish_qos1: weight(Qos::AtLeastOnce),
+        publish_qos2: weight(Qos::ExactlyOnce),
+        ..Weights::default()
+    }
+}
+
+fn visit_weights(fields: &mut Fields<'_>, weights: &mut Weights) {
+    // One explicit zero distinguishes a table of zeros from an omitted table.
+    let is_written = weights.publish_qos0 > 0 || *weights == Weights::default();
+    fields.visit("publish_qos0", &mut weights.publish_qos0, is_written, &COUNT);
+    for (key, weight) in [
+        ("publish_qos1", &mut weights.publish_qos1),
+        ("publish_qos2", &mut weights.publish_qos2),
+        ("retain", &mut weights.retain),
+        ("clear_retained", &mut weights.clear),
+        ("subscribe", &mut weights.subscribe),
+        ("unsubscribe", &mut weights.unsubscribe),
+        ("disconnect", &mut weights.disconnect),
+        ("disconnect_with_will", &mut weights.disconnect_with_will),
+        ("drop", &mut weights.drop),
+        ("takeover", &mut weights.takeover),
+        ("forget_session", &mut weights.forget),
+        ("ping", &mut weights.ping),
+        ("violate_protocol", &mut weights.misdeed),
+    ] {
+        fields.optional(key, weight, 0, &COUNT);
+    }
+}
+
+fn visit_will(fields: &mut Fields<'_>, will: &mut Option<WillSpec>) {
+    if fields.contains("will") {
+        let (topic, qos) = (String::new(), Qos::AtLeastOnce);
+        *will = Some(WillSpec { topic, qos, retain: false, delay_s: 0, expiry_s: None });
+    }
+    fields.table("will", |fields| {
+        let Some(will) = will else { return };
+        fields.required("topic", &mut will.topic, &Text::Topic);
+        fields.optional("qos", &mut will.qos, Qos::AtLeastOnce, &COUNT);
+        fields.optional("retain", &mut will.retain, false, &Flag);
+        fields.optional("delay", &mut will.delay_s, 0, &SECONDS);
+        fields.optional("expiry", &mut will.expiry_s, None, &Optional(SECONDS));
+    });
+}
+
+fn visit_behavior(fields: &mut Fields<'_>, conduct: &mut Conduct, architecture: Architecture) {
+    let mut default = Conduct::default();
+    if architecture != Architecture::Centralized {
+        default.patience_ms = CLUSTER_RESPONSE_TIMEOUT_MS;
+    }
+    let pause = MILLIS.at_least(1);
+    fields.optional("ack_delay", &mut conduct.ack_ms, default.ack_ms, &Range(MILLIS));
+    fields.optional("ack_in_order", &mut conduct.answers_in_order, default.answers_in_order, &Flag);
+    fields.optional("double_pubrel_percent", &mut conduct.double_pubrel_percent, 0, &PERCENT);
+    fields.optional("refuse_percent", &mut conduct.refuse_percent, 0, &PERCENT);
+    fields.optional("backoff", &mut conduct.backoff.first_ms, default.backoff.first_ms, &pause);
+    fields.optional("backoff_max", &mut conduct.backoff.max_ms, default.backoff.max_ms, &pause);
+    fields.optional("response_timeout", &mut conduct.patience_ms, default.patience_ms, &MILLIS);
+    fields.optional("rising_packet_ids", &mut conduct.rising_ids, default.rising_ids, &Flag);
+    fields.optional("resubscribe", &mut conduct.resubscribes, default.resubscribes, &Flag);
+    fields.optional("inflight_max", &mut conduct.inflight_max, default.inflight_max, &POSITIVE);
+}

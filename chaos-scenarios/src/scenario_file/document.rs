@@ -1,0 +1,98 @@
+//! The top level of a scenario file.
+
+use super::faults::{self, Targets, Timing};
+use super::fields::{Choice, Fields};
+use super::limits::{LIST_MAX, PHASE_MS_MAX};
+use super::numbers::{COUNT, MILLIS, NANOS};
+use super::values::{ClientRef, Flag, NodeRef, Optional, Text};
+use super::{clients, load, steps, topology};
+use crate::generator::LIVENESS_MS;
+use crate::mistakes::Mistake;
+use crate::stories::Template;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::Instant;
+use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario, Span};
+
+/// The default of `duration`.
+const DURATION_MS: u64 = 10_000;
+
+const ACCESS_ACTIONS: [(&str, AccessAction); 2] =
+    [("publish", AccessAction::Publish), ("subscribe", AccessAction::Subscribe)];
+
+/// The contents of a scenario file.
+#[derive(Clone, Debug)]
+pub(super) struct Document {
+    pub(super) scenario: Scenario,
+    pub(super) mistake: Mistake,
+    /// One entry for each fault, which overrides the fault's times. Empty if all times are final.
+    timings: Vec<Timing>,
+}
+
+impl Document {
+    pub(super) fn new(scenario: Scenario, mistake: Mistake) -> Self {
+        Document { scenario, mistake, timings: Vec::new() }
+    }
+
+    /// Reads or writes the whole file.
+    pub(super) fn visit(&mut self, fields: &mut Fields<'_>) {
+        let scenario = &mut self.scenario;
+        fields.visit("name", &mut scenario.name, true, &Text::Name);
+        fields.optional("seed", &mut scenario.seed, 0, &COUNT);
+        let mistakes = Mistake::ALL.map(|mistake| (mistake.name(), mistake));
+        fields.optional("mistake", &mut self.mistake, Mistake::None, &Choice(&mistakes));
+        let nodes = topology::visit_cluster(fields, scenario);
+        let (phases, length) = (&mut scenario.phases, MILLIS.at_most(PHASE_MS_MAX));
+        fields.optional("duration", &mut phases.safety_ms, DURATION_MS, &length);
+        fields.optional("recovery_timeout", &mut phases.liveness_ms, LIVENESS_MS, &length.at_least(1));
+        fields.optional("wait_for_leaders", &mut phases.until_led, false, &Flag);
+
+        let names = clients::visit(fields, scenario, &nodes);
+        let targets =
+            Targets { nodes: NodeRef(&nodes), clients: ClientRef(&names), shards: scenario.shards() };
+        steps::visit(fields, scenario, targets.nodes, targets.clients);
+        self.timings = faults::visit(fields, scenario, targets);
+        visit_access_lists(fields, &mut scenario.acl, targets.clients);
+        topology::visit_network(fields, &mut scenario.topology);
+        topology::visit_nodes(fields, scenario);
+        if fields.is_reading() {
+            load::check(fields, scenario);
+        }
+        if scenario.clients.is_empty() {
+            let message = "there is no [[client]], so the invariants have no messages to check";
+            fields.warn(fields.diagnostic("client", message.to_owned()));
+        }
+    }
+}
+
+impl Template for Document {
+    fn scenario(&self, seed: u64) -> Scenario {
+        let mut scenario = Scenario { seed, ..self.scenario.clone() };
+        let mut rng = Rng::from_seed(seed).fork("fault times");
+        // Whole microseconds keep the times in reports and shrunk files readable.
+        let mut draw = |span: Span| span.min + rng.between(0, (span.max - span.min) / 1_000) * 1_000;
+        for (fault, timing) in scenario.faults.iter_mut().zip(&self.timings) {
+            let start = draw(timing.start);
+            fault.from = Instant::from_nanos(start);
+            if let Some(length) = timing.length {
+                fault.until = Instant::from_nanos(start + draw(length));
+            }
+        }
+        scenario
+    }
+}
+
+fn visit_access_lists(fields: &mut Fields<'_>, lists: &mut Vec<AccessList>, clients: ClientRef<'_>) {
+    let blank_list = AccessList { from: Instant::ZERO, rules: Vec::new(), otherwise: true };
+    let blank_rule =
+        AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: String::new() };
+    fields.array("acl", (lists, &blank_list), LIST_MAX, |fields, list| {
+        fields.optional("from", &mut list.from, Instant::ZERO, &NANOS);
+        fields.optional("allow_by_default", &mut list.otherwise, true, &Flag);
+        fields.array("rule", (&mut list.rules, &blank_rule), LIST_MAX, |fields, rule| {
+            fields.optional("client", &mut rule.client, None, &Optional(clients));
+            fields.required("allow", &mut rule.allow, &Flag);
+            fields.required("action", &mut rule.action, &Choice(&ACCESS_ACTIONS));
+            fields.required("filter", &mut rule.filter, &Text::Filter);
+        });
+    });
+}

@@ -1,0 +1,361 @@
+//! The `[[fault]]` tables.
+
+use super::fields::{Choice, Fields};
+use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
+use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
+use super::values::{ClientRef, Flag, List, NodeRef, Pair, are_distinct};
+use broker_core::FeatureLevel;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::Instant;
+use sim::history::{ClientNo, FaultId};
+use sim::scenario::{Direction, Fault, FaultKind, Scenario, Span};
+use std::collections::BTreeSet;
+
+/// The default of `for`, for faults that last.
+const LENGTH_NS: u64 = 1_000_000_000;
+/// The largest jump of a wall clock: ten years.
+const JUMP_MS_MAX: i128 = 3_650 * 86_400_000;
+
+const DIRECTIONS: [(&str, Direction); 3] =
+    [("both", Direction::Both), ("to-broker", Direction::ToBroker), ("to-client", Direction::ToClient)];
+
+/// The ranges from which each seed draws the start and the length of a fault, in nanoseconds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timing {
+    pub(super) start: Span,
+    /// `None` if the fault ends at a fixed time.
+    pub(super) length: Option<Span>,
+}
+
+/// The parts of a scenario that a fault can refer to.
+#[derive(Clone, Copy)]
+pub(super) struct Targets<'a> {
+    pub(super) nodes: NodeRef<'a>,
+    pub(super) clients: ClientRef<'a>,
+    pub(super) shards: usize,
+}
+
+/// Every kind of fault with its name. The fields are placeholders.
+pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
+    let (node, client, shard) = (NodeId(1), ClientNo(0), ShardId(0));
+    let (from, to, extra_ms) = (node, node, 0);
+    vec![
+        ("kill", FaultKind::Kill { node }),
+        ("power-loss", FaultKind::PowerLoss { node }),
+        ("stop", FaultKind::Stop { node }),
+        ("pause", FaultKind::Pause { node }),
+        ("crash-leader", FaultKind::CrashLeader { shard, otherwise: node, power: false }),
+        ("crash-at-disk-op", FaultKind::CrashAtDiskOp { node, ops: 1, power: false }),
+        ("crash-in-recovery", FaultKind::CrashInRecovery { node, ops: 1, times: 1 }),
+        ("permanent-failure", FaultKind::PermanentFailure { node }),
+        ("slow-sync", FaultKind::SlowSync { node, extra_ms }),
+        ("fail-sync", FaultKind::FailSync { node }),
+        ("fail-write", FaultKind::FailWrite { node }),
+        ("disk-full", FaultKind::DiskFull { node }),
+        ("small-disk", FaultKind::SmallDisk { node, bytes: 0 }),
+        ("bit-rot", FaultKind::BitRot { node, bits: 1 }),
+        ("wipe", FaultKind::Wipe { node }),
+        ("clock-jump", FaultKind::WallJump { node, by_ms: 0 }),
+        ("clock-rate", FaultKind::ClockRate { node, ppm: 0 }),
+        ("partition", FaultKind::Partition { groups: Vec::new() }),
+        ("isolate", FaultKind::Isolate { node }),
+        ("isolate-leader", FaultKind::IsolateLeader { shard, otherwise: node }),
+        ("bridge", FaultKind::Bridge { bridge: node, half: Vec::new() }),
+        ("majorities-ring", FaultKind::MajoritiesRing { order: Vec::new() }),
+        ("clog", FaultKind::Clog { node }),
+        ("peer-block", FaultKind::PeerBlock { from, to }),
+        ("peer-latency", FaultKind::PeerLatency { from, to, extra_ms }),
+        ("peer-bandwidth", FaultKind::PeerBandwidth { from, to, bytes_per_ms: 1 }),
+        ("packet-loss", FaultKind::PacketLoss { from, to, percent: 0 }),
+        ("peer-reset", FaultKind::PeerReset { a: from, b: to }),
+        ("flap", FaultKind::Flap { a: from, b: to, period_ms: 2 }),
+        ("latency", FaultKind::Latency { client, extra_ms }),
+        ("reset", FaultKind::Reset { client }),
+        ("half-open", FaultKind::HalfOpen { client }),
+        ("stall", FaultKind::Stall { client, direction: Direction::Both }),
+        ("slow-reader", FaultKind::SlowReader { client, bytes_per_10ms: 1 }),
+        ("fragment", FaultKind::Fragment { client, bytes_max: 1 }),
+        ("client-crash", FaultKind::ClientCrash { client }),
+        ("client-pause", FaultKind::ClientStall { client }),
+        ("late-ack", FaultKind::LateAck { client, extra_ms }),
+        ("no-ack", FaultKind::NoAck { client }),
+        ("other-user", FaultKind::Stranger { client }),
+        ("join", FaultKind::Join { node }),
+        ("leave", FaultKind::Leave { node }),
+        ("drain", FaultKind::Drain { node }),
+        ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
+        ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
+        ("upgrade", FaultKind::Upgrade { node, orderly: true }),
+        ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
+    ]
+}
+
+/// Visits all faults, and returns the timing of each.
+pub(super) fn visit(fields: &mut Fields<'_>, scenario: &mut Scenario, targets: Targets<'_>) -> Vec<Timing> {
+    let (kinds, end) = (kinds(), scenario.phases.heal_at().as_nanos());
+    let (has_leaders, has_links) = (scenario.has_leaders(), scenario.nodes_have_links());
+    let (mut ids, mut next_id) = (BTreeSet::new(), FaultId(0));
+    let (mut timings, mut lost_disks) = (Vec::new(), Vec::new());
+    let blank = Fault { id: next_id, from: Instant::ZERO, until: Instant::ZERO, kind: kinds[0].1.clone() };
+    fields.array("fault", (&mut scenario.faults, &blank), FAULTS_MAX, |fields, fault| {
+        fields.optional("id", &mut fault.id, next_id, &COUNT.at_most(i32::MAX.into()));
+        next_id = FaultId(fault.id.0.saturating_add(1));
+        fields.ensure(ids.insert(fault.id), "id", || {
+            format!("an earlier fault has the id {}; give this fault another `id`", fault.id.0)
+        });
+        fields.variant("kind", &mut fault.kind, &kinds);
+        fields.ensure(has_leaders || !changes_membership(&fault.kind), "kind", || {
+            "this fault needs a replicated cluster; set `nodes` to 3 or more, and use the architecture \
+             \"ownership\""
+                .to_owned()
+        });
+        visit_kind(fields, &mut fault.kind, targets);
+        let timing = visit_timing(fields, fault, end);
+        if timing.start.min >= end {
+            let message = "this fault does not begin before the end of `duration`, so it never happens";
+            fields.warn(fields.diagnostic("at", message.to_owned()));
+        }
+        if fault.kind.is_between_nodes() && !has_links {
+            let message = "this fault has no effect without links between nodes; raise `nodes`";
+            fields.warn(fields.diagnostic("kind", message.to_owned()));
+        }
+        if let FaultKind::Wipe { node } | FaultKind::PermanentFailure { node } = fault.kind
+            && (matches!(fault.kind, FaultKind::Wipe { .. }) || targets.nodes.0.len() < 3)
+        {
+            let message = format!(
+                "node {node} loses its data, which violates invariants unless a `replace` fault replaces \
+                 the node"
+            );
+            lost_disks.push((node, fields.diagnostic("kind", message)));
+        }
+        timings.push(timing);
+    });
+    for (node, warning) in lost_disks {
+        if !is_removed(scenario, node) {
+            fields.warn(warning);
+        }
+    }
+    timings
+}
+
+/// Whether the operator removes `node` from the cluster.
+pub(super) fn is_removed(scenario: &Scenario, node: NodeId) -> bool {
+    scenario.faults.iter().any(|fault| {
+        matches!(fault.kind, FaultKind::Replace { old, .. } | FaultKind::Leave { node: old } if old == node)
+    })
+}
+
+fn changes_membership(kind: &FaultKind) -> bool {
+    matches!(
+        kind,
+        FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Drain { .. }
+            | FaultKind::Replace { .. }
+            | FaultKind::SetReplicas { .. }
+    )
+}
+
+/// Whether the end of the fault has no effect.
+fn is_instantaneous(kind: &FaultKind) -> bool {
+    matches!(
+        kind,
+        FaultKind::Reset { .. }
+            | FaultKind::PeerReset { .. }
+            | FaultKind::WallJump { .. }
+            | FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Replace { .. }
+            | FaultKind::SetReplicas { .. }
+            | FaultKind::PermanentFailure { .. }
+            | FaultKind::Stranger { .. }
+    )
+}
+
+fn visit_timing(fields: &mut Fields<'_>, fault: &mut Fault, end_ns: u64) -> Timing {
+    let mut start = Span::exactly(fault.from.as_nanos());
+    fields.optional("at", &mut start, Span { min: end_ns / 4, max: end_ns / 4 * 3 }, &Range(NANOS));
+    let has_fixed_end = fields.contains("until") || fault.until < fault.from;
+    fields.visit("until", &mut fault.until, has_fixed_end, &NANOS);
+    if has_fixed_end {
+        fields.allow("for");
+        fields.ensure(!fields.contains("for"), "for", || {
+            "the fault has both `for` and `until`; remove one".to_owned()
+        });
+        if fault.until.as_nanos() < start.max {
+            fields.warn(fields.diagnostic("until", "this fault can end before it begins".to_owned()));
+        }
+        return Timing { start, length: None };
+    }
+    let mut length = Span::exactly(fault.until.as_nanos() - fault.from.as_nanos());
+    let default = Span::exactly(if is_instantaneous(&fault.kind) { 0 } else { LENGTH_NS });
+    fields.optional("for", &mut length, default, &Range(NANOS));
+    Timing { start, length: Some(length) }
+}
+
+pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets: Targets<'_>) {
+    let Targets { nodes, clients, .. } = targets;
+    let repetitions = POSITIVE.at_most(LIST_MAX as i128);
+    match kind {
+        FaultKind::Kill { node }
+        | FaultKind::PowerLoss { node }
+        | FaultKind::Stop { node }
+        | FaultKind::Pause { node }
+        | FaultKind::PermanentFailure { node }
+        | FaultKind::FailSync { node }
+        | FaultKind::FailWrite { node }
+        | FaultKind::DiskFull { node }
+        | FaultKind::Wipe { node }
+        | FaultKind::Isolate { node }
+        | FaultKind::Clog { node }
+        | FaultKind::Join { node }
+        | FaultKind::Leave { node }
+        | FaultKind::Drain { node } => visit_node(fields, node, nodes),
+        FaultKind::CrashLeader { shard, otherwise, power } => {
+            visit_leader(fields, shard, otherwise, targets);
+            fields.optional("power_loss", power, false, &Flag);
+        }
+        FaultKind::IsolateLeader { shard, otherwise } => visit_leader(fields, shard, otherwise, targets),
+        FaultKind::CrashAtDiskOp { node, ops, power } => {
+            visit_node(fields, node, nodes);
+            fields.optional("disk_op", ops, 1, &POSITIVE);
+            fields.optional("power_loss", power, false, &Flag);
+        }
+        FaultKind::CrashInRecovery { node, ops, times } => {
+            visit_node(fields, node, nodes);
+            fields.optional("disk_op", ops, 1, &POSITIVE);
+            fields.optional("times", times, 1, &repetitions);
+        }
+        FaultKind::SlowSync { node, extra_ms } => {
+            visit_node(fields, node, nodes);
+            fields.optional("delay", extra_ms, 100, &MILLIS);
+        }
+        FaultKind::SmallDisk { node, bytes } => {
+            visit_node(fields, node, nodes);
+            fields.required("capacity", bytes, &BYTES.at_most(1 << 40));
+        }
+        FaultKind::BitRot { node, bits } => {
+            visit_node(fields, node, nodes);
+            fields.optional("bits", bits, 1, &repetitions);
+        }
+        FaultKind::WallJump { node, by_ms } => {
+            visit_node(fields, node, nodes);
+            fields.required("by", by_ms, &MILLIS.at_least(-JUMP_MS_MAX).at_most(JUMP_MS_MAX));
+        }
+        FaultKind::ClockRate { node, ppm } => {
+            visit_node(fields, node, nodes);
+            fields.required("ppm", ppm, &COUNT.at_least(-499_999).at_most(1_000_000));
+        }
+        FaultKind::Partition { groups } => {
+            fields.required("groups", groups, &List(List(nodes)));
+            fields.ensure(are_distinct(groups.iter().flatten()), "groups", || repeated_node("groups"));
+        }
+        FaultKind::Bridge { bridge, half } => {
+            visit_node(fields, bridge, nodes);
+            fields.required("half", half, &List(nodes));
+        }
+        FaultKind::MajoritiesRing { order } => {
+            fields.optional("order", order, nodes.0.to_vec(), &List(nodes));
+            fields.ensure(are_distinct(order.iter()), "order", || repeated_node("order"));
+        }
+        FaultKind::PeerBlock { from, to } => visit_direction(fields, from, to, nodes),
+        FaultKind::PeerLatency { from, to, extra_ms } => {
+            visit_direction(fields, from, to, nodes);
+            fields.optional("delay", extra_ms, 100, &MILLIS);
+        }
+        FaultKind::PeerBandwidth { from, to, bytes_per_ms } => {
+            visit_direction(fields, from, to, nodes);
+            fields.optional("bytes_per_ms", bytes_per_ms, 100, &BYTES.at_least(1).at_most(1 << 30));
+        }
+        FaultKind::PacketLoss { from, to, percent } => {
+            visit_direction(fields, from, to, nodes);
+            fields.optional("percent", percent, 10, &PERCENT);
+        }
+        FaultKind::PeerReset { a, b } => visit_link(fields, a, b, nodes),
+        FaultKind::Flap { a, b, period_ms } => {
+            visit_link(fields, a, b, nodes);
+            fields.optional("period", period_ms, 200, &MILLIS.at_least(2));
+        }
+        FaultKind::Reset { client }
+        | FaultKind::HalfOpen { client }
+        | FaultKind::ClientCrash { client }
+        | FaultKind::ClientStall { client }
+        | FaultKind::NoAck { client }
+        | FaultKind::Stranger { client } => fields.required("client", client, &clients),
+        FaultKind::Latency { client, extra_ms } | FaultKind::LateAck { client, extra_ms } => {
+            fields.required("client", client, &clients);
+            fields.optional("delay", extra_ms, 100, &MILLIS);
+        }
+        FaultKind::Stall { client, direction } => {
+            fields.required("client", client, &clients);
+            fields.optional("direction", direction, Direction::Both, &Choice(&DIRECTIONS));
+        }
+        FaultKind::SlowReader { client, bytes_per_10ms } => {
+            fields.required("client", client, &clients);
+            fields.optional("bytes_per_10ms", bytes_per_10ms, 100, &BYTES.at_least(1));
+        }
+        FaultKind::Fragment { client, bytes_max } => {
+            fields.required("client", client, &clients);
+            fields.optional("bytes_max", bytes_max, 1, &BYTES.at_least(1));
+        }
+        FaultKind::Replace { old, new, lost } => {
+            fields.required("node", old, &nodes);
+            fields.required("with", new, &nodes);
+            fields
+                .ensure(old != new, "with", || "a node cannot replace itself; name another node".to_owned());
+            fields.optional("lost", lost, false, &Flag);
+        }
+        FaultKind::SetReplicas { replicas } => {
+            fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));
+        }
+        FaultKind::Upgrade { node, orderly } => {
+            visit_node(fields, node, nodes);
+            fields.optional("graceful", orderly, true, &Flag);
+        }
+        FaultKind::UpgradeFrom { node, orderly, level } => {
+            visit_node(fields, node, nodes);
+            fields.required("level", level, &POSITIVE.at_most(FeatureLevel::NEWEST.number().into()));
+            fields.optional("graceful", orderly, true, &Flag);
+        }
+    }
+}
+
+/// Visits `node`, which is optional if the scenario has only one.
+fn visit_node(fields: &mut Fields<'_>, node: &mut NodeId, nodes: NodeRef<'_>) {
+    match nodes.0 {
+        [only] => fields.optional("node", node, *only, &nodes),
+        _ => fields.required("node", node, &nodes),
+    }
+}
+
+fn visit_leader(fields: &mut Fields<'_>, shard: &mut ShardId, fallback: &mut NodeId, targets: Targets<'_>) {
+    fields.optional("shard", shard, ShardId(0), &COUNT);
+    // Generated scenarios contain such faults, so this is not an error.
+    if usize::from(shard.0) >= targets.shards {
+        let message = format!(
+            "there is no shard {}, so this fault hits `fallback_node`; use a shard from 0 to {}",
+            shard.0,
+            targets.shards - 1
+        );
+        fields.warn(fields.diagnostic("shard", message));
+    }
+    let first = targets.nodes.0.first().copied().unwrap_or(NodeId(1));
+    fields.optional("fallback_node", fallback, first, &targets.nodes);
+}
+
+fn visit_direction(fields: &mut Fields<'_>, from: &mut NodeId, to: &mut NodeId, nodes: NodeRef<'_>) {
+    fields.required("from", from, &nodes);
+    fields.required("to", to, &nodes);
+    fields.ensure(from != to, "to", || "`from` and `to` are the same node; name two nodes".to_owned());
+}
+
+fn visit_link(fields: &mut Fields<'_>, a: &mut NodeId, b: &mut NodeId, nodes: NodeRef<'_>) {
+    let mut ends = (*a, *b);
+    fields.required("between", &mut ends, &Pair(nodes));
+    fields.ensure(ends.0 != ends.1, "between", || repeated_node("between"));
+    (*a, *b) = ends;
+}
+
+fn repeated_node(key: &str) -> String {
+    format!("`{key}` repeats a node; list each node once")
+}

@@ -1,0 +1,192 @@
+//! Scenarios as short TOML files. `docs/reference/scenario-files.md` describes the format.
+//!
+//! A file defines one scenario for each seed: the seed drives the simulator, and selects the fault times
+//! that the file gives as ranges. [`to_toml`] writes a scenario so that it loads back unchanged.
+//!
+//! # Example
+//!
+//! ```
+//! use chaos_scenarios::scenario_file::ScenarioFile;
+//! use chaos_scenarios::trial::{self, Ending};
+//!
+//! let text = r#"
+//!     client = [{ name = "sensor", publish = "plant/a" }, { name = "display", subscribe = "plant/#" }]
+//!     fault = [{ kind = "power-loss", at = "2s..5s", for = "1.5s" }]
+//! "#;
+//! let story = ScenarioFile::parse("plant.toml".as_ref(), text)?.into_story();
+//! assert_eq!(trial::run(story, 7).ending(), Ending::Holds);
+//! # Ok::<(), String>(())
+//! ```
+
+mod clients;
+mod diagnostic;
+mod document;
+mod faults;
+mod fields;
+mod limits;
+mod load;
+mod numbers;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod topology;
+mod values;
+
+use crate::mistakes::Mistake;
+use crate::stories::{Story, Template as _};
+use broker_core::Durability;
+use diagnostic::{Diagnostic, excerpt};
+use document::Document;
+use fields::Fields;
+use limits::FILE_BYTES_MAX;
+use sim::scenario::{FaultKind, Scenario};
+use std::fs::File;
+use std::io::Read as _;
+use std::path::Path;
+use toml::de::DeTable;
+
+/// The most warnings that are reported for one file.
+const WARNINGS_MAX: usize = 10;
+
+/// A validated scenario file.
+#[derive(Clone, Debug)]
+pub struct ScenarioFile {
+    /// The path, quoted for a shell. Reports use it as the scenario's name in replay commands.
+    argument: String,
+    document: Document,
+    warnings: Vec<String>,
+}
+
+impl ScenarioFile {
+    /// Reads and validates a file.
+    ///
+    /// # Errors
+    /// If the file is unreadable, invalid or exceeds a limit. The message names the line and column.
+    pub fn load(path: &Path) -> Result<Self, String> {
+        let mut bytes = Vec::new();
+        File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+            .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        check_size(path, bytes.len())?;
+        match std::str::from_utf8(&bytes) {
+            Ok(text) => ScenarioFile::parse(path, text),
+            Err(error) => {
+                let error = Diagnostic::new(error.valid_up_to(), "invalid UTF-8; save the file as UTF-8");
+                Err(error.render(&path.display().to_string(), &String::from_utf8_lossy(&bytes)))
+            }
+        }
+    }
+
+    /// Validates `text` as the contents of the file at `path`.
+    ///
+    /// # Errors
+    /// As [`ScenarioFile::load`].
+    pub fn parse(path: &Path, text: &str) -> Result<Self, String> {
+        check_size(path, text.len())?;
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let file = path.display().to_string();
+        let table = DeTable::parse(text).map_err(|error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            Diagnostic::new(offset, format!("invalid TOML: {}", error.message())).render(&file, text)
+        })?;
+        let name =
+            path.file_stem().map_or_else(|| "scenario".to_owned(), |stem| excerpt(&stem.to_string_lossy()));
+        let mut document = Document::new(Scenario::single_node(&name, 0), Mistake::None);
+        let mut fields = Fields::reader(table.get_ref(), 0);
+        document.visit(&mut fields);
+        fields.ensure(!table.get_ref().is_empty(), "client", || {
+            "the file is empty; add a [[client]]".to_owned()
+        });
+        let warnings = fields.finish().map_err(|error| error.render(&file, text))?;
+        let warnings =
+            warnings.iter().take(WARNINGS_MAX).map(|warning| warning.render(&file, text)).collect();
+        Ok(ScenarioFile { argument: shell_argument(path), document, warnings })
+    }
+
+    /// Wraps a scenario that was loaded from a file of another format.
+    pub(crate) fn from_scenario(path: &Path, scenario: Scenario, mistake: Mistake) -> Self {
+        let document = Document::new(scenario, mistake);
+        ScenarioFile { argument: shell_argument(path), document, warnings: Vec::new() }
+    }
+
+    /// The file's own seed, which is 0 unless the file sets `seed`.
+    pub fn seed(&self) -> u64 {
+        self.document.scenario.seed
+    }
+
+    /// The seeded bug that the file enables.
+    pub fn mistake(&self) -> Mistake {
+        self.document.mistake
+    }
+
+    /// The scenario for `seed`.
+    pub fn scenario(&self, seed: u64) -> Scenario {
+        self.document.scenario(seed)
+    }
+
+    /// Messages about valid settings that are probably unintended, such as a fault that never begins.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Converts the file into a story for campaigns. The story is never freed.
+    ///
+    /// All invariants apply, except those that the architecture cannot keep. Invariants about
+    /// acknowledged data may stay undecided if the file configures a way to lose such data.
+    pub fn into_story(self) -> &'static Story {
+        let Document { scenario, mistake, .. } = &self.document;
+        let shortcomings = topology::named_architecture(scenario.architecture).shortcomings;
+        let (may_lose_data, mistake) = (may_lose_data(scenario), *mistake);
+        let template = Box::leak(Box::new(self.document));
+        Box::leak(Box::new(Story::from_template(
+            self.argument.leak(),
+            template,
+            mistake,
+            shortcomings,
+            may_lose_data,
+        )))
+    }
+}
+
+/// Writes a scenario as a scenario file, without the values that equal their defaults.
+///
+/// # Errors
+/// If the text would not load back as the same scenario, for example because it exceeds a limit.
+pub fn to_toml(scenario: &Scenario, mistake: Mistake) -> Result<String, String> {
+    let mut fields = Fields::writer();
+    Document::new(scenario.clone(), mistake).visit(&mut fields);
+    let text = fields.text();
+    let loaded = ScenarioFile::parse(Path::new("run.toml"), &text)?.scenario(scenario.seed);
+    // `Scenario` does not implement `PartialEq`.
+    if format!("{loaded:?}") != format!("{scenario:?}") {
+        return Err("the scenario does not load back unchanged from TOML".to_owned());
+    }
+    Ok(text)
+}
+
+/// Quotes a path so that a POSIX shell passes it to `chaos` as one positional argument.
+pub fn shell_argument(path: &Path) -> String {
+    let text = path.display().to_string();
+    let text = if text.starts_with('-') { format!("./{text}") } else { text };
+    let is_plain =
+        text.chars().all(|character| character.is_alphanumeric() || "/._-+,:@".contains(character));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+fn check_size(path: &Path, bytes: usize) -> Result<(), String> {
+    if bytes as u64 <= FILE_BYTES_MAX {
+        return Ok(());
+    }
+    let limit_mib = FILE_BYTES_MAX >> 20;
+    Err(format!("{} is larger than {limit_mib} MiB; replace steps by `publish` and `every`", path.display()))
+}
+
+/// Whether asynchronous writes, or a damaged disk that nobody replaces, can lose acknowledged data.
+fn may_lose_data(scenario: &Scenario) -> bool {
+    let is_async = scenario.topology.nodes.iter().any(|node| node.durability == Durability::Async);
+    let mut kinds = scenario.faults.iter().map(|fault| &fault.kind);
+    is_async
+        || kinds.any(
+            |kind| matches!(kind, FaultKind::BitRot { node, .. } if !faults::is_removed(scenario, *node)),
+        )
+}

@@ -1,0 +1,249 @@
+//! Integers, durations, sizes and ranges of them.
+
+use super::diagnostic::{Diagnostic, excerpt};
+use super::fields::{Codec, Item, wrong_type};
+use broker_core::FeatureLevel;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::Instant;
+use sim::history::{FaultId, Qos};
+use sim::scenario::{Span, StepId};
+use toml::de::DeValue;
+
+const MICROSECOND: i128 = 1_000;
+const MILLISECOND: i128 = 1_000_000;
+const SECOND: i128 = 1_000_000_000;
+const DAY: i128 = 86_400 * SECOND;
+
+/// The suffixes of durations, in nanoseconds.
+const TIME_UNITS: [(&str, i128); 9] = [
+    ("ns", 1),
+    ("us", MICROSECOND),
+    ("µs", MICROSECOND),
+    ("ms", MILLISECOND),
+    ("s", SECOND),
+    ("min", 60 * SECOND),
+    ("m", 60 * SECOND),
+    ("h", 3_600 * SECOND),
+    ("d", DAY),
+];
+/// The suffixes of sizes, in bytes.
+const SIZE_UNITS: [(&str, i128); 8] = [
+    ("", 1),
+    ("B", 1),
+    ("kB", 1_000),
+    ("MB", 1_000_000),
+    ("GB", 1_000_000_000),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+];
+
+/// The longest simulated time or delay, in nanoseconds.
+const TIME_MAX: i128 = DAY;
+
+pub(super) const COUNT: Number = Number { unit: Unit::Count, min: 0, max: u64::MAX as i128 };
+pub(super) const POSITIVE: Number = COUNT.at_least(1);
+pub(super) const PERCENT: Number = COUNT.at_most(100);
+pub(super) const BYTES: Number = Number { unit: Unit::Bytes, ..COUNT };
+/// Durations, named after the unit of the field that stores them.
+pub(super) const NANOS: Number = Number::time(1);
+pub(super) const MICROS: Number = Number::time(MICROSECOND);
+pub(super) const MILLIS: Number = Number::time(MILLISECOND);
+/// An interval of MQTT, which may be longer than any run.
+pub(super) const SECONDS: Number = Number::time(SECOND).at_most(u32::MAX as i128);
+
+/// A type that is stored as a whole number.
+pub(super) trait Integer: Sized {
+    const MAX: i128;
+    /// Converts a number that is within the type's range.
+    fn from_number(number: i128) -> Self;
+    fn number(&self) -> i128;
+}
+
+macro_rules! integers {
+    ($($type:ty: $inner:ty, $wrap:expr, $unwrap:expr;)*) => {$(
+        impl Integer for $type {
+            const MAX: i128 = <$inner>::MAX as i128;
+
+            fn from_number(number: i128) -> Self {
+                let wrap: fn($inner) -> Self = $wrap;
+                wrap(number as $inner)
+            }
+
+            fn number(&self) -> i128 {
+                let unwrap: fn(Self) -> $inner = $unwrap;
+                unwrap(*self) as i128
+            }
+        }
+    )*};
+}
+
+integers! {
+    Instant: u64, Instant::from_nanos, Instant::as_nanos;
+    FeatureLevel: u16, FeatureLevel::new, FeatureLevel::number;
+    NodeId: u32, NodeId, |id| id.0;
+    ShardId: u16, ShardId, |id| id.0;
+    StepId: u32, StepId, |id| id.0;
+    FaultId: u32, FaultId, |id| id.0;
+}
+
+macro_rules! primitive_integers {
+    ($($type:ty),*) => { integers! { $($type: $type, |number| number, |number| number;)* } };
+}
+
+primitive_integers!(u8, u16, u32, u64, usize, i32, i64);
+
+impl Integer for Qos {
+    const MAX: i128 = 2;
+
+    fn from_number(number: i128) -> Self {
+        [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][number as usize]
+    }
+
+    fn number(&self) -> i128 {
+        *self as i128
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Unit {
+    Count,
+    Bytes,
+    /// A duration that is stored as a multiple of this many nanoseconds.
+    Time(i128),
+}
+
+/// A bounded number with a unit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Number {
+    unit: Unit,
+    min: i128,
+    max: i128,
+}
+
+impl Number {
+    const fn time(resolution: i128) -> Self {
+        Number { unit: Unit::Time(resolution), min: 0, max: TIME_MAX / resolution }
+    }
+
+    pub(super) const fn at_least(self, min: i128) -> Self {
+        Number { min, ..self }
+    }
+
+    pub(super) const fn at_most(self, max: i128) -> Self {
+        Number { max, ..self }
+    }
+
+    /// Formats a stored number as it appears in a file, without quotes.
+    pub(super) fn format(&self, number: i128) -> String {
+        match self.unit {
+            Unit::Time(resolution) => format_duration(number * resolution),
+            Unit::Bytes if number > 0 && number % (1 << 20) == 0 => format!("{}MiB", number >> 20),
+            Unit::Bytes if number > 0 && number % (1 << 10) == 0 => format!("{}KiB", number >> 10),
+            Unit::Bytes | Unit::Count => number.to_string(),
+        }
+    }
+
+    fn expected(&self) -> &'static str {
+        match self.unit {
+            Unit::Count => "a whole number",
+            Unit::Bytes => "a size such as 200 or \"4KiB\"",
+            Unit::Time(_) => "a duration with a unit, such as \"1.5s\" or \"200ms\"",
+        }
+    }
+
+    fn parse(&self, text: &str) -> Result<i128, String> {
+        let (units, resolution): (&[(&str, i128)], i128) = match self.unit {
+            Unit::Count => (&[("", 1)], 1),
+            Unit::Bytes => (&SIZE_UNITS, 1),
+            Unit::Time(resolution) => (&TIME_UNITS, resolution),
+        };
+        let (text, shown) = (text.trim(), excerpt(text));
+        let invalid = || format!("expected {}, but found \"{shown}\"", self.expected());
+        let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
+        let digits_end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
+        let (digits, suffix) = text.split_at(digits_end);
+        let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+        // 20 digits and the largest unit cannot overflow an `i128`.
+        let mantissa: u64 = format!("{whole}{fraction}").parse().map_err(|_| invalid())?;
+        let places = u32::try_from(fraction.len()).ok().filter(|places| *places <= 18).ok_or_else(invalid)?;
+        let (_, unit) = units.iter().find(|(name, _)| *name == suffix.trim_start()).ok_or_else(invalid)?;
+        let (scaled, divisor) = (i128::from(mantissa) * unit, 10_i128.pow(places) * resolution);
+        if scaled % divisor != 0 {
+            return Err(format!("\"{shown}\" is too precise; use a multiple of {}", self.format(1)));
+        }
+        self.check(sign * scaled / divisor)
+    }
+
+    fn check(&self, number: i128) -> Result<i128, String> {
+        if (self.min..=self.max).contains(&number) {
+            return Ok(number);
+        }
+        let [number, min, max] = [number, self.min, self.max].map(|number| self.format(number));
+        Err(format!("{number} is out of range; use a value from {min} to {max}"))
+    }
+}
+
+impl<T: Integer> Codec<T> for Number {
+    fn decode(&self, item: &Item<'_>) -> Result<T, Diagnostic> {
+        let bounds = self.at_most(self.max.min(T::MAX));
+        let number = match item.get_ref() {
+            DeValue::String(text) => bounds.parse(text),
+            DeValue::Integer(integer) => match i64::from_str_radix(integer.as_str(), integer.radix()) {
+                Ok(number) if number == 0 || !matches!(self.unit, Unit::Time(_)) => {
+                    bounds.check(number.into())
+                }
+                Ok(_) => return Err(wrong_type(item, self.expected())),
+                Err(_) => bounds.parse(integer.as_str()),
+            },
+            _ => return Err(wrong_type(item, self.expected())),
+        };
+        number.map(T::from_number).map_err(|message| Diagnostic::new(item.span().start, message))
+    }
+
+    fn encode(&self, value: &T) -> String {
+        let text = self.format(value.number());
+        // TOML integers end at `i64::MAX`, so a larger seed is a string too.
+        if text.parse::<i64>().is_ok() { text } else { format!("\"{text}\"") }
+    }
+}
+
+/// A number, or an inclusive range of numbers such as `"1ms..5ms"`.
+pub(super) struct Range(pub(super) Number);
+
+impl Codec<Span> for Range {
+    fn decode(&self, item: &Item<'_>) -> Result<Span, Diagnostic> {
+        let Some((min, max)) = item.get_ref().as_str().and_then(|text| text.split_once("..")) else {
+            return self.0.decode(item).map(Span::exactly);
+        };
+        let error = |message: String| Diagnostic::new(item.span().start, message);
+        let bound = |text: &str| self.0.parse(text).map(u64::from_number).map_err(error);
+        let span = Span { min: bound(min)?, max: bound(max)? };
+        if span.min > span.max {
+            return Err(error("the range ends before it begins; write the lower bound first".to_owned()));
+        }
+        Ok(span)
+    }
+
+    fn encode(&self, span: &Span) -> String {
+        if span.min == span.max {
+            return self.0.encode(&span.min);
+        }
+        format!("\"{}..{}\"", self.0.format(span.min.into()), self.0.format(span.max.into()))
+    }
+}
+
+fn format_duration(nanos: i128) -> String {
+    let (sign, nanos) = (if nanos < 0 { "-" } else { "" }, nanos.abs());
+    let (suffix, unit) = match nanos {
+        0 => ("s", SECOND),
+        _ if nanos % DAY == 0 => ("d", DAY),
+        _ if nanos % (3_600 * SECOND) == 0 => ("h", 3_600 * SECOND),
+        SECOND.. => ("s", SECOND),
+        MILLISECOND.. => ("ms", MILLISECOND),
+        MICROSECOND.. => ("us", MICROSECOND),
+        _ => ("ns", 1),
+    };
+    let fraction = format!(".{:0width$}", nanos % unit, width = unit.ilog10() as usize);
+    format!("{sign}{}{}{suffix}", nanos / unit, fraction.trim_end_matches('0').trim_end_matches('.'))
+}

@@ -1,0 +1,69 @@
+//! The `chaos` commands with a scenario file.
+
+use std::path::Path;
+use std::process::Command;
+
+const EXAMPLE: &str = include_str!("../scenarios/offline-queue.toml");
+
+/// Runs a command line in a shell in `folder`, as a user who copies it from a report would. Returns the
+/// exit status and all output.
+fn shell(folder: &Path, line: &str) -> (i32, String) {
+    let script = format!("chaos() {{ \"$CHAOS\" \"$@\"; }}; {line} 2>&1");
+    let mut command = Command::new("sh");
+    command.args(["-c", &script]).env("CHAOS", env!("CARGO_BIN_EXE_chaos")).current_dir(folder);
+    let output = command.output().unwrap();
+    (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+}
+
+fn line_after<'a>(text: &'a str, prefix: &str) -> &'a str {
+    let line = text.lines().find_map(|line| line.strip_prefix(prefix));
+    line.unwrap_or_else(|| panic!("no line starts with {prefix:?} in:\n{text}"))
+}
+
+#[test]
+fn a_failure_of_a_file_replays_and_shrinks_to_a_file_with_the_same_trace() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| shell(folder.path(), line);
+    std::fs::write(folder.path().join("my queue.toml"), EXAMPLE).unwrap();
+    let (status, text) = run("chaos run 'my queue.toml' --seeds 20");
+    assert_eq!(
+        (status, line_after(&text, "20 seeds, ")),
+        (0, "0 violations, 0 liveness failures, 0 crashes")
+    );
+
+    let (status, text) = run("chaos run 'my queue.toml' --seeds 20 --mistake early-acknowledgement");
+    assert_eq!(status, 1, "{text}");
+    let (arguments, _cause) = line_after(&text, "chaos replay ").split_once(": ").unwrap();
+    assert_eq!(run(&format!("chaos replay {arguments}")).0, 1);
+    let (status, text) = run(&format!("chaos why {arguments} --points 2 --runs 2"));
+    assert!(status == 0 && text.starts_with("it fails, because "), "{text}");
+
+    let (status, text) = run(&format!("chaos shrink {arguments}"));
+    assert_eq!(status, 1, "{text}");
+    let toml = line_after(&text, "replay: chaos replay ").split("   (at ").next().unwrap();
+    assert!(toml.starts_with("target/findings/my-queue-") && toml.ends_with("/run.toml"), "{toml}");
+    let json = toml.replace("run.toml", "run.json");
+    let [from_toml, from_json] = [toml, &json].map(|file| run(&format!("chaos replay {file}")));
+    assert_eq!((from_toml.0, from_json.0), (1, 1));
+    assert_eq!(line_after(&from_toml.1, "trace "), line_after(&from_json.1, "trace "));
+    for file in [toml, &json] {
+        assert_eq!(run(&format!("chaos run {file} --seeds 50")).0, 1, "{file} keeps its seeded bug");
+        assert_eq!(run(&format!("chaos run {file} --seeds 5 --mistake none")).0, 0, "{file}");
+    }
+}
+
+#[test]
+fn wrong_use_of_a_file_has_status_2() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::write(folder.path().join("good.toml"), EXAMPLE).unwrap();
+    std::fs::write(folder.path().join("bad.toml"), "\nnodse = 3").unwrap();
+    for (line, expected) in [
+        ("chaos run bad.toml", "chaos: bad.toml:2:1: unknown key `nodse`"),
+        ("chaos replay absent.toml 1", "chaos: cannot read absent.toml"),
+        ("chaos run good.toml --engine turmoil", "only in the simulator"),
+        ("chaos replay good.toml 1 --engine turmoil", "only with the simulator"),
+    ] {
+        let (status, text) = shell(folder.path(), line);
+        assert!(status == 2 && text.contains(expected), "{line}: {text}");
+    }
+}
