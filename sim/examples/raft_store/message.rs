@@ -1,0 +1,105 @@
+//! Log entries, snapshots and the messages between nodes.
+//!
+//! The simulator hashes and displays the `Debug` text of every message, so that text is kept short.
+
+use super::kv::{Answer, Request, State};
+use sans_io_sim::RequestId;
+use std::fmt;
+
+pub(crate) type Term = u64;
+/// A position in the log. The first entry has index 1.
+pub(crate) type Index = u64;
+/// Numbers the heartbeats of one term. A reply repeats the round of its request.
+pub(crate) type Round = u64;
+
+/// Identifies an entry and, by the Log Matching Property, all entries before it. The derived order is
+/// the "up-to-date" order of §5.4.1.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct EntryId {
+    pub(crate) term: Term,
+    pub(crate) index: Index,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct Entry {
+    pub(crate) id: EntryId,
+    /// `None` is the no-op with which a leader starts its term.
+    pub(crate) command: Option<(RequestId, Request)>,
+}
+
+/// The state after applying the log up to and including `last`.
+#[derive(Clone, Default)]
+pub(crate) struct Snapshot {
+    pub(crate) last: EntryId,
+    pub(crate) state: State,
+}
+
+#[derive(Clone)]
+pub(crate) struct Message {
+    /// The sender's current term.
+    pub(crate) term: Term,
+    pub(crate) body: Body,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Body {
+    RequestVote {
+        last: EntryId,
+    },
+    Vote {
+        granted: bool,
+    },
+    /// `AppendEntries`. A heartbeat has no entries.
+    Append {
+        prev: EntryId,
+        entries: Vec<Entry>,
+        commit: Index,
+        round: Round,
+    },
+    InstallSnapshot {
+        snapshot: Snapshot,
+        round: Round,
+    },
+    /// The follower's log is durable and matches the leader's log up to `matched`.
+    Accepted {
+        matched: Index,
+        round: Round,
+    },
+    /// The follower lacks `prev`. The leader should retry from `next`.
+    Rejected {
+        next: Index,
+        round: Round,
+    },
+    /// A client's request, from the node that received it to the leader.
+    Forward(RequestId, Request),
+    /// The answer to a `Forward`.
+    Reply(RequestId, Answer),
+}
+
+/// Index 7 in term 2 is `7@2`.
+impl fmt::Debug for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}@{}", self.index, self.term)
+    }
+}
+
+impl fmt::Debug for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.command {
+            Some((_, request)) => write!(f, "{:?} {request:?}", self.id),
+            None => write!(f, "{:?} no-op", self.id),
+        }
+    }
+}
+
+impl fmt::Debug for Snapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} {:?}", self.last, self.state.values)
+    }
+}
+
+impl fmt::Debug for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "term {} {:?}", self.term, self.body)
+    }
+}
