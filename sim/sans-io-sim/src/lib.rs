@@ -13,6 +13,7 @@ pub mod disk;
 mod event_queue;
 pub mod fault;
 mod host;
+pub mod linearizability;
 mod machine;
 mod net;
 pub mod panics;

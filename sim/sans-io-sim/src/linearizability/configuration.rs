@@ -1,0 +1,204 @@
+//! Partial linearizations, and the moves between them.
+//!
+//! As in Lowe's just-in-time linearization (2017), a configuration stands just before the completion
+//! of one operation, the *due* operation. It lists only the operations in progress at that time, so
+//! its size depends on the concurrency and not on the length of the history.
+
+use super::model::{INITIAL_STATE, Model, OperationId, OutOfBudget, StateId};
+use super::types::Operation;
+use std::rc::Rc;
+
+/// The real-time order of one partition. Completed operations are numbered first, by completion
+/// time; incomplete operations follow, by invocation time.
+pub(super) struct Intervals {
+    /// For each operation, its index in the caller's history.
+    indices: Vec<usize>,
+    /// For each completion, the completed operations invoked since the previous completion.
+    invoked: Vec<Vec<OperationId>>,
+    /// For each completion, the number of incomplete operations invoked until then.
+    incomplete_invoked: Vec<u32>,
+}
+
+impl Intervals {
+    pub(super) fn new<I, O>(operations: &[Operation<'_, I, O>], partition: &[usize]) -> Self {
+        assert!(partition.len() < 1 << 31, "a key has 2^31 operations or more: check a shorter history");
+        let (mut indices, mut incomplete): (Vec<usize>, Vec<usize>) =
+            partition.iter().partition(|index| operations[**index].completion.is_some());
+        indices.sort_by_key(|index| operations[*index].completed_at());
+        incomplete.sort_by_key(|index| operations[*index].invoked_at);
+        let completions: Vec<_> =
+            indices.iter().filter_map(|index| operations[*index].completed_at()).collect();
+        let mut invoked = vec![Vec::new(); completions.len()];
+        for (id, index) in (0..).zip(&indices) {
+            invoked[completions.partition_point(|at| *at < operations[*index].invoked_at)].push(id);
+        }
+        let incomplete_invoked = completions
+            .iter()
+            .map(|at| incomplete.partition_point(|index| operations[*index].invoked_at <= *at) as u32)
+            .collect();
+        indices.append(&mut incomplete);
+        Intervals { indices, invoked, incomplete_invoked }
+    }
+
+    pub(super) fn index(&self, operation: OperationId) -> usize {
+        self.indices[operation as usize]
+    }
+
+    /// The number of completed operations, which is also the id of the first incomplete operation.
+    pub(super) fn completed(&self) -> u32 {
+        self.invoked.len() as u32
+    }
+
+    /// The number of incomplete operations that may precede `due`.
+    pub(super) fn incomplete_before(&self, due: OperationId) -> u32 {
+        self.incomplete_invoked[due as usize]
+    }
+}
+
+/// A completed operation that was invoked and has not changed the state yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Pending {
+    pub(super) id: OperationId,
+    /// The operation was valid, and without effect, in some state since its invocation. So it can be
+    /// linearized there, and reads cause no branching. It stays pending because it may have an effect
+    /// in a later state, as a write of the current value does.
+    pub(super) is_satisfied: bool,
+}
+
+/// The incomplete operations that have taken effect, numbered from 0.
+#[derive(Clone, Default)]
+pub(super) struct UsedSet {
+    bits: Rc<[u64]>,
+    /// The number of members. After an intersection, the smaller of the two counts.
+    pub(super) count: u32,
+}
+
+impl UsedSet {
+    fn word(&self, index: usize) -> u64 {
+        if index < self.bits.len() { self.bits[index] } else { 0 }
+    }
+
+    pub(super) fn contains(&self, member: u32) -> bool {
+        self.word(member as usize / 64) >> (member % 64) & 1 == 1
+    }
+
+    fn with(&self, member: u32) -> Self {
+        let mut bits = self.bits.to_vec();
+        bits.resize(bits.len().max(member as usize / 64 + 1), 0);
+        bits[member as usize / 64] |= 1 << (member % 64);
+        UsedSet { bits: bits.into(), count: self.count + 1 }
+    }
+
+    pub(super) fn is_subset(&self, other: &Self) -> bool {
+        self.count <= other.count
+            && (Rc::ptr_eq(&self.bits, &other.bits)
+                || self.bits.iter().enumerate().all(|(index, word)| word & !other.word(index) == 0))
+    }
+
+    pub(super) fn intersection(&self, other: &Self) -> Self {
+        let bits = self.bits.iter().zip(other.bits.iter()).map(|(ours, theirs)| ours & theirs).collect();
+        UsedSet { bits, count: self.count.min(other.count) }
+    }
+}
+
+/// Everything about a partial linearization that affects how it can continue.
+#[derive(Clone)]
+pub(super) struct Configuration {
+    /// The first operation to complete that is not linearized. At the end, [`Intervals::completed`].
+    pub(super) due: OperationId,
+    pub(super) state: StateId,
+    /// Sorted by id, so the due operation is first.
+    pub(super) pending: Rc<[Pending]>,
+    pub(super) used: UsedSet,
+}
+
+/// One edge of the search graph.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Move {
+    /// Linearizes an operation that changes the state.
+    Apply(OperationId),
+    /// Passes the completion of the due operation, which is satisfied.
+    Pass,
+}
+
+impl Configuration {
+    pub(super) fn initial<S: Clone + Ord>(
+        intervals: &Intervals,
+        model: &mut Model<'_, S>,
+    ) -> Result<Self, OutOfBudget> {
+        Self::normalized(0, 0, INITIAL_STATE, Vec::new(), UsedSet::default(), intervals, model)
+    }
+
+    /// The configuration after a move, or `None` if the move is impossible or has no effect.
+    pub(super) fn after<S: Clone + Ord>(
+        &self,
+        next: Move,
+        intervals: &Intervals,
+        model: &mut Model<'_, S>,
+    ) -> Result<Option<Self>, OutOfBudget> {
+        let (id, state) = match next {
+            Move::Pass if self.pending[0].is_satisfied => (self.due, self.state),
+            Move::Pass => return Ok(None),
+            Move::Apply(id) => match model.step(self.state, id)? {
+                Some(state) if state != self.state => (id, state),
+                _ => return Ok(None),
+            },
+        };
+        let mut pending = self.pending.to_vec();
+        let used = match id.checked_sub(intervals.completed()) {
+            Some(member) => self.used.with(member),
+            None => {
+                pending.retain(|operation| operation.id != id);
+                self.used.clone()
+            }
+        };
+        Self::normalized(self.due, self.due + 1, state, pending, used, intervals, model).map(Some)
+    }
+
+    /// Advances `due` to the next operation that is not linearized, adds the operations invoked on the
+    /// way, and marks the satisfied ones. `pending` covers the completions before `admitted`.
+    fn normalized<S: Clone + Ord>(
+        mut due: OperationId,
+        admitted: OperationId,
+        state: StateId,
+        mut pending: Vec<Pending>,
+        used: UsedSet,
+        intervals: &Intervals,
+        model: &mut Model<'_, S>,
+    ) -> Result<Self, OutOfBudget> {
+        while due < intervals.completed() {
+            if due >= admitted {
+                for &id in &intervals.invoked[due as usize] {
+                    let at = pending.partition_point(|operation| operation.id < id);
+                    pending.insert(at, Pending { id, is_satisfied: false });
+                }
+            }
+            if pending.first().is_some_and(|first| first.id == due) {
+                break;
+            }
+            due += 1;
+        }
+        for operation in &mut pending {
+            if operation.is_satisfied {
+                // Makes the step budget a bound on the total length of all pending lists.
+                model.charge_step()?;
+            } else {
+                operation.is_satisfied = model.step(state, operation.id)? == Some(state);
+            }
+        }
+        Ok(Configuration { due, state, pending: pending.into(), used })
+    }
+
+    /// Whether every continuation of `other` is also possible from `self`.
+    pub(super) fn dominates(&self, other: &Self) -> bool {
+        if (self.due, self.state) != (other.due, other.state) || !self.used.is_subset(&other.used) {
+            return false;
+        }
+        // A satisfied operation can stand in for both an unsatisfied and a linearized one.
+        let mut theirs = other.pending.iter().peekable();
+        self.pending.iter().all(|ours| match theirs.next_if(|theirs| theirs.id == ours.id) {
+            Some(theirs) => ours.is_satisfied || !theirs.is_satisfied,
+            None => ours.is_satisfied,
+        }) && theirs.next().is_none()
+    }
+}
