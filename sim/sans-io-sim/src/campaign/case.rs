@@ -89,8 +89,8 @@ impl<M: Machine> Campaign<M> {
         crate::panics::listen();
         let plan = case.left_of(self.plan(case.seed));
         let outcome = self.perform(&plan, true);
-        match self.judge(&outcome) {
-            Some(broken) => Err(Box::new(Failure::new(
+        match self.evaluate(&outcome) {
+            Err(broken) => Err(Box::new(Failure::new(
                 case.seed,
                 broken,
                 self.setup.nodes,
@@ -98,7 +98,7 @@ impl<M: Machine> Campaign<M> {
                 &outcome,
                 String::new(),
             ))),
-            None => Ok(Summary::of(&outcome)),
+            Ok(decision) => Ok(Summary::of(&outcome, decision)),
         }
     }
 }

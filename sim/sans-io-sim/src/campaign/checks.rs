@@ -1,14 +1,25 @@
 //! The invariants of a campaign, and their evaluation after a run.
 
-use super::{Campaign, linearizable};
-use crate::machine::{Cluster, Finding, History, Liveness, Machine, Outcome, StateInvariant, Violation};
+use super::Campaign;
+use crate::linearizability::{self, Budget, Conflict, Verdict};
+use crate::machine::{
+    Cluster, Finding, History, Liveness, Machine, Operation, Outcome, StateInvariant, Violation,
+};
 use crate::panics;
 use crate::time::Duration;
 
 /// The name of the invariant that [`Campaign::linearizable`] adds.
 pub(super) const LINEARIZABILITY: &str = "linearizability";
 
-pub(super) type Check<M> = Box<dyn Fn(&History<M>) -> Result<(), Violation> + Sync>;
+pub(super) type Check<M> = Box<dyn Fn(&History<M>) -> Result<Decision, Violation> + Sync>;
+
+/// The result of checks that found no violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Decision {
+    Holds,
+    /// A linearizability check ran out of budget.
+    Undecided,
+}
 
 /// Invariants.
 impl<M: Machine> Campaign<M> {
@@ -19,7 +30,7 @@ impl<M: Machine> Campaign<M> {
         invariant: &'static str,
         check: impl Fn(&History<M>) -> Result<(), Violation> + Sync + 'static,
     ) -> Self {
-        self.checks.push((invariant, Box::new(check)));
+        self.checks.push((invariant, Box::new(move |history| check(history).map(|()| Decision::Holds))));
         self
     }
 
@@ -28,13 +39,35 @@ impl<M: Machine> Campaign<M> {
     ///
     /// `initial` is the model's state. `step` executes a request on the model, and returns whether the
     /// answer fits. A request without an answer may take effect at any later time, or never.
+    ///
+    /// The check has a [`Budget`]. A run that exhausts it is no violation: it is counted in
+    /// [`Summary::undecided`](super::Summary::undecided), and the campaign fails only if every run is
+    /// undecided. For a store, prefer [`Campaign::linearizable_by_key`], which decides far longer runs.
     #[must_use]
     pub fn linearizable<S: Clone + Ord + Sync + 'static>(
         self,
         initial: S,
         step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
     ) -> Self {
-        self.check(LINEARIZABILITY, move |history| linearizable::check(history, &initial, &step))
+        // In a model of a whole store, the last change may be to an unrelated key.
+        self.linearizable_with(
+            |_| (),
+            initial,
+            step,
+            |conflict| conflict.invalidated_by.or(conflict.last_change),
+        )
+    }
+
+    /// Like [`Campaign::linearizable`], for a store in which each request accesses one key, and keys are
+    /// independent. `key` returns the key of a request. `initial` and `step` model the value of one key.
+    #[must_use]
+    pub fn linearizable_by_key<K: Ord, S: Clone + Ord + Sync + 'static>(
+        self,
+        key: impl Fn(&M::Request) -> K + Sync + 'static,
+        initial: S,
+        step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
+    ) -> Self {
+        self.linearizable_with(key, initial, step, |conflict| conflict.last_change)
     }
 
     /// Adds an invariant over the state of all nodes. It is checked each time that a node has handled an
@@ -87,13 +120,72 @@ impl<M: Machine> Campaign<M> {
 
     /// The first invariant that a run violates.
     pub(super) fn judge(&self, outcome: &Outcome<M>) -> Option<Finding> {
-        outcome.finding.clone().or_else(|| {
-            self.checks.iter().find_map(|(invariant, check)| {
-                let result = panics::guarded(|| check(&outcome.history));
-                let result =
-                    result.unwrap_or_else(|message| Err(format!("the check panicked: {message}").into()));
-                Some(Finding { invariant, violation: result.err()? })
-            })
+        self.evaluate(outcome).err()
+    }
+
+    /// Evaluates the invariants of a run, up to the first violation.
+    pub(super) fn evaluate(&self, outcome: &Outcome<M>) -> Result<Decision, Finding> {
+        if let Some(finding) = &outcome.finding {
+            return Err(finding.clone());
+        }
+        self.checks.iter().try_fold(Decision::Holds, |decision, (invariant, check)| {
+            let result = panics::guarded(|| check(&outcome.history));
+            let result =
+                result.unwrap_or_else(|message| Err(format!("the check panicked: {message}").into()));
+            Ok(decision.max(result.map_err(|violation| Finding { invariant, violation })?))
         })
     }
+
+    fn linearizable_with<K: Ord, S: Clone + Ord + Sync + 'static>(
+        mut self,
+        key: impl Fn(&M::Request) -> K + Sync + 'static,
+        initial: S,
+        step: impl Fn(&mut S, &M::Request, Option<&M::Answer>) -> bool + Sync + 'static,
+        conflicting: fn(&Conflict<S>) -> Option<usize>,
+    ) -> Self {
+        let check = move |history: &History<M>| {
+            let requests = history.operations();
+            let operations: Vec<_> = requests.iter().map(checker_operation).collect();
+            let budget = Budget::for_operations(operations.len());
+            match linearizability::check_by_key(&operations, &key, &initial, &step, budget).verdict {
+                Verdict::Linearizable => Ok(Decision::Holds),
+                Verdict::Unknown => Ok(Decision::Undecided),
+                Verdict::Violation(conflict) => {
+                    let earlier = conflicting(&conflict).map(|index| &requests[index]);
+                    Err(linearizability_violation(&requests[conflict.operation], earlier))
+                }
+            }
+        };
+        self.checks.push((LINEARIZABILITY, Box::new(check)));
+        self
+    }
+}
+
+fn checker_operation<'a, M: Machine>(
+    operation: &Operation<'a, M>,
+) -> linearizability::Operation<'a, M::Request, M::Answer> {
+    let Operation { asked_at, request, answer, .. } = *operation;
+    match answer {
+        Some((at, answer)) => linearizability::Operation::completed(asked_at, request, at, answer),
+        None => linearizability::Operation::incomplete(asked_at, request),
+    }
+}
+
+fn linearizability_violation<M: Machine>(
+    rejected: &Operation<'_, M>,
+    earlier: Option<&Operation<'_, M>>,
+) -> Violation {
+    let describe = |Operation { id, request, answer, .. }: &Operation<'_, M>| match answer {
+        Some((_, answer)) => format!("{id} asked for {request:?} and was answered {answer:?}"),
+        None => format!("{id} asked for {request:?} and took effect without an answer"),
+    };
+    let context = match earlier {
+        Some(earlier) => format!("after {}", describe(earlier)),
+        None => "while the model was in its initial state".to_owned(),
+    };
+    Violation::from(format!(
+        "no order of the requests explains the answers: {}, {context}",
+        describe(rejected)
+    ))
+    .about(earlier.into_iter().chain([rejected]).map(|operation| operation.id))
 }

@@ -6,7 +6,6 @@ mod drawing;
 mod failure;
 mod fault_class;
 mod generate;
-mod linearizable;
 mod reduce;
 mod steps;
 mod summary;
@@ -275,10 +274,10 @@ impl<M: Machine> Campaign<M> {
     fn perform_and_judge(&self, seed: u64, place: u64) -> Option<Summary> {
         let plan = self.plan(seed);
         let outcome = self.perform(&plan, false);
-        let holds = self.judge(&outcome).is_none();
+        let decision = self.evaluate(&outcome).ok()?;
         let same =
             !place.is_multiple_of(SEEDS_A_REPETITION) || self.perform(&plan, false).hash == outcome.hash;
-        (holds && same).then(|| Summary::of(&outcome))
+        same.then(|| Summary::of(&outcome, decision))
     }
 
     fn perform(&self, plan: &Plan<M::Request>, explain: bool) -> Outcome<M> {

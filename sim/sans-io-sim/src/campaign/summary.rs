@@ -1,6 +1,7 @@
 //! What the runs of a campaign came to.
 
 use super::Failure;
+use super::checks::Decision;
 use crate::machine::Event;
 use crate::machine::Machine;
 use crate::machine::Outcome;
@@ -8,12 +9,17 @@ use crate::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+const UNDECIDED_ADVICE: &str =
+    "use `Campaign::linearizable_by_key` with more keys, or fewer clients, or fewer requests for each client";
+
 /// What the runs of a campaign came to.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     /// The number of runs.
     pub runs: u64,
+    /// The runs in which a linearizability check ran out of budget. They may hide a violation.
+    pub undecided: u64,
     /// Simulated time.
     pub simulated: Duration,
     /// Requests that clients made.
@@ -27,9 +33,10 @@ pub struct Summary {
 }
 
 impl Summary {
-    pub(super) fn of<M: Machine>(outcome: &Outcome<M>) -> Self {
+    pub(super) fn of<M: Machine>(outcome: &Outcome<M>, decision: Decision) -> Self {
+        let undecided = u64::from(decision == Decision::Undecided);
         let simulated = Duration::from_nanos(outcome.end.as_nanos());
-        let mut summary = Summary { runs: 1, simulated, ..Summary::default() };
+        let mut summary = Summary { runs: 1, undecided, simulated, ..Summary::default() };
         summary.markers.extend(outcome.markers.iter().map(|(name, hits)| (*name, u64::from(*hits > 0))));
         for record in &outcome.history.records {
             match &record.what {
@@ -44,6 +51,7 @@ impl Summary {
 
     pub(super) fn add(&mut self, run: &Summary) {
         self.runs += run.runs;
+        self.undecided += run.undecided;
         self.simulated += run.simulated;
         self.asked += run.asked;
         self.answered += run.answered;
@@ -69,6 +77,13 @@ impl Summary {
 
     /// A campaign that tests nothing.
     pub(super) fn is_void(&self) -> Option<Failure> {
+        if self.runs > 0 && self.undecided == self.runs {
+            let because = format!(
+                "the linearizability check ran out of budget in every run, so it found neither a violation \
+                 nor a valid order; {UNDECIDED_ADVICE}"
+            );
+            return Some(Failure::general("the linearizability check decides some run", &because));
+        }
         let void = self.runs > 0 && self.answered == 0;
         void.then(|| {
             Failure::general("something is answered", "no request was ever answered, so nothing was tested")
@@ -85,6 +100,14 @@ impl fmt::Display for Summary {
             if *runs == 1 { "run holds" } else { "runs hold" },
             simulated.as_secs()
         )?;
+        if self.undecided > 0 {
+            writeln!(
+                f,
+                "undecided: {} of {runs} runs, in which the linearizability check ran out of budget; \
+                 {UNDECIDED_ADVICE}",
+                self.undecided
+            )?;
+        }
         let faults: Vec<String> = faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
         write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })
     }

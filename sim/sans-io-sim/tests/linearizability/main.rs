@@ -1,5 +1,6 @@
 //! The linearizability checker: against two oracles, on long histories, and in a campaign.
 
+mod campaign;
 mod differential;
 mod histories;
 mod scale;
