@@ -42,8 +42,8 @@ pub(crate) fn campaign(bug: Option<Bug>) -> Campaign<Store> {
     Campaign::<Store>::new(random_request)
         .config(bug)
         .last(Request::Get(0), SETTLE)
-        .linearizable([0; KEYS as usize], |registers, request, answer| {
-            let expected = request.execute(&mut registers[usize::from(request.key())]);
+        .linearizable_by_key(Request::key, 0, |register: &mut Value, request, answer| {
+            let expected = request.execute(register);
             answer.is_none_or(|answer| *answer == expected)
         })
         // `Io::applied` checks State Machine Safety, the third of these properties in figure 3.
