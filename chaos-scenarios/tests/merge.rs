@@ -258,3 +258,25 @@ fn a_checkpoint_keeps_its_violations() {
     sandbox.expect(&run, 1, &[]);
     sandbox.expect(&run, 1, &["resumed 1 of 1 runs", "\n1 seeds, 1 violations"]);
 }
+
+#[test]
+fn the_content_of_a_scenario_file_is_a_parameter_and_its_path_is_not() {
+    let sandbox = Sandbox::new();
+    let scenario = "duration = \"1s\"\n[[client]]\nname = \"c\"\npublish = \"a\"\nevery = \"200ms\"\n";
+    sandbox.write("Jo's plant.toml", scenario);
+    sandbox.write("copy.toml", scenario);
+    let first = r#"chaos run "Jo's plant.toml" --seeds 2 --shard 1/2 --json 1.json --pieces p"#;
+    sandbox.expect(first, 0, &[]);
+    sandbox.expect(first, 0, &["resumed 1 of 1 runs"]);
+    let error = sandbox.expect("chaos merge 1.json", 2, &["part 2/2 is missing"]);
+    assert_eq!(run_suggested_commands(&sandbox, &error), 1);
+    sandbox.expect("chaos merge 1.json 2.json", 0, &["verified: all 2 parts"]);
+
+    let second = "chaos run copy.toml --seeds 2 --shard 2/2 --json 2.json && chaos merge 1.json 2.json";
+    sandbox.expect(second, 0, &["verified: all 2 parts"]);
+    for name in ["Jo's plant.toml", "copy.toml"] {
+        sandbox.write(name, &scenario.replace("200ms", "100ms"));
+    }
+    sandbox.expect(second, 2, &["different parameters", "scenario file content"]);
+    sandbox.expect(first, 2, &["different parameters", "scenario file content"]);
+}

@@ -46,8 +46,8 @@ impl ResultFile {
         struct Header {
             campaign: Option<Provenance>,
         }
-        let text = read(path, "stories", "a result of `chaos run --json`")?;
-        let (summary, Header { campaign }) = (parse(text)?, parse(text)?);
+        let value = read(path, "stories", "a result of `chaos run --json`")?;
+        let (summary, Header { campaign }) = (parse(value)?, parse(value)?);
         check_counters(&summary)?;
         let is_valid = |part: &Part| (1..=part.count).contains(&part.index);
         if campaign.as_ref().is_some_and(|it| it.parts.is_empty() || !it.parts.iter().all(is_valid)) {
@@ -79,13 +79,13 @@ pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_
         checksum: Option<String>,
     }
     let mut document = Document { body, campaign, checksum: None };
-    document.checksum = Some(hash_text(&canonical(serde_json::to_value(&document)?)));
+    document.checksum = Some(checksum_of(&mut serde_json::to_value(&document)?));
     serde_json::to_string_pretty(&document)
 }
 
 /// Reads a JSON object that has the field `marker`, and verifies its checksum. `kind` names the
-/// expected file in errors. The text is leaked, because a [`Summary`] borrows its names for `'static`.
-pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static str, String> {
+/// expected file in errors. The value is leaked, because a [`Summary`] borrows its names for `'static`.
+pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Value, String> {
     let unreadable = |error| format!("cannot be read: {error}");
     let mut file = BufReader::new(File::open(path).map_err(unreadable)?);
     match file.fill_buf().map_err(unreadable)? {
@@ -105,26 +105,22 @@ pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static str
     };
     let checksum = fields.remove("checksum");
     let needs_checksum = checksum.is_some() || fields.contains_key("campaign");
-    let text = canonical(Value::Object(fields));
-    if needs_checksum && checksum != Some(Value::String(hash_text(&text))) {
+    let mut value = Value::Object(fields);
+    if needs_checksum && checksum != Some(Value::String(checksum_of(&mut value))) {
         return Err("is damaged or was edited: its checksum does not match".to_owned());
     }
-    Ok(text.leak())
+    Ok(Box::leak(Box::new(value)))
 }
 
-/// Deserializes the text that [`read`] returned.
-pub(super) fn parse<T: Deserialize<'static>>(text: &'static str) -> Result<T, String> {
-    serde_json::from_str(text).map_err(|error| {
-        // The position refers to the canonical text, not to the file.
-        let message = error.to_string();
-        let cause = message.rsplit_once(" at line ").map_or(&*message, |(cause, _)| cause);
-        format!("is damaged, or comes from a newer version of chaos: {cause}")
-    })
+/// Deserializes the value that [`read`] returned.
+pub(super) fn parse<T: Deserialize<'static>>(value: &'static Value) -> Result<T, String> {
+    T::deserialize(value)
+        .map_err(|error| format!("is damaged, or comes from a newer version of chaos: {error}"))
 }
 
-fn canonical(mut value: Value) -> String {
+fn checksum_of(value: &mut Value) -> String {
     value.sort_all_objects();
-    value.to_string()
+    hash_text(&value.to_string())
 }
 
 /// Checks that the counters agree with each other. This finds damage in files without a checksum.
