@@ -7,11 +7,15 @@ use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::{federated, ownership};
 use broker_core::time::Instant;
-use sans_io_sim::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
+use sans_io_sim::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;
 use sim::history::{ClientNo, NodeDown, Record, What};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, VecDeque};
+
+/// Explains the short names on the page.
+const NAMES: &str = "c0 is the first client, p3.1 the second message that client c3 publishes, and f0 the first \
+                     fault. Invariants, such as 1 AckOwned, are listed in docs/reference/invariants.md.";
 
 /// The page of a run.
 pub(super) fn page(report: &Report<'_>) -> String {
@@ -22,6 +26,8 @@ pub(super) fn page(report: &Report<'_>) -> String {
     let end = report.outcome.history.records.last().map_or(Instant::ZERO, |record| record.at);
     let mut arrows = drawing.between_clients_and_nodes(events);
     arrows.extend(drawing.between_nodes(events));
+    let mut annotations = Annotations::default();
+    annotations.notes.push(NAMES.to_owned());
     let timeline = Timeline {
         title: report.title(),
         verdict: report.verdict(),
@@ -36,6 +42,7 @@ pub(super) fn page(report: &Report<'_>) -> String {
         arrows,
         marks: drawing.marks(events),
         causes: places.iter().map(|place| cause(report.scenario, model.record(*place))).collect(),
+        annotations,
     };
     timeline.page()
 }

@@ -1,51 +1,87 @@
-//! Draws a run for the timeline.
+//! Converts the run of a machine into a [`Timeline`].
 
 use super::steps::{Source, Step};
+use crate::fault::FaultId;
 use crate::host::Node;
-use crate::machine::Outcome;
-use crate::machine::{Event, Operation};
-use crate::machine::{Machine, RequestId};
-use crate::timeline::{Arrow, Cause, Lane, Mark, Span, Timeline};
+use crate::machine::{Event, Machine, Operation, Outcome, RequestId, Violation};
+use crate::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, StateUpdate, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many messages between nodes are drawn at most.
-const ARROWS_MAX: usize = 5_000;
+/// The number of messages between nodes, of routine marks and of state changes that a page holds. The
+/// latest ones are kept, and so are all steps.
+const ITEMS_MAX: usize = 10_000;
+/// The length of a label, in characters.
+const LABEL_MAX: usize = 200;
+/// The length of a description or of a field's value, in characters.
+const DETAIL_MAX: usize = 2_000;
 
-struct Drawing<'a, M: Machine> {
-    outcome: &'a Outcome<M>,
-    /// What led to the failure.
-    steps: &'a [Step],
-    /// The clients that have a lane.
-    clients: Vec<usize>,
-}
-
-/// What the page shows of a run, without its title and its verdict.
-pub(super) fn of<M: Machine>(
+/// Draws a failing run. The caller adds the title, the replay command and the explanation.
+pub(super) fn timeline<M: Machine>(
     nodes: usize,
     outcome: &Outcome<M>,
     steps: &[Step],
-    (promise, because): (&str, &str),
+    verdict: String,
+    violation: &Violation,
 ) -> Timeline {
     let operations = outcome.history.operations();
     let clients: BTreeSet<usize> = operations.iter().map(|operation| operation.client).collect();
-    let clients: Vec<usize> = clients.into_iter().collect();
-    let names = clients.iter().map(|client| Lane { name: format!("client {client}"), kind: "client" });
-    let names = names.chain((0..nodes).map(|node| Lane { name: format!("node {node}"), kind: "node" }));
-    let lanes = names.collect();
-    let drawing = Drawing { outcome, steps, clients };
+    let drawing = Drawing { outcome, steps, operations, clients: clients.into_iter().collect() };
+    let mut annotations = Annotations::default();
+    let notes = &mut annotations.notes;
+
     let mut arrows = drawing.messages();
-    // No browser draws more, and nobody reads more.
-    arrows.truncate(ARROWS_MAX);
-    operations.iter().for_each(|operation| arrows.extend(drawing.requests(operation)));
+    notes.extend(keep_latest(&mut arrows, "messages between nodes", |arrow| arrow.cause.is_none()));
+    for (id, arrow) in drawing.requests() {
+        if violation.requests.contains(&id) {
+            annotations.guilty_arrows.push(arrows.len());
+        }
+        arrows.push(arrow);
+    }
+
+    let mut marks = drawing.marks();
+    let is_routine = |mark: &Mark| mark.cause.is_none() && matches!(mark.kind, "disk" | "event");
+    notes.extend(keep_latest(&mut marks, "syncs, log lines and applied entries", is_routine));
+    annotations.states = drawing.states(notes);
+
+    let (mut spans, end) = (drawing.spans(), outcome.end.as_micros());
+    let (kind, label, detail) = ("violation", verdict.clone(), violation.message.clone());
+    match drawing.locate(violation) {
+        Some((lane, at_us)) => marks.push(Mark { lane, at_us, kind, label, detail, cause: None }),
+        None => spans.push(Span { lanes: Vec::new(), from_us: end, until_us: end, kind, label, detail }),
+    }
+
+    let clients =
+        drawing.clients.iter().map(|client| Lane { name: format!("client {client}"), kind: "client" });
+    let nodes = (0..nodes).map(|node| Lane { name: format!("node {node}"), kind: "node" });
+    let cause = |step: &Step| Cause { at_us: step.at.as_micros(), text: step.text.clone() };
     Timeline {
-        until_us: outcome.end.as_micros(),
-        lanes,
-        spans: drawing.spans(),
+        verdict,
+        because: violation.message.clone(),
+        until_us: end,
+        lanes: clients.chain(nodes).collect(),
+        spans,
         arrows,
-        marks: drawing.marks().into_iter().chain([drawing.violation(promise, because)]).collect(),
-        causes: steps.iter().map(|it| Cause { at_us: it.at.as_micros(), text: it.text.clone() }).collect(),
+        marks,
+        causes: steps.iter().map(cause).collect(),
+        annotations,
         ..Timeline::default()
     }
+}
+
+struct Drawing<'a, M: Machine> {
+    outcome: &'a Outcome<M>,
+    steps: &'a [Step],
+    operations: Vec<Operation<'a, M>>,
+    /// The clients that send a request, sorted. Their lanes precede those of the nodes.
+    clients: Vec<usize>,
+}
+
+/// Identifies a span that has not ended yet.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum OpenSpan {
+    Fault(FaultId),
+    Down(Node),
+    Role(Node),
 }
 
 impl<M: Machine> Drawing<'_, M> {
@@ -53,146 +89,296 @@ impl<M: Machine> Drawing<'_, M> {
         self.clients.len() + node.0
     }
 
-    fn client_lane(&self, client: usize) -> usize {
-        self.clients.iter().position(|one| *one == client).unwrap_or(0)
+    /// The lane of a node that a trace event names.
+    fn traced_lane(&self, node: u64) -> usize {
+        self.lane(Node(usize::try_from(node).expect("the number was a node's index")))
     }
 
-    /// What nodes sent each other.
+    fn client_lane(&self, client: usize) -> usize {
+        self.clients.binary_search(&client).expect("every client of an operation has a lane")
+    }
+
+    fn step(&self, source: Source) -> Option<usize> {
+        self.steps.iter().position(|step| step.of == source)
+    }
+
+    /// The messages between nodes.
     fn messages(&self) -> Vec<Arrow> {
-        let mut arrows: Vec<Arrow> = Vec::new();
-        let mut places: BTreeMap<u64, usize> = BTreeMap::new();
+        let mut arrows: BTreeMap<u64, Arrow> = BTreeMap::new();
         for event in &self.outcome.trace {
-            let at_us = event.at.as_micros();
             match (event.kind, &event.numbers[..]) {
-                ("send", [from, to, number]) => {
-                    let [from, to] =
-                        [from, to].map(|node| self.clients.len() + usize::try_from(*node).unwrap_or(0));
-                    places.insert(*number, arrows.len());
-                    let arrow = arrow(from, to, at_us, String::from_utf8_lossy(&event.bytes).into_owned());
-                    arrows.push(Arrow { cause: self.step(Source::Message(*number)), ..arrow });
+                ("send", &[from, to, number]) => {
+                    let (from, to) = (self.traced_lane(from), self.traced_lane(to));
+                    let arrow = arrow(from, to, event.at.as_micros(), &String::from_utf8_lossy(&event.bytes));
+                    arrows.insert(number, Arrow { cause: self.step(Source::Message(number)), ..arrow });
                 }
                 ("arrive", [_, _, number]) => {
-                    if let Some(place) = places.get(number) {
-                        arrows[*place].arrived_us.get_or_insert(at_us);
+                    if let Some(arrow) = arrows.get_mut(number) {
+                        arrow.arrived_us.get_or_insert(event.at.as_micros());
                     }
                 }
                 _ => {}
             }
         }
-        arrows
+        arrows.into_values().collect()
     }
 
-    /// A request, and its answer.
-    fn requests(&self, operation: &Operation<'_, M>) -> Vec<Arrow> {
-        let (id, node) = (operation.id, self.lane(operation.node));
-        let client = self.client_lane(operation.client);
-        let ask = arrow(client, node, operation.asked_at.as_micros(), format!("{:?}", operation.request));
-        let mut arrows =
-            vec![Arrow { arrived_us: self.when("asked", id), cause: self.cause(id, true), ..ask }];
-        if let Some((at, answer)) = operation.answer {
-            let at_us = at.as_micros();
-            let answer = arrow(node, client, self.when("answer", id).unwrap_or(at_us), format!("{answer:?}"));
-            arrows.push(Arrow { arrived_us: Some(at_us), cause: self.cause(id, false), ..answer });
+    /// The requests and their answers, including answers that did not reach the client in time.
+    fn requests(&self) -> Vec<(RequestId, Arrow)> {
+        let mut traced = BTreeMap::new();
+        for event in &self.outcome.trace {
+            if let ("asked" | "answer", &[_, id]) = (event.kind, &event.numbers[..]) {
+                traced.entry((event.kind, id)).or_insert(event);
+            }
+        }
+        let mut steps = BTreeMap::new();
+        for (index, record) in self.outcome.history.records.iter().enumerate() {
+            match record.what {
+                Event::Asked { id, .. } => steps.insert(("asked", id), self.step(Source::Record(index))),
+                Event::Answered { id, .. } => steps.insert(("answer", id), self.step(Source::Record(index))),
+                _ => None,
+            };
+        }
+        let mut arrows = Vec::new();
+        for operation in &self.operations {
+            let (id, client, node) =
+                (operation.id, self.client_lane(operation.client), self.lane(operation.node));
+            let at_node = |kind| traced.get(&(kind, u64::from(id.0)));
+            let cause = |kind| steps.get(&(kind, id)).copied().flatten();
+            let request = format!("{:?}", operation.request);
+            let arrived_us = at_node("asked").map(|event| event.at.as_micros());
+            let ask = arrow(client, node, operation.asked_at.as_micros(), &format!("{request} ({id})"));
+            arrows.push((id, Arrow { arrived_us, cause: cause("asked"), ..ask }));
+            if let Some(sent) = at_node("answer") {
+                let text = format!("{request} → {} ({id})", String::from_utf8_lossy(&sent.bytes));
+                let arrived_us = operation.answer.map(|(at, _)| at.as_micros());
+                let answer = arrow(node, client, sent.at.as_micros(), &text);
+                arrows.push((id, Arrow { arrived_us, cause: cause("answer"), ..answer }));
+            }
         }
         arrows
     }
 
-    /// When something happened to a request at its node.
-    fn when(&self, kind: &str, id: RequestId) -> Option<u64> {
-        let mut events = self.outcome.trace.iter();
-        let event = events.find(|event| event.kind == kind && event.numbers.get(1) == Some(&id.0.into()))?;
-        Some(event.at.as_micros())
-    }
-
-    /// The place of a request among the steps, or of its answer.
-    fn cause(&self, id: RequestId, asks: bool) -> Option<usize> {
-        let place = self.outcome.history.records.iter().position(|record| match &record.what {
-            Event::Asked { id: of, .. } => asks && *of == id,
-            Event::Answered { id: of, .. } => !asks && *of == id,
-            _ => false,
-        });
-        self.step(Source::Record(place?))
-    }
-
-    fn step(&self, of: Source) -> Option<usize> {
-        self.steps.iter().position(|step| step.of == of)
-    }
-
-    /// Faults, and times in which nodes were down.
+    /// The faults, the downtimes and the roles.
     fn spans(&self) -> Vec<Span> {
-        let records = &self.outcome.history.records;
-        let mut spans = Vec::new();
-        for (place, record) in records.iter().enumerate() {
-            let until = |over: &dyn Fn(&Event<M>) -> bool| {
-                let found = records[place..].iter().find(|later| over(&later.what));
-                found.map_or(self.outcome.end, |later| later.at).as_micros()
-            };
-            let (lane, kind, label, until_us) = match &record.what {
+        let mut spans: Vec<Span> = Vec::new();
+        let mut open: BTreeMap<OpenSpan, usize> = BTreeMap::new();
+        for record in &self.outcome.history.records {
+            let (ended, started) = match &record.what {
                 Event::FaultBegan { id, fault } => {
-                    let until = until(&|what| matches!(what, Event::FaultEnded { id: over } if over == id));
-                    (fault.node().map(|node| self.lane(node)), "fault", fault.name(), until)
+                    (None, Some((OpenSpan::Fault(*id), "fault", fault.nodes(), fault.name())))
                 }
+                Event::FaultEnded { id } => (Some(OpenSpan::Fault(*id)), None),
                 Event::Down { node, .. } => {
-                    let until = until(&|what| matches!(what, Event::Up { node: up } if up == node));
-                    (Some(self.lane(*node)), "down", "down", until)
+                    (Some(OpenSpan::Role(*node)), Some((OpenSpan::Down(*node), "down", vec![*node], "down")))
+                }
+                Event::Up { node } => (Some(OpenSpan::Down(*node)), None),
+                Event::Role { node, role } => {
+                    let key = OpenSpan::Role(*node);
+                    (Some(key), (!role.is_empty()).then(|| (key, "role", vec![*node], *role)))
                 }
                 _ => continue,
             };
-            let (from_us, detail) = (record.at.as_micros(), record.what.to_string());
-            let lanes = lane.into_iter().collect();
-            spans.push(Span { lanes, from_us, until_us, kind, label: label.to_owned(), detail });
+            let from_us = record.at.as_micros();
+            // A node whose restart fails goes down again without having been up.
+            for key in ended.into_iter().chain(started.as_ref().map(|(key, ..)| *key)) {
+                if let Some(index) = open.remove(&key) {
+                    spans[index].until_us = from_us;
+                }
+            }
+            if let Some((key, kind, nodes, label)) = started {
+                open.insert(key, spans.len());
+                let lanes: BTreeSet<usize> = nodes.into_iter().map(|node| self.lane(node)).collect();
+                spans.push(Span {
+                    lanes: lanes.into_iter().collect(),
+                    from_us,
+                    until_us: self.outcome.end.as_micros(),
+                    kind,
+                    label: label.to_owned(),
+                    detail: shorten(&record.what.to_string(), DETAIL_MAX),
+                });
+            }
         }
         spans
     }
 
-    /// What nodes told, and when files were on disk.
+    /// The records of the history that concern one lane, and the syncs, in the order of time.
     fn marks(&self) -> Vec<Mark> {
-        let syncs = self.outcome.trace.iter().filter(|event| event.kind == "synced");
-        let on_disk = syncs.map(|event| Mark {
-            lane: self.clients.len()
-                + event.numbers.first().map_or(0, |node| usize::try_from(*node).unwrap_or(0)),
-            at_us: event.at.as_micros(),
-            kind: "disk",
-            label: "synced".to_owned(),
-            detail: format!("what was written to '{}' is on disk", String::from_utf8_lossy(&event.bytes)),
-            cause: None,
-        });
-        let mut marks: Vec<Mark> = on_disk.collect();
-        for (place, record) in self.outcome.history.records.iter().enumerate() {
-            let Event::Told { node, words } = &record.what else { continue };
+        let divergence = self.divergence();
+        let clients: BTreeMap<RequestId, usize> =
+            self.operations.iter().map(|operation| (operation.id, operation.client)).collect();
+        let mut faults = BTreeMap::new();
+        let mut marks = Vec::new();
+        for (index, record) in self.outcome.history.records.iter().enumerate() {
+            let (lane, kind, label) = match &record.what {
+                Event::FaultBegan { id, fault } => {
+                    let lane = self.lane(fault.nodes().first().copied().unwrap_or(Node(0)));
+                    faults.insert(*id, (lane, fault.name()));
+                    (lane, "fault", format!("{id}: {fault}"))
+                }
+                Event::FaultEnded { id } => {
+                    let Some((lane, name)) = faults.get(id) else { continue };
+                    (*lane, "end", format!("{id} ends ({name})"))
+                }
+                Event::Down { node, why } => (self.lane(*node), "down", format!("down: {why}")),
+                Event::Up { node } => (self.lane(*node), "end", "up".to_owned()),
+                Event::DataLost { node, loss } => (self.lane(*node), "loss", format!("power loss {loss}")),
+                Event::Role { role: "", .. } => continue,
+                Event::Role { node, role } => {
+                    let leads = ["leader", "primary"].iter().any(|name| role.eq_ignore_ascii_case(name));
+                    (self.lane(*node), if leads { "leader" } else { "role" }, format!("becomes {role}"))
+                }
+                Event::Applied { node, index: position, entry } => {
+                    let kind = if divergence.is_some_and(|pair| pair.contains(&index)) {
+                        "diverged"
+                    } else {
+                        "event"
+                    };
+                    (self.lane(*node), kind, format!("applies index {position}: {entry}"))
+                }
+                Event::Told { node, words } => (self.lane(*node), "event", words.clone()),
+                Event::Marker { node, name } => (self.lane(*node), "event", format!("reaches \"{name}\"")),
+                Event::Link { node, peer, up } => {
+                    let state = if *up { "up" } else { "down" };
+                    (self.lane(*node), "event", format!("link to node {peer} is {state}"))
+                }
+                Event::GivenUp { id } => (self.client_lane(clients[id]), "event", record.what.to_string()),
+                Event::Asked { .. } | Event::Answered { .. } | Event::Healed => continue,
+            };
             marks.push(Mark {
-                lane: self.lane(*node),
+                lane,
                 at_us: record.at.as_micros(),
-                kind: "event",
-                label: words.clone(),
-                detail: record.what.to_string(),
-                cause: self.step(Source::Record(place)),
+                kind,
+                label: shorten(&label, LABEL_MAX),
+                detail: shorten(&record.what.to_string(), DETAIL_MAX),
+                cause: self.step(Source::Record(index)),
             });
         }
+        marks.extend(self.syncs());
+        marks.sort_by_key(|mark| mark.at_us);
         marks
     }
 
-    /// Where the run went wrong: at the end, where it was last asked or something happened.
-    fn violation(&self, promise: &str, because: &str) -> Mark {
-        let last = self.outcome.history.records.last();
-        let lane = match last.map(|record| &record.what) {
-            Some(Event::Told { node, .. } | Event::Up { node } | Event::Down { node, .. }) => {
-                self.lane(*node)
+    /// The completed syncs and the disk errors.
+    fn syncs(&self) -> impl Iterator<Item = Mark> {
+        self.outcome.trace.iter().filter_map(|event| {
+            let (kind, call, result, node) = match (event.kind, &event.numbers[..]) {
+                ("synced", &[node]) => ("disk", "sync of", "completes", node),
+                ("sync failed", &[node]) => ("disk-error", "sync of", "fails", node),
+                ("write failed", &[node]) => ("disk-error", "write to", "fails", node),
+                _ => return None,
+            };
+            let text = format!("{call} '{}' {result}", String::from_utf8_lossy(&event.bytes));
+            let (label, detail) = (shorten(&text, LABEL_MAX), shorten(&text, DETAIL_MAX));
+            let subject = format!("node {node} ");
+            let cause = (self.steps.iter()).position(|step| {
+                step.of == Source::Sync && step.at == event.at && step.text.contains(&subject)
+            });
+            Some(Mark {
+                lane: self.traced_lane(node),
+                at_us: event.at.as_micros(),
+                kind,
+                label,
+                detail,
+                cause,
+            })
+        })
+    }
+
+    /// The indexes of the first two records that apply different entries at the same position.
+    fn divergence(&self) -> Option<[usize; 2]> {
+        let mut log = BTreeMap::new();
+        self.outcome.history.records.iter().enumerate().find_map(|(index, record)| {
+            let Event::Applied { index: position, entry, .. } = &record.what else { return None };
+            let (first_index, first_entry) = *log.entry(position).or_insert((index, entry));
+            (first_entry != entry).then_some([first_index, index])
+        })
+    }
+
+    /// The changes of each node's fields. A restart shows as the difference to the last state before it.
+    fn states(&self, notes: &mut Vec<String>) -> Vec<StateUpdate> {
+        let states = self.outcome.states.iter();
+        let mut states: Vec<_> =
+            states.filter_map(|change| Some((change.at, change.node, change.fields.as_deref()?))).collect();
+        // The last omitted state of each node stays, as the basis for the later ones.
+        let omitted = &states[..states.len().saturating_sub(ITEMS_MAX)];
+        let bases: BTreeMap<Node, _> = omitted.iter().map(|(at, node, _)| (*node, *at)).collect();
+        notes.extend(keep_latest(&mut states, "state changes", |(at, node, _)| bases.get(node) != Some(at)));
+        let mut latest = BTreeMap::new();
+        let mut updates = Vec::new();
+        for (at, node, fields) in states {
+            let before = latest.insert(node, fields).unwrap_or_default();
+            let changed = fields.iter().filter(|field| !before.contains(field));
+            let changed = changed.map(|(name, value)| ((*name).to_owned(), Some(shorten(value, DETAIL_MAX))));
+            let removed = before.iter().filter(|(name, _)| fields.iter().all(|(other, _)| other != name));
+            let fields: Vec<_> = changed.chain(removed.map(|(name, _)| ((*name).to_owned(), None))).collect();
+            if !fields.is_empty() {
+                updates.push(StateUpdate::new(self.lane(node), at.as_micros(), fields));
             }
-            Some(Event::Asked { client, .. }) => self.client_lane(*client),
-            _ => self.clients.len().saturating_sub(1),
-        };
-        Mark {
-            lane,
-            at_us: last.map_or(self.outcome.end, |record| record.at).as_micros(),
-            kind: "violation",
-            label: format!("broken: {promise}"),
-            detail: because.to_owned(),
-            cause: None,
         }
+        updates
+    }
+
+    /// The lane and the time at which the violation shows. `None` if nothing points to a lane.
+    fn locate(&self, violation: &Violation) -> Option<(usize, u64)> {
+        let at_end = |node: Node| (self.lane(node), self.outcome.end.as_micros());
+        let node = violation.nodes.last().copied().map(at_end);
+        let request = violation.requests.last().and_then(|id| {
+            let operation = self.operations.iter().find(|operation| operation.id == *id)?;
+            let at = operation.answer.map_or(operation.asked_at, |(at, _)| at);
+            Some((self.client_lane(operation.client), at.as_micros()))
+        });
+        if self.outcome.finding.is_none() {
+            return request.or(node);
+        }
+        // The run ended with the violation, so a state change at that instant is the step that caused it.
+        let last_step = self.outcome.states.last().filter(|change| change.at == self.outcome.end);
+        node.or(request).or(last_step.map(|change| at_end(change.node)))
     }
 }
 
-fn arrow(from: usize, to: usize, sent_us: u64, text: String) -> Arrow {
-    Arrow { from, to, sent_us, arrived_us: None, label: text.clone(), detail: text, cause: None }
+fn arrow(from: usize, to: usize, sent_us: u64, text: &str) -> Arrow {
+    let (label, detail) = (shorten(text, LABEL_MAX), shorten(text, DETAIL_MAX));
+    Arrow { from, to, sent_us, arrived_us: None, label, detail, cause: None }
+}
+
+/// Removes the middle of a text that is longer than `max` characters. Logs tend to differ at their end.
+fn shorten(text: &str, max: usize) -> String {
+    let length = text.chars().count();
+    if length <= max {
+        return text.to_owned();
+    }
+    text.chars().take(max / 2).chain(['…']).chain(text.chars().skip(length - max / 2)).collect()
+}
+
+/// Removes the earliest optional items beyond [`ITEMS_MAX`], and returns a note about them.
+fn keep_latest<T>(items: &mut Vec<T>, name: &str, is_optional: impl Fn(&T) -> bool) -> Option<String> {
+    let excess = items.iter().filter(|item| is_optional(item)).count().saturating_sub(ITEMS_MAX);
+    let mut removed = 0;
+    items.retain(|item| {
+        let remove = removed < excess && is_optional(item);
+        removed += usize::from(remove);
+        !remove
+    });
+    (excess > 0).then(|| format!("This page omits the first {excess} {name}."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ITEMS_MAX, keep_latest, shorten};
+
+    #[test]
+    fn long_text_keeps_both_ends() {
+        assert_eq!(shorten("äbcd", 4), "äbcd");
+        assert_eq!(shorten("äbcdeö", 4), "äb…eö");
+    }
+
+    #[test]
+    fn a_long_run_keeps_its_steps_and_its_end() {
+        let mut items: Vec<usize> = (0..ITEMS_MAX + 4).collect();
+        let note = keep_latest(&mut items, "messages", |item| *item != 1);
+        assert_eq!(note.as_deref(), Some("This page omits the first 3 messages."));
+        assert_eq!((&items[..3], items.last()), (&[1, 4, 5][..], Some(&(ITEMS_MAX + 3))));
+        assert_eq!(keep_latest(&mut items, "messages", |item| *item != 1), None);
+    }
 }

@@ -71,11 +71,9 @@ impl Failure {
         let steps = steps::of(outcome, &because);
         let timeline = Timeline {
             title: format!("seed {seed}, made small"),
-            verdict: format!("broken: {promise}"),
-            because: because.message.clone(),
             replay: again("SIM_SEED", &seed.to_string()),
             reduced: (!reduced.is_empty()).then(|| reduced.clone()),
-            ..drawing::of(nodes, outcome, &steps, (promise, &because.message))
+            ..drawing::timeline(nodes, outcome, &steps, format!("broken: {promise}"), &because)
         };
         Failure {
             seed: Some(seed),

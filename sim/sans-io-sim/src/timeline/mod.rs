@@ -1,121 +1,201 @@
-//! A run as a page for a browser: what passed between clients and nodes, over time.
+//! Renders a run as a sequence diagram in one self-contained HTML file.
+//!
+//! A [`Timeline`] is plain data, so any simulator can fill one. The page opens with the events that
+//! explain the failure, and can also list all events or draw them to scale. The scripts are `model.js`
+//! (events and their importance), `chart.js`, `panel.js` (selection and node state) and `controls.js`.
 
 use serde::Serialize;
 
-/// The page. It draws the data that replaces the mark.
-const PAGE: &str = include_str!("timeline.html");
-const MARK: &str = "@DATA@";
+const PAGE: &str = include_str!("page.html");
+const STYLE: &str = include_str!("page.css");
+const SCRIPT: &str = concat!(
+    include_str!("model.js"),
+    include_str!("chart.js"),
+    include_str!("panel.js"),
+    include_str!("controls.js"),
+);
 
-/// What the page draws. Times are in microseconds.
+/// The contents of a page. Times are in microseconds.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Timeline {
     /// The name of the run.
     pub title: String,
-    /// What is wrong, in a few words.
+    /// The result of the run, in a few words.
     pub verdict: String,
-    /// The reason, in a sentence.
+    /// The violation, in a sentence.
     pub because: String,
-    /// The command that makes the run again.
+    /// The command that replays the run.
     pub replay: String,
     /// The version of the program that was run.
     pub commit: Option<String>,
-    /// How far the run was reduced.
+    /// The effect of shrinking.
     pub reduced: Option<String>,
-    /// When the run began.
+    /// The start of the run.
     pub from_us: u64,
-    /// When it ended.
+    /// The end of the run.
     pub until_us: u64,
-    /// Clients and nodes, side by side.
+    /// The clients and nodes, from left to right.
     pub lanes: Vec<Lane>,
-    /// What lasts.
+    /// The conditions that last, such as faults and roles.
     pub spans: Vec<Span>,
-    /// What is sent.
+    /// The messages.
     pub arrows: Vec<Arrow>,
-    /// What happens at one place.
+    /// The events on a single lane.
     pub marks: Vec<Mark>,
-    /// What led to the failure, in the order of time.
+    /// The numbered steps of the report, in the order of time.
     pub causes: Vec<Cause>,
+    /// Optional additions.
+    pub annotations: Annotations,
+}
+
+/// The optional parts of a [`Timeline`].
+#[derive(Clone, Debug, Default, Serialize)]
+#[non_exhaustive]
+pub struct Annotations {
+    /// The cause of the failure, in sentences. The page shows them at the top.
+    pub explanation: Vec<String>,
+    /// The indexes in [`Timeline::arrows`] of the messages that the violation names.
+    pub guilty_arrows: Vec<usize>,
+    /// The changes of the nodes' states, in the order of time.
+    pub states: Vec<StateUpdate>,
+    /// Paragraphs below the legend.
+    pub notes: Vec<String>,
 }
 
 /// A client or a node.
 #[derive(Clone, Debug, Serialize)]
 pub struct Lane {
-    /// Its name.
+    /// The name.
     pub name: String,
     /// `client` or `node`.
     pub kind: &'static str,
 }
 
-/// Something that lasts.
+/// A condition that lasts.
 #[derive(Clone, Debug, Serialize)]
 pub struct Span {
-    /// Whom it concerns. Empty for all.
+    /// The affected lanes. Empty for all lanes.
     pub lanes: Vec<usize>,
-    /// When it begins.
+    /// The start.
     pub from_us: u64,
-    /// When it ends.
+    /// The end.
     pub until_us: u64,
-    /// `connection`, `down` or `fault`.
+    /// `connection`, `down`, `fault`, `role`, or `violation` for a violation that belongs to no lane.
     pub kind: &'static str,
-    /// What it is, in a few words.
+    /// A short description. For a role, its name.
     pub label: String,
-    /// More about it.
+    /// The full description.
     pub detail: String,
 }
 
-/// Something that is sent.
+/// A message.
 #[derive(Clone, Debug, Serialize)]
 pub struct Arrow {
-    /// The lane that it comes from.
+    /// The lane of the sender.
     pub from: usize,
-    /// The lane that it goes to.
+    /// The lane of the receiver.
     pub to: usize,
-    /// When it was sent.
+    /// The time of departure.
     pub sent_us: u64,
-    /// When it arrived, if it did.
+    /// The time of arrival, if the message arrived.
     pub arrived_us: Option<u64>,
-    /// What it is, in a few words.
+    /// A short description.
     pub label: String,
-    /// More about it.
+    /// The full description.
     pub detail: String,
-    /// Its place among the causes.
+    /// The index of the message in [`Timeline::causes`].
     pub cause: Option<usize>,
 }
 
-/// Something that happens at one place.
+/// An event on a single lane.
 #[derive(Clone, Debug, Serialize)]
 pub struct Mark {
     /// The lane.
     pub lane: usize,
-    /// When it happens.
+    /// The time.
     pub at_us: u64,
-    /// `disk`, `leader`, `event` or `violation`.
+    /// One of:
+    /// - `violation`: the event that shows the violation;
+    /// - `diverged`: an applied entry at which replicas differ;
+    /// - `fault`, `down`: the start of such a span; `end`: the end of such a span;
+    /// - `loss`: unsynced data that a power loss undid;
+    /// - `disk`: a completed sync; `disk-error`: a failed sync or write;
+    /// - `leader`, `role`: a change to the leader role, or to another role;
+    /// - `event`: any other event.
     pub kind: &'static str,
-    /// What it is, in a few words.
+    /// A short description.
     pub label: String,
-    /// More about it.
+    /// The full description.
     pub detail: String,
-    /// Its place among the causes.
+    /// The index of the event in [`Timeline::causes`].
     pub cause: Option<usize>,
 }
 
-/// Something that led to the failure.
+/// A step on the way to the failure.
 #[derive(Clone, Debug, Serialize)]
 pub struct Cause {
-    /// When it happened.
+    /// The time.
     pub at_us: u64,
-    /// What happened.
+    /// The description.
     pub text: String,
 }
 
+/// A change of the state of a node.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct StateUpdate {
+    /// The lane of the node.
+    pub lane: usize,
+    /// The time.
+    pub at_us: u64,
+    /// The changed fields with their new values. `None` removes a field.
+    pub fields: Vec<(String, Option<String>)>,
+}
+
+impl StateUpdate {
+    /// An update of `fields` on `lane`.
+    pub const fn new(lane: usize, at_us: u64, fields: Vec<(String, Option<String>)>) -> Self {
+        StateUpdate { lane, at_us, fields }
+    }
+}
+
 impl Timeline {
-    /// The page, as one file that needs nothing else.
+    /// Renders the page. It needs no other file and no network.
     ///
     /// # Panics
-    /// Never: text and numbers can be written.
+    /// Never: strings and numbers always serialize.
     pub fn page(&self) -> String {
-        let data = serde_json::to_string(self).expect("it is text and numbers");
-        // No text of a run may end the HTML element that holds the data.
-        PAGE.replacen(MARK, &data.replace('<', "\\u003c"), 1)
+        let data = serde_json::to_string(self).expect("strings and numbers serialize");
+        // Text from a run must not close the element that holds the data. The data is inserted last, so
+        // that a placeholder in that text is not replaced.
+        let data = data.replace('<', "\\u003c");
+        PAGE.replacen("@STYLE@", STYLE, 1).replacen("@SCRIPT@", SCRIPT, 1).replacen("@DATA@", &data, 1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Timeline;
+
+    #[test]
+    fn text_from_a_run_stays_inside_the_data_element() {
+        let text = "</script><!-- <script> \"quoted\" 'single' \\ @SCRIPT@ @STYLE@ @DATA@";
+        let mut timeline = Timeline { because: text.to_owned(), ..Timeline::default() };
+        timeline.annotations.explanation.push(text.repeat(1_000));
+        let page = timeline.page();
+        let data = page.split_once(r#"id="data">"#).unwrap().1.split_once("</script>").unwrap().0;
+        assert!(!data.contains('<'));
+        let data: serde_json::Value = serde_json::from_str(data).unwrap();
+        assert_eq!(data["because"], text);
+        assert_eq!(data["annotations"]["explanation"][0], text.repeat(1_000));
+    }
+
+    #[test]
+    fn the_page_loads_nothing_and_parses_no_text_as_markup() {
+        let page = Timeline::default().page();
+        for forbidden in ["src=", "href=", "@import", "fetch(", "innerHTML", "@STYLE@", "@SCRIPT@", "@DATA@"]
+        {
+            assert!(!page.contains(forbidden), "the page contains {forbidden}");
+        }
     }
 }

@@ -1,0 +1,134 @@
+//! The data that the timeline of a failure draws.
+
+use sans_io_sim::fault::Fault;
+use sans_io_sim::timeline::{Mark, Timeline};
+use sans_io_sim::{Campaign, Duration, Halt, Input, Instant, Io, Machine, Node, Violation};
+
+/// Counts requests, and appends a block to a file for each. Only the first block is synced.
+struct Counter {
+    total: u64,
+}
+
+/// With this configuration, each node applies its own index as entry 0.
+struct Diverges(bool);
+
+impl Machine for Counter {
+    type Message = ();
+    type Request = ();
+    type Answer = u64;
+
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+        if io.disk().list()?.is_empty() {
+            io.disk().create("log", 0)?;
+            io.disk().sync_dir()?;
+        }
+        if io.config::<Diverges>().0 {
+            io.applied(0, &io.node().0);
+        }
+        Ok(Counter { total: 0 })
+    }
+
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+        if let Input::Request(id, ()) = input {
+            io.disk().write_at("log", io.disk().len("log")?, &[1; 8_192])?;
+            if self.total == 0 {
+                io.disk().sync("log")?;
+            }
+            self.total += 1;
+            io.answer(id, self.total);
+        }
+        Ok(())
+    }
+
+    fn role(&self) -> &'static str {
+        if self.total > 0 { "leader" } else { "follower" }
+    }
+
+    fn describe(&self) -> Vec<(&'static str, String)> {
+        vec![("name", "</script>".repeat(1_000)), ("total", self.total.to_string())]
+    }
+}
+
+fn campaign() -> Campaign<Counter> {
+    Campaign::new(|_| ()).config(Diverges(false)).nodes(1).clients(1, 12).fault_classes(&[])
+}
+
+fn timeline(campaign: &Campaign<Counter>) -> Timeline {
+    campaign.try_run(0..50).expect_err("the campaign fails").timeline
+}
+
+fn marks<'a>(timeline: &'a Timeline, kind: &str) -> Vec<&'a Mark> {
+    timeline.marks.iter().filter(|mark| mark.kind == kind).collect()
+}
+
+/// Blames the first and the second request, in a run that has a third.
+fn second_request_is_guilty() -> Timeline {
+    timeline(&campaign().check("test", |history| match &history.operations()[..] {
+        [first, second, _, ..] => Err(Violation::from("wrong").about([first.id, second.id])),
+        _ => Ok(()),
+    }))
+}
+
+#[test]
+fn the_violation_is_on_the_answer_to_the_last_guilty_request() {
+    let timeline = second_request_is_guilty();
+    let guilty: Vec<_> =
+        timeline.annotations.guilty_arrows.iter().map(|index| &timeline.arrows[*index]).collect();
+    let [_, first_answer, _, second_answer] = guilty[..] else { panic!("{guilty:?}") };
+    assert!(first_answer.label.starts_with("() → 1 "), "{first_answer:?}");
+    assert!(second_answer.label.starts_with("() → 2 "), "{second_answer:?}");
+    let [violation] = marks(&timeline, "violation")[..] else { panic!("{:?}", timeline.marks) };
+    assert_eq!((violation.lane, Some(violation.at_us)), (second_answer.to, second_answer.arrived_us));
+    assert!(
+        timeline.arrows.iter().any(|arrow| arrow.sent_us >= violation.at_us),
+        "an innocent request follows"
+    );
+}
+
+#[test]
+fn a_violation_that_names_nothing_is_on_no_lane() {
+    let timeline = timeline(&campaign().check("test", |history| match history.operations().len() {
+        0 => Ok(()),
+        _ => Err("wrong".into()),
+    }));
+    assert!(marks(&timeline, "violation").is_empty());
+    assert!(timeline.spans.iter().any(|span| span.kind == "violation" && span.lanes.is_empty()));
+}
+
+#[test]
+fn roles_syncs_and_changed_fields_are_drawn() {
+    let timeline = second_request_is_guilty();
+    let roles: Vec<_> = timeline.spans.iter().filter(|span| span.kind == "role").collect();
+    let [follower, leader] = roles[..] else { panic!("{roles:?}") };
+    assert_eq!((&*follower.label, &*leader.label), ("follower", "leader"));
+    assert_eq!((follower.until_us, leader.until_us), (leader.from_us, timeline.until_us));
+    assert_eq!(marks(&timeline, "disk")[0].label, "sync of 'log' completes");
+    let states = &timeline.annotations.states;
+    assert_eq!(states[0].fields[0].1.as_ref().unwrap().chars().count(), 2_001);
+    assert_eq!(states[1].fields, [("total".to_owned(), Some("1".to_owned()))]);
+}
+
+#[test]
+fn a_power_loss_is_labelled_with_the_data_that_it_undid() {
+    let at = Instant::ZERO + Duration::from_millis(300);
+    let campaign = campaign().inject(at, Duration::from_millis(10), Fault::PowerLoss(Node(0)));
+    let timeline = timeline(&campaign.check("test", |history| {
+        let lost =
+            history.records.iter().any(|record| matches!(record.what, sans_io_sim::Event::DataLost { .. }));
+        if lost { Err("data was lost".into()) } else { Ok(()) }
+    }));
+    let (fault, loss) = (marks(&timeline, "fault")[0], marks(&timeline, "loss")[0]);
+    assert_eq!(fault.label, "f0: node 0 loses power");
+    assert!(loss.label.contains("unsynced writes to 'log'"), "{loss:?}");
+    assert_eq!([fault, loss].map(|mark| &*timeline.lanes[mark.lane].name), ["node 0"; 2]);
+}
+
+#[test]
+fn both_entries_are_marked_where_replicas_differ() {
+    let timeline = timeline(&campaign().nodes(2).config(Diverges(true)));
+    let diverged = marks(&timeline, "diverged");
+    let mut labels: Vec<&str> = diverged.iter().map(|mark| &*mark.label).collect();
+    labels.sort_unstable();
+    assert_eq!(labels, ["applies index 0: 0", "applies index 0: 1"]);
+    assert_eq!(marks(&timeline, "violation")[0].lane, diverged[1].lane);
+}
