@@ -25,7 +25,7 @@ pub mod timeline;
 mod trace;
 pub mod world;
 
-pub use campaign::{Campaign, Failure, FaultClass, Summary};
+pub use campaign::{Campaign, ClusterState, Failure, FaultClass, NodeState, Summary, Transition, Why};
 #[doc(hidden)]
 pub use compat::{Because, Down, Trouble, What};
 pub use host::Node;

@@ -92,11 +92,11 @@ fn updates() -> bool {
 
 /// Holds the account of the failure in the guide against what was said.
 fn compare(guide: &str, said: &str) {
-    let account = said.split_once("broken: ").expect("there is an account").1;
+    let account = said.split_once("violated: ").expect("there is an account").1;
     let account = account.split("\n\n\n").next().expect("a split has a first part");
     let project = said.split_once("timeline:   ").and_then(|(_, rest)| rest.split_once("target/sim/"));
     let project = project.expect("the account names its files").0;
-    let account = format!("broken: {}\n", account.trim_end().replace(project, ""));
+    let account = format!("violated: {}\n", account.trim_end().replace(project, ""));
     let (before, rest) = guide.split_once(BEGIN).expect("the guide has a place for it");
     let (there, after) = rest.split_once(END).expect("and an end");
     if updates() {
@@ -121,7 +121,7 @@ fn what_was_found_is_found_again() {
         let output = Command::new(examples.join(example)).env("SIM_SEED", seed).output();
         let output = output.unwrap_or_else(|error| panic!("{example}, which cargo test builds: {error}"));
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(!output.status.success() && said.contains(&format!("seed {seed}, made small")), "{said}");
+        assert!(!output.status.success() && said.contains(&format!("seed {seed}, shrunk")), "{said}");
         count += 1;
     }
     assert_eq!(count, 2);

@@ -3,7 +3,7 @@
 
 use super::failure::name_of_the_test;
 use super::{Campaign, Failure, Summary};
-use crate::fault::Trigger;
+use crate::fault::{ScheduledFault, Trigger};
 use crate::machine::Machine;
 use crate::machine::{Plan, When};
 use crate::time::{Duration, Instant};
@@ -24,6 +24,9 @@ struct Case {
     faults: BTreeMap<u32, (u64, u64)>,
     /// The requests that are left: the time, or the pause before.
     requests: BTreeMap<u32, (Option<u64>, u64)>,
+    /// The complete faults, and whether `buggify` is on. This replaces `faults`; older files lack it.
+    #[serde(default)]
+    schedule: Option<(Vec<ScheduledFault>, bool)>,
 }
 
 impl Case {
@@ -44,6 +47,7 @@ impl Case {
             heal_at: plan.heal_at.as_nanos(),
             faults,
             requests,
+            schedule: Some((plan.faults.clone(), plan.buggify)),
         }
     }
 
@@ -67,6 +71,9 @@ impl Case {
             };
             left.is_some()
         });
+        if let Some(schedule) = self.schedule.clone() {
+            (plan.faults, plan.buggify) = schedule;
+        }
         plan
     }
 }
@@ -77,6 +84,12 @@ pub(super) fn written<R>(seed: u64, plan: &Plan<R>) -> String {
 }
 
 impl<M: Machine> Campaign<M> {
+    /// The plan of a case that [`written`] returned.
+    pub(super) fn plan_of_case(&self, text: &str) -> Plan<M::Request> {
+        let case: Case = serde_json::from_str(text).expect("a failure holds a valid case");
+        case.left_of(self.plan(case.seed))
+    }
+
     /// Runs the case in a file, once.
     pub(super) fn replay(&self, file: &str) -> Result<Summary, Box<Failure>> {
         let text = std::fs::read_to_string(file).unwrap_or_else(|error| panic!("SIM_CASE: {file}: {error}"));

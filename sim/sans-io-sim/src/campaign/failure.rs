@@ -1,95 +1,126 @@
-//! A failure, as people read it: why, the steps that led to it, and how to see it again.
+//! The report of a failure: the violated invariant, its cause, the relevant steps, and how to repeat them.
 
-use super::steps::Step;
+use super::inspect::{ClusterState, Recording, Transition};
+use super::steps::Analysis;
 use super::{case, drawing, steps};
-use crate::machine::Machine;
-use crate::machine::Outcome;
-use crate::machine::Plan;
-use crate::machine::{BuiltIn, Finding};
+use crate::machine::{BuiltIn, Finding, Machine, Outcome, Plan};
+use crate::time::Instant;
 use crate::timeline::Timeline;
 use crate::trace::TraceEvent;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
-/// What the events mean.
+/// The header of the list of events.
 const LEGEND: &str = "\
-# record: a line of the history        send [from, to, message]      arrive [to, from, message]
-# asked [node, request]                answer [node, request]        synced [node] file
-# link [node, peer, 1 up or 0 down]    start [node, life]            end [random numbers drawn]
+# send [from, to, message]    arrive [to, from, message]    asked [node, request]    answer [node, request]
+# start, down [node, boot epoch, random draws]              fault, fault end [fault] applied [node, index]
+# synced, sync failed, write failed [node] file             log [node]               end, wire [random draws]
 ";
-/// How many events are listed at most.
+/// The maximum length of the list of events.
 const EVENTS_MAX: usize = 100_000;
 
-/// A failing run.
+/// A failing run, after shrinking. `Display` prints its report.
 #[non_exhaustive]
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The seed. `None` if the failure is of the campaign, and not of a run.
+    /// The seed. `None` if the campaign as a whole fails, and no single run.
     pub seed: Option<u64>,
     /// The name of the violated invariant.
     pub invariant: &'static str,
     /// The same as `invariant`, except that built-in invariants have their names of release `0726505`.
     pub promise: &'static str,
-    /// Why, in a sentence.
+    /// The message of the check that failed.
     pub because: String,
-    /// What happened in the reduced run.
+    /// The system's side of the failure, in sentences: lost data, disk errors, crashes, changes of roles,
+    /// late messages and diverging replicas.
+    pub cause: Vec<String>,
+    /// The most relevant steps. They include every fault of the run.
     pub steps: Vec<String>,
-    /// How far the run was reduced.
+    /// The sizes of the run before and after shrinking.
     pub reduced: String,
-    /// The reduced run, as a page for a browser.
+    /// The run as a page for a browser.
     pub timeline: Timeline,
-    /// Every event of the reduced run, one a line.
+    /// Every event of the trace, one on each line.
     pub events: String,
-    /// The reduced run, for `SIM_CASE`.
-    case: String,
+    /// The plan of the run, for `SIM_CASE`.
+    pub(super) case: String,
+    /// The time at which the violation became visible.
+    pub(super) seen_at: Instant,
+    /// The second line of each step, which may be empty.
+    details: Vec<String>,
+    /// The number of events that `steps` leaves out.
+    hidden: usize,
+    recording: Recording,
 }
 
 impl Failure {
-    pub(super) fn general(promise: &'static str, because: &str) -> Self {
+    /// Every step of the run, with the fields of [`Machine::describe`] that it changed.
+    pub fn transitions(&self) -> &[Transition] {
+        &self.recording.transitions
+    }
+
+    /// The state of all nodes after the steps up to and including `at`. A time after the end of the run
+    /// gives the final state.
+    pub fn state_at(&self, at: Instant) -> ClusterState {
+        self.recording.state_at(at)
+    }
+
+    /// A failure that has no run.
+    pub(super) fn general(invariant: &'static str, because: &str) -> Self {
         Failure {
             seed: None,
-            invariant: promise,
-            promise,
+            invariant,
+            promise: invariant,
             because: because.to_owned(),
+            cause: Vec::new(),
             steps: Vec::new(),
             reduced: String::new(),
             timeline: Timeline::default(),
             events: String::new(),
             case: String::new(),
+            seen_at: Instant::ZERO,
+            details: Vec::new(),
+            hidden: 0,
+            recording: Recording::default(),
         }
     }
 
     pub(super) fn new<M: Machine>(
         seed: u64,
-        Finding { invariant, violation: because }: Finding,
+        Finding { invariant, violation }: Finding,
         nodes: usize,
         plan: &Plan<M::Request>,
         outcome: &Outcome<M>,
         reduced: String,
     ) -> Self {
-        let promise = released_name(invariant);
-        let steps = steps::of(outcome, &because);
+        let run = Analysis::new(outcome, &violation, &plan.faults);
+        let (steps, hidden) = steps::of(&run);
         let timeline = Timeline {
-            title: format!("seed {seed}, made small"),
-            replay: again("SIM_SEED", &seed.to_string()),
+            title: format!("seed {seed}, shrunk"),
+            replay: command("SIM_SEED", &seed.to_string()),
             reduced: (!reduced.is_empty()).then(|| reduced.clone()),
-            ..drawing::timeline(nodes, outcome, &steps, format!("broken: {promise}"), &because)
+            ..drawing::timeline(nodes, outcome, &steps, format!("violated: {invariant}"), &violation)
         };
         Failure {
             seed: Some(seed),
             invariant,
-            promise,
-            because: because.message,
+            promise: released_name(invariant),
+            because: violation.message.clone(),
+            cause: steps::cause(&run),
             steps: steps.iter().map(ToString::to_string).collect(),
             reduced,
             timeline,
-            events: listed(&outcome.trace),
+            events: list_events(&outcome.trace),
             case: case::written(seed, plan),
+            seen_at: run.seen_at,
+            details: steps.into_iter().map(|step| step.detail).collect(),
+            hidden,
+            recording: Recording::new(&run, nodes),
         }
     }
 
-    /// The account, with the files that show more.
-    pub(super) fn filed(&self) -> String {
+    /// Writes the timeline, the events and the case to files, and returns the report with their paths.
+    pub(super) fn with_files(&self) -> String {
         let mut text = self.to_string();
         let Some(seed) = self.seed else { return text };
         let (folder, page) = (folder(), self.timeline.page());
@@ -98,19 +129,19 @@ impl Failure {
             ("all events:", "txt", &self.events),
             ("run once:  ", "case", &self.case),
         ];
-        for (name, kind, content) in files {
-            let file = folder.join(format!("{}-{seed}.{kind}", name_of_the_test()));
+        for (name, extension, content) in files {
+            let file = folder.join(format!("{}-{seed}.{extension}", name_of_the_test()));
             let written = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(&file, content));
             let file = file.display().to_string();
-            let told = match written {
-                Ok(()) if kind == "case" => again("SIM_CASE", &file),
+            let line = match written {
+                Ok(()) if extension == "case" => command("SIM_CASE", &file),
                 Ok(()) => file,
-                Err(error) => format!("{file} can't be written: {error}"),
+                Err(error) => format!("cannot write {file}: {error}"),
             };
             // Writing to a string cannot fail.
-            let _ = writeln!(text, "{name} {told}");
+            let _ = writeln!(text, "{name} {line}");
         }
-        text
+        text + "inspect:    add SIM_STEP=1 (every step), SIM_AT=1.25s (state at a time) or SIM_WHY=1 (decisive moment)\n"
     }
 }
 
@@ -127,23 +158,22 @@ fn released_name(invariant: &'static str) -> &'static str {
     renamed.into_iter().find(|(name, _)| *name == invariant).map_or(invariant, |(_, released)| released)
 }
 
-/// All events in the order of time, with an explanation.
-fn listed(events: &[TraceEvent]) -> String {
+/// All events in the order of time, after a legend.
+fn list_events(events: &[TraceEvent]) -> String {
     let mut events: Vec<&TraceEvent> = events.iter().collect();
     events.sort_by_key(|event| event.at);
-    let lines = events.into_iter().take(EVENTS_MAX).map(|event| told(event) + "\n");
+    let lines = events.into_iter().take(EVENTS_MAX).map(|event| format_event(event) + "\n");
     [LEGEND.to_owned()].into_iter().chain(lines).collect()
 }
 
-/// An event, in a line.
-pub(super) fn told(event: &TraceEvent) -> String {
+/// One event of the trace, on one line.
+pub(super) fn format_event(event: &TraceEvent) -> String {
     let TraceEvent { at, kind, numbers, bytes, .. } = event;
     format!("{:.6} s {kind} {numbers:?} {}", at.as_nanos() as f64 / 1e9, String::from_utf8_lossy(bytes))
 }
 
-/// The command that runs this campaign again, with a variable. A test's thread has the name of the
-/// test.
-fn again(variable: &str, value: &str) -> String {
+/// The command that repeats this campaign with an environment variable. A test's thread has the test's name.
+fn command(variable: &str, value: &str) -> String {
     match std::thread::current().name() {
         None | Some("main") => format!("the same command, with {variable}={value} before it"),
         Some(test) => format!("{variable}={value} cargo test {test}"),
@@ -160,7 +190,7 @@ pub(super) fn name_of_the_test() -> String {
     }
 }
 
-/// The folder for the files of failures: beside what cargo has built.
+/// The folder for the files of failures: `target/sim`, or `sim` in the temporary folder.
 fn folder() -> PathBuf {
     // target/debug/deps/name-0123456789abcdef
     let program = std::env::current_exe().unwrap_or_default();
@@ -170,22 +200,34 @@ fn folder() -> PathBuf {
     target.map_or_else(std::env::temp_dir, PathBuf::from).join("sim")
 }
 
-impl fmt::Display for Step {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:>8.3} s  {}", self.at.as_nanos() as f64 / 1e9, self.text)
-    }
-}
-
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Failure { seed, promise, because, steps, reduced, timeline, .. } = self;
-        writeln!(f, "broken: {promise}")?;
-        writeln!(f, "because {because}")?;
-        let Some(seed) = seed else { return Ok(()) };
-        steps.iter().zip(1..).try_for_each(|(step, number)| writeln!(f, "{number:>3}. {step}"))?;
-        if !reduced.is_empty() {
-            writeln!(f, "\nseed {seed}, made small: {reduced}")?;
+        writeln!(f, "violated: {}", self.invariant)?;
+        writeln!(f, "because {}", self.because)?;
+        let Some(seed) = self.seed else { return Ok(()) };
+        if !self.cause.is_empty() {
+            writeln!(f, "\ncause:")?;
+            self.cause.iter().try_for_each(|sentence| writeln!(f, "  - {sentence}"))?;
         }
-        writeln!(f, "replay:     {}", timeline.replay)
+        match self.hidden {
+            0 => writeln!(f, "\nsteps:")?,
+            hidden => writeln!(f, "\nsteps ({hidden} less relevant events omitted):")?,
+        }
+        for (index, step) in self.steps.iter().enumerate() {
+            writeln!(f, "{:>3}. {step}", index + 1)?;
+            if let Some(detail) = self.details.get(index).filter(|detail| !detail.is_empty()) {
+                writeln!(f, "{:18}{detail}", "")?;
+            }
+        }
+        let states = self.state_at(self.seen_at).summary();
+        if !states.is_empty() {
+            writeln!(f, "\nstate at the violation (without fields that are equal on all nodes):")?;
+            states.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
+        }
+        writeln!(f)?;
+        if !self.reduced.is_empty() {
+            writeln!(f, "seed {seed}, shrunk: {}", self.reduced)?;
+        }
+        writeln!(f, "replay:     {}", self.timeline.replay)
     }
 }

@@ -6,12 +6,14 @@ mod drawing;
 mod failure;
 mod fault_class;
 mod generate;
+mod inspect;
 mod reduce;
 mod steps;
 mod summary;
 
 pub use failure::Failure;
 pub use fault_class::FaultClass;
+pub use inspect::{ClusterState, NodeState, Transition, Why};
 pub use summary::Summary;
 
 use crate::fault::{Fault, Trigger};
@@ -211,14 +213,19 @@ impl<M: Machine> Campaign<M> {
     /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the small case in a file that a failure
     /// has left.
     ///
+    /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
+    /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and
+    /// `SIM_WHY=1` the [decisive moment](Campaign::why).
+    ///
     /// # Panics
-    /// With an account of the first failure, made as small as possible.
+    /// After printing the report of the first failure.
     #[expect(clippy::disallowed_methods, reason = "a campaign is begun by people, in their shell")]
     pub fn run(&self, seeds: u64) -> Summary {
         let number = |name: &str| {
             let text = std::env::var(name).ok()?;
             Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number, and is '{text}'")))
         };
+        let inspection = inspect::Inspection::from_env();
         let result = match (std::env::var("SIM_CASE"), number("SIM_SEED")) {
             (Ok(file), _) => self.replay(&file),
             (Err(_), Some(seed)) => self.run_all(seed, 1),
@@ -230,7 +237,7 @@ impl<M: Machine> Campaign<M> {
                 summary
             }
             Err(failure) => {
-                eprintln!("{}", failure.filed());
+                eprintln!("{}", self.report(&failure, inspection));
                 panic!("broken: {}", failure.promise);
             }
         }
@@ -260,7 +267,10 @@ impl<M: Machine> Campaign<M> {
             for (place, run) in runs {
                 match run {
                     Some(run) => summary.add(&run),
-                    None => return Err(Box::new(self.explain(first.wrapping_add(places[place]), jobs))),
+                    None => {
+                        let seed = first.wrapping_add(places[place]);
+                        return Err(Box::new(self.explain(seed, self.plan(seed), jobs)));
+                    }
                 }
             }
         }

@@ -80,7 +80,7 @@ impl Disk {
             return Err(cut);
         }
         if state.writes_fail {
-            return Err(error("write_at", name, DiskErrorKind::Other, "input/output error"));
+            return Err(state.io_error(Operation::Write, "write_at", name));
         }
         state.counters.writes += 1;
         state.counters.written_bytes += data.len() as u64;
@@ -96,7 +96,7 @@ impl Disk {
         let state = &mut *self.state.borrow_mut();
         state.change(Operation::Write, "truncate", name)?;
         if state.writes_fail {
-            return Err(error("truncate", name, DiskErrorKind::Other, "input/output error"));
+            return Err(state.io_error(Operation::Write, "truncate", name));
         }
         let growth = len.saturating_sub(state.file("truncate", name)?.len() as u64);
         state.reserve("truncate", name, growth)?;
@@ -167,7 +167,7 @@ impl Disk {
         state.change(Operation::Sync, "sync_dir", ".")?;
         state.counters.dir_syncs += 1;
         if state.syncs_fail {
-            return Err(error("sync_dir", ".", DiskErrorKind::Other, "input/output error"));
+            return Err(state.io_error(Operation::Sync, "sync_dir", "."));
         }
         if !state.names.is_synced() {
             for nameless in state.names.sync() {

@@ -64,6 +64,7 @@ impl Disk {
             just_cut: false,
             counters: DiskCounters::default(),
             synced: None,
+            failures: Vec::new(),
             losses: Vec::new(),
             observer: None,
         };
@@ -183,6 +184,11 @@ impl Disk {
     /// The files that were synced since the last call.
     pub(crate) fn take_synced(&self) -> Vec<String> {
         self.state.borrow_mut().synced.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Takes the calls that a fault has made fail. They are recorded from the first [`Disk::take_synced`] on.
+    pub(crate) fn take_failures(&self) -> Vec<(Operation, String)> {
+        std::mem::take(&mut self.state.borrow_mut().failures)
     }
 
     /// Takes the changes that the latest power loss undid.

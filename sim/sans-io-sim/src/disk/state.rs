@@ -62,6 +62,8 @@ pub(super) struct State {
     pub(super) counters: DiskCounters,
     /// The files that were synced since somebody asked, if anybody does.
     pub(super) synced: Option<Vec<String>>,
+    /// The calls that a fault made fail, with their files. They are recorded together with `synced`.
+    pub(super) failures: Vec<(Operation, String)>,
     /// The changes that the latest power loss undid.
     pub(super) losses: Vec<DataLoss>,
     pub(super) observer: Option<Observer>,
@@ -130,7 +132,7 @@ impl State {
         let Some(file) = self.files.get_mut(&id) else { return Ok(()) };
         if self.syncs_fail {
             file.sync_failing(&mut self.rng);
-            return Err(error("sync", name, DiskErrorKind::Other, "input/output error"));
+            return Err(self.io_error(Operation::Sync, "sync", name));
         }
         flush(file);
         if let Some(synced) = self.synced.as_mut().filter(|synced| !synced.iter().any(|known| known == name))
@@ -140,9 +142,22 @@ impl State {
         Ok(())
     }
 
-    pub(super) fn reserve(&self, call: &'static str, name: &str, growth: u64) -> Result<(), DiskError> {
+    /// The error of a call on a failing disk.
+    pub(super) fn io_error(&mut self, operation: Operation, call: &'static str, name: &str) -> DiskError {
+        self.record_failure(operation, name);
+        error(call, name, DiskErrorKind::Other, "input/output error")
+    }
+
+    fn record_failure(&mut self, operation: Operation, name: &str) {
+        if self.synced.is_some() {
+            self.failures.push((operation, name.to_owned()));
+        }
+    }
+
+    pub(super) fn reserve(&mut self, call: &'static str, name: &str, growth: u64) -> Result<(), DiskError> {
         match self.capacity_bytes {
             Some(capacity) if growth > 0 && self.used_bytes() + growth > capacity => {
+                self.record_failure(Operation::Write, name);
                 Err(error(call, name, DiskErrorKind::Full, "no space left on device"))
             }
             _ => Ok(()),

@@ -3,6 +3,7 @@
 use super::api::{Client, Input, Machine, RequestId};
 use super::clients::Clients;
 use super::history::{Event, History};
+use super::invocation::Invocation;
 use super::io::{Marks, Output};
 use super::monitor::{BuiltIn, Cluster, Finding, Liveness, Monitor, StateInvariant};
 use super::plan::Plan;
@@ -58,7 +59,9 @@ pub(crate) struct Outcome<M: Machine> {
     pub(crate) trace: Vec<TraceEvent>,
     /// Empty without [`RunOptions::explain`].
     pub(crate) states: Vec<StateChange>,
-    /// Empty without [`RunOptions::keep_points`].
+    /// Empty without [`RunOptions::explain`].
+    pub(crate) invocations: Vec<Invocation>,
+    /// Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
     pub(crate) points: Vec<(Instant, Point)>,
     /// How often each marker was reached. A `sometimes` condition that was always false has the count 0.
     pub(crate) markers: BTreeMap<&'static str, u64>,
@@ -90,7 +93,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
         end_at: plan.heal_at + deadline,
         reseed: options.reseed,
         keep_trace: options.explain,
-        keep_points: options.keep_points,
+        keep_points: options.keep_points || options.explain,
         ..WorldConfig::new(plan.seed, setup.nodes)
     });
     let mut driver = Driver {
@@ -105,6 +108,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
         outputs: Vec::new(),
         messages_sent: 0,
         states: options.explain.then(Vec::new),
+        invocations: options.explain.then(Vec::new),
         finding: None,
     };
     let ending = world.run(&mut driver);
@@ -125,6 +129,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
         hash: run.hash,
         trace: run.trace.unwrap_or_default(),
         states,
+        invocations: driver.invocations.unwrap_or_default(),
         points: run.points,
         markers: driver.marks.hits,
         events,
@@ -148,6 +153,7 @@ pub(super) struct Driver<'a, M: Machine> {
     pub(super) outputs: Vec<Output<M>>,
     pub(super) messages_sent: u64,
     pub(super) states: Option<Vec<StateChange>>,
+    pub(super) invocations: Option<Vec<Invocation>>,
     pub(super) finding: Option<Finding>,
 }
 
@@ -269,18 +275,18 @@ impl<M: Machine> System for Driver<'_, M> {
         event: PeerEvent<Self::Message>,
     ) {
         let ends = [node.0 as u64, peer.0 as u64];
-        let input = match event {
+        let work = match event {
             PeerEvent::Message(Envelope { number, label, message, .. }) => {
                 world.context.trace("arrive", &[ends[0], ends[1], number], b"");
                 if let Some(label) = label {
                     self.probe.reach(Point::new(PointKind::Receive, label, node).with_peer(peer));
                 }
-                Input::Message(peer, message)
+                Work::Message(number, peer, message)
             }
-            PeerEvent::Up => Input::LinkUp(peer),
-            PeerEvent::Down => Input::LinkDown(peer),
+            PeerEvent::Up => Input::LinkUp(peer).into(),
+            PeerEvent::Down => Input::LinkDown(peer).into(),
         };
-        self.enqueue(world, node, input.into());
+        self.enqueue(world, node, work);
     }
 
     fn on_healed(&mut self, world: &mut World<Self>) {

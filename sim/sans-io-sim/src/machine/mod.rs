@@ -4,6 +4,7 @@ mod api;
 mod clients;
 mod driver;
 mod history;
+mod invocation;
 mod io;
 mod monitor;
 mod plan;
@@ -17,5 +18,6 @@ pub use monitor::Cluster;
 pub use violation::Violation;
 
 pub(crate) use driver::{Outcome, RunOptions, Setup, run};
+pub(crate) use invocation::{Fields, Stimulus};
 pub(crate) use monitor::{BuiltIn, Finding, Liveness, StateInvariant};
 pub(crate) use plan::{Plan, PlannedRequest, When};

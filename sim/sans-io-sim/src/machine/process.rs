@@ -3,10 +3,11 @@
 use super::api::{Halt, Input, Machine, SyncId};
 use super::driver::{Driver, DriverEvent, Envelope, StateChange};
 use super::history::Event;
+use super::invocation::{Fields, Invocation, Stimulus};
 use super::io::{Action, Io, Output, Timers, count_syncs};
 use super::monitor::BuiltIn;
 use super::violation::Violation;
-use crate::disk::{DiskError, PendingSync};
+use crate::disk::{DiskError, Operation, PendingSync};
 use crate::fault::{Point, PointKind};
 use crate::host::Node;
 use crate::panics;
@@ -14,6 +15,7 @@ use crate::rng::Span;
 use crate::time::{Duration, Instant};
 use crate::world::{Exit, Network, World};
 use std::collections::{BTreeSet, VecDeque};
+use std::sync::Arc;
 
 /// The duration of a sync without faults, in microseconds.
 const SYNC_US: Span = Span { min: 500, max: 3_000 };
@@ -34,12 +36,32 @@ pub(super) struct Process<M: Machine> {
     /// The asynchronous syncs in progress, in the order of their completion.
     syncs: VecDeque<(Instant, SyncId, Result<PendingSync, DiskError>)>,
     role: &'static str,
+    /// The latest result of [`Machine::describe`], in a run that is explained.
+    fields: Option<Arc<Fields>>,
 }
 
 pub(super) enum Work<M: Machine> {
+    /// Any input but a message.
     Input(Input<M>),
+    /// A message with its number in the trace.
+    Message(u64, Node, M::Message),
     SyncDone(SyncId, Result<(), DiskError>),
     Shutdown,
+}
+
+impl<M: Machine> Work<M> {
+    fn stimulus(&self) -> Stimulus {
+        match self {
+            Work::Input(Input::Request(id, _)) => Stimulus::Request(*id),
+            Work::Input(Input::LinkUp(peer)) => Stimulus::LinkUp(*peer),
+            Work::Input(Input::LinkDown(peer)) => Stimulus::LinkDown(*peer),
+            Work::Input(Input::Wake) => Stimulus::Timer,
+            Work::Input(Input::Message(..)) => unreachable!("a message is queued with its number"),
+            Work::Message(number, ..) => Stimulus::Message(*number),
+            Work::SyncDone(..) => Stimulus::SyncDone,
+            Work::Shutdown => Stimulus::Shutdown,
+        }
+    }
 }
 
 impl<M: Machine> From<Input<M>> for Work<M> {
@@ -60,6 +82,7 @@ impl<M: Machine> Default for Process<M> {
             outbox: VecDeque::new(),
             syncs: VecDeque::new(),
             role: "",
+            fields: None,
         }
     }
 }
@@ -79,7 +102,7 @@ impl<M: Machine> Process<M> {
 
 impl<M: Machine> Driver<'_, M> {
     pub(super) fn open(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
-        self.machines[node.0] = Some(self.call(world, node, M::open)?);
+        self.machines[node.0] = Some(self.call(world, node, Stimulus::Open, M::open)?);
         Ok(())
     }
 
@@ -115,7 +138,8 @@ impl<M: Machine> Driver<'_, M> {
                 _ => {}
             }
             let Some(mut machine) = self.machines[node.0].take() else { break };
-            let result = self.call(world, node, |io| match work {
+            let result = self.call(world, node, work.stimulus(), |io| match work {
+                Work::Message(_, from, message) => machine.handle(Input::Message(from, message), io),
                 Work::Input(input) => machine.handle(input, io),
                 Work::SyncDone(id, result) => machine.sync_done(id, result, io),
                 Work::Shutdown => machine.shutdown(io),
@@ -147,12 +171,13 @@ impl<M: Machine> Driver<'_, M> {
             world.probe().reach(Point::new(PointKind::Role, role, node));
         }
         world.probe().delay_triggered(busy);
-        if let Some(states) = &mut self.states {
+        if let (Some(states), Some([.., invocation])) = (&mut self.states, self.invocations.as_deref_mut()) {
             let fields = machine.describe();
-            let previous = states.iter().rev().find(|change| change.node == node);
-            if previous.is_none_or(|previous| previous.fields.as_ref() != Some(&fields)) {
+            if process.fields.as_deref() != Some(&fields) {
+                process.fields = Some(Arc::new(fields.clone()));
                 states.push(StateChange { at: world.now(), node, fields: Some(fields) });
             }
+            invocation.state = process.fields.clone().map(|fields| (role, fields));
         }
         self.release_outputs(world, node);
         self.schedule_wake(world, node);
@@ -206,9 +231,15 @@ impl<M: Machine> Driver<'_, M> {
         &mut self,
         world: &mut World<Self>,
         node: Node,
+        stimulus: Stimulus,
         code: impl FnOnce(&mut Io<'_, M>) -> Result<T, Halt>,
     ) -> Result<T, Exit> {
         let (now, version) = (world.now(), world.version(node));
+        if let Some(invocations) = &mut self.invocations {
+            let (trace_len, history_len) =
+                (world.context.trace_len() as usize, world.context.history().len());
+            invocations.push(Invocation { at: now, node, stimulus, trace_len, history_len, state: None });
+        }
         let (host, process) = (world.host_mut(node).0, &mut self.processes[node.0]);
         let mut io = Io {
             node,
@@ -304,9 +335,13 @@ fn crashed() -> Exit {
     Exit::Error("the host crashed".to_owned())
 }
 
-/// Traces the files that the node has synced, for the time at which the syncs end.
+/// Traces the node's completed syncs and its failed disk calls, for the time at which the syncs end.
 fn trace_syncs<M: Machine>(world: &mut World<Driver<'_, M>>, node: Node, busy: Duration) {
     for file in world.host(node).disk.take_synced() {
         world.context.trace_at(world.now() + busy, "synced", &[node.0 as u64], file.as_bytes());
+    }
+    for (operation, file) in world.host(node).disk.take_failures() {
+        let kind = if operation == Operation::Sync { "sync failed" } else { "write failed" };
+        world.context.trace_at(world.now() + busy, kind, &[node.0 as u64], file.as_bytes());
     }
 }

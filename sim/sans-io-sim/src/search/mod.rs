@@ -1,7 +1,9 @@
-//! Searches for failing runs and minimizes them, for any kind of system.
+//! Searches for failing runs, minimizes them and finds their decisive moments, for any kind of system.
 
 mod parallel;
 mod shrink;
+mod why;
 
 pub use parallel::in_order;
 pub use shrink::{Budget, Reducer, Tried};
+pub use why::{Chance, decisive_window, failure_chances};

@@ -173,7 +173,7 @@ impl<E, R> Context<E, R> {
         self.trace.event(at, kind, numbers, bytes);
     }
 
-    pub(super) fn trace_len(&self) -> u64 {
+    pub(crate) fn trace_len(&self) -> u64 {
         self.trace.count()
     }
 

@@ -1,0 +1,63 @@
+//! The moment that decided the failure of a machine.
+
+use super::transitions::Transition;
+use crate::campaign::steps::format::seconds;
+use crate::search::{Chance, decisive_window};
+use std::fmt;
+
+/// The length of the bar for a certain failure.
+const BAR_MAX: usize = 40;
+/// The number of steps that `Display` prints.
+const STEPS_MAX: usize = 12;
+
+/// The result of [`Campaign::why`](crate::Campaign::why). `Display` prints a chart and the decisive steps.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Why {
+    /// How often the run still fails with other random numbers from each moment on.
+    pub chances: Vec<Chance>,
+    /// The steps in the [window](decisive_window) in which that chance jumps. Empty if it does not jump.
+    pub decisive_steps: Vec<Transition>,
+}
+
+impl Why {
+    pub(in crate::campaign) fn new(chances: Vec<Chance>, steps: &[Transition]) -> Self {
+        let decisive_steps = decisive_window(&chances).map_or_else(Vec::new, |(before, after)| {
+            // A random draw that is no step itself, such as a latency, shows in the step that follows.
+            let [from, until] =
+                [before, after].map(|chance| steps.partition_point(|step| step.at < chance.from));
+            steps[from..until.max(from + 1).min(steps.len())].to_vec()
+        });
+        Why { chances, decisive_steps }
+    }
+}
+
+impl fmt::Display for Why {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "reseeded at  still fails")?;
+        for Chance { from, failed, runs } in &self.chances {
+            let line = format!(
+                "{:>11}  {:>3} % {}",
+                seconds(*from),
+                failed * 100 / runs,
+                "█".repeat(failed * BAR_MAX / runs)
+            );
+            writeln!(f, "{}", line.trim_end())?;
+        }
+        let Some((before, after)) = decisive_window(&self.chances) else {
+            let is_likely = self.chances.first().is_some_and(|first| 2 * first.failed > first.runs);
+            let reason = if is_likely {
+                "the faults and requests cause it with most timings"
+            } else {
+                "its chance rises gradually"
+            };
+            return writeln!(f, "No single moment decides the failure: {reason}.");
+        };
+        writeln!(f, "The failure is decided between {} and {}:", seconds(before.from), seconds(after.from))?;
+        self.decisive_steps.iter().take(STEPS_MAX).try_for_each(|step| writeln!(f, "{step}"))?;
+        match self.decisive_steps.len().saturating_sub(STEPS_MAX) {
+            0 => Ok(()),
+            more => writeln!(f, "and {more} more; SIM_STEP=1 prints all steps"),
+        }
+    }
+}

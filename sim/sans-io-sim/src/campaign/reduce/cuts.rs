@@ -1,0 +1,155 @@
+//! The changes that make a plan smaller or simpler.
+
+use crate::campaign::steps::fired;
+use crate::fault::{Fault, FaultId, Point, PointTrigger, ScheduledFault, Trigger};
+use crate::machine::{Event, Machine, Outcome, Plan, RequestId, When};
+use crate::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// A triggered fault becomes a timed one at the next multiple of this time. If the failure survives that
+/// shift, it does not depend on the exact point.
+const TIME_GRID_NANOS: u64 = 5_000_000;
+
+/// The start and the absolute node numbers of each fault that started in a run.
+pub(super) type Started = BTreeMap<FaultId, (Instant, Fault)>;
+
+pub(super) fn started<M: Machine>(outcome: &Outcome<M>) -> Started {
+    let started = outcome.history.records.iter().filter_map(|record| match &record.what {
+        Event::FaultBegan { id, fault } => Some((*id, (record.at, fault.clone()))),
+        _ => None,
+    });
+    started.collect()
+}
+
+/// Removes the requests and faults that did not happen, and gives each request the time at which it was
+/// made. Removing a request then does not move the later ones.
+pub(super) fn as_performed<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) -> Plan<M::Request> {
+    let mut plan = plan.clone();
+    let asked: BTreeMap<RequestId, Instant> =
+        outcome.history.operations().iter().map(|operation| (operation.id, operation.asked_at)).collect();
+    plan.requests
+        .retain_mut(|request| asked.get(&request.id).map(|at| request.when = When::At(*at)).is_some());
+    let started = started(outcome);
+    // A join or an upgrade affects its node before it starts.
+    plan.faults.retain(|it| {
+        started.contains_key(&it.id) || matches!(it.fault, Fault::Join(_) | Fault::Upgrade { .. })
+    });
+    plan
+}
+
+/// Ties each trigger to the occurrence of its point that fired. Removing earlier faults and requests then
+/// does not move the fault to another node or to a much later time.
+pub(super) fn pinned<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) -> Plan<M::Request> {
+    let (mut plan, started) = (plan.clone(), started(outcome));
+    for scheduled in &mut plan.faults {
+        if let Trigger::On(trigger) = &mut scheduled.trigger
+            && let Some(index) = fired(trigger, &outcome.points)
+            && let Some((_, fault)) = started.get(&scheduled.id)
+        {
+            (*trigger, scheduled.fault) =
+                (pin(&outcome.points[..=index]).delay(trigger.delay), fault.clone());
+        }
+    }
+    plan
+}
+
+/// A trigger that fires at the last of `points`. It becomes active halfway between that point and the
+/// previous similar one, so it tolerates the largest shift in either direction.
+fn pin(points: &[(Instant, Point)]) -> PointTrigger {
+    let ((at, point), earlier) = points.split_last().expect("the trigger fired at a point");
+    let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
+    let similar = earlier.iter().filter(|(at, point)| trigger.matches(*at, point)).map(|(at, _)| *at);
+    let previous = similar.clone().rfind(|other| other < at);
+    let not_before = previous.map_or(0, |previous| (previous.as_nanos() + at.as_nanos()).div_ceil(2));
+    let skip = similar.filter(|other| other == at).count();
+    trigger.not_before(Instant::from_nanos(not_before)).skip(skip as u32)
+}
+
+/// The earliest time at which a fault can start.
+fn earliest(scheduled: &mut ScheduledFault) -> &mut Instant {
+    match &mut scheduled.trigger {
+        Trigger::At(at) => at,
+        Trigger::On(trigger) => &mut trigger.not_before,
+    }
+}
+
+/// Moves the heal to `heal_at`, if that is earlier.
+pub(super) fn healed_at<R: Clone>(plan: &Plan<R>, heal_at: Instant) -> Option<Plan<R>> {
+    let mut rest = Plan { heal_at, ..plan.clone() };
+    rest.faults.retain_mut(|scheduled| *earliest(scheduled) < heal_at);
+    (Instant::from_millis(1) < heal_at && heal_at < plan.heal_at).then_some(rest)
+}
+
+/// Applies `map` to all times of a plan.
+pub(super) fn retimed<R: Clone>(plan: &Plan<R>, map: impl Fn(u64) -> u64) -> Option<Plan<R>> {
+    let map = |at: Instant| Instant::from_nanos(map(at.as_nanos()));
+    let mut rest = Plan { heal_at: map(plan.heal_at), ..plan.clone() };
+    for scheduled in &mut rest.faults {
+        let start = *earliest(scheduled);
+        scheduled.duration = map(start + scheduled.duration).saturating_since(map(start));
+        *earliest(scheduled) = map(start);
+    }
+    for request in &mut rest.requests {
+        if let When::At(at) = &mut request.when {
+            *at = map(*at);
+        }
+    }
+    (Instant::from_millis(1) < rest.heal_at && rest.heal_at < plan.heal_at).then_some(rest)
+}
+
+/// Milder kinds of a fault, the mildest first.
+pub(super) fn milder(scheduled: &ScheduledFault) -> Vec<ScheduledFault> {
+    let faults = match scheduled.fault {
+        Fault::PowerLoss(node) | Fault::Wipe(node) | Fault::BitRot { node, .. } => vec![Fault::Kill(node)],
+        Fault::CrashAtDiskOp { node, power: false, .. } => vec![Fault::Kill(node)],
+        Fault::CrashAtDiskOp { node, ops, power: true } => {
+            vec![Fault::Kill(node), Fault::PowerLoss(node), Fault::CrashAtDiskOp { node, ops, power: false }]
+        }
+        Fault::CrashInRecovery { node, ops, times } => {
+            let once = (times > 1).then_some(Fault::CrashInRecovery { node, ops, times: 1 });
+            [Fault::Kill(node), Fault::PowerLoss(node)].into_iter().chain(once).collect()
+        }
+        Fault::Flap { a, b, .. } => vec![Fault::Reset(a, b)],
+        Fault::Partition(_) | Fault::Bridge { .. } | Fault::Ring(_) => {
+            scheduled.fault.nodes().into_iter().map(Fault::Isolate).collect()
+        }
+        _ => Vec::new(),
+    };
+    faults.into_iter().map(|fault| ScheduledFault { fault, ..scheduled.clone() }).collect()
+}
+
+/// Shorter versions of a fault, the shortest first.
+pub(super) fn shorter(scheduled: &ScheduledFault) -> Vec<ScheduledFault> {
+    let durations = [Duration::from_millis(1), scheduled.duration / 8, scheduled.duration / 2];
+    let durations =
+        durations.into_iter().filter(|it| Duration::from_millis(1) <= *it && *it < scheduled.duration);
+    durations.map(|duration| ScheduledFault { duration, ..scheduled.clone() }).collect()
+}
+
+/// A timed version of a triggered fault.
+pub(super) fn timed(scheduled: &ScheduledFault, started: &Started) -> Option<ScheduledFault> {
+    let (at, fault) = started.get(&scheduled.id).filter(|_| matches!(scheduled.trigger, Trigger::On(_)))?;
+    let at = Instant::from_nanos((at.as_nanos() + 1).next_multiple_of(TIME_GRID_NANOS));
+    Some(ScheduledFault::new(scheduled.id, at, scheduled.duration, fault.clone()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, Point, fired, pin};
+    use crate::fault::PointKind;
+    use crate::host::Node;
+
+    fn syncs(times: &[(u64, usize)]) -> Vec<(Instant, Point)> {
+        let sync = |node| Point::new(PointKind::DiskSync, "log", Node(node));
+        times.iter().map(|(millis, node)| (Instant::from_millis(*millis), sync(*node))).collect()
+    }
+
+    #[test]
+    fn a_pinned_trigger_survives_the_removal_and_the_shift_of_other_points() {
+        let points = syncs(&[(10, 1), (20, 1), (29, 0), (30, 1), (30, 1)]);
+        let trigger = pin(&points);
+        assert_eq!(fired(&trigger, &points), Some(4));
+        assert_eq!(fired(&trigger, &syncs(&[(27, 1), (27, 1), (40, 1)])), Some(1));
+        assert_eq!(fired(&trigger, &syncs(&[(24, 1), (31, 0), (33, 1), (33, 1)])), Some(3));
+    }
+}

@@ -1,0 +1,102 @@
+//! Turns a failing plan into a [`Failure`]: checks that its run is deterministic, shrinks it, and explains it.
+
+mod cuts;
+mod shrinker;
+
+use super::failure::format_event;
+use super::inspect::{Inspection, Why};
+use super::steps::format::counted;
+use super::{Campaign, Failure};
+use crate::machine::{self, Finding, Machine, Outcome, Plan, RunOptions};
+use crate::search::failure_chances;
+use shrinker::Size;
+
+/// The number of repetitions that check a failing run for nondeterminism.
+const REPETITIONS: usize = 4;
+const DETERMINISM: &str = "the same seed gives the same run";
+const NONDETERMINISM: &str =
+    "the machine uses a clock, threads, randomness of its own, or the order of a HashMap";
+
+/// The resolution of [`Campaign::why`]: the intervals of each pass, and the runs for each moment.
+const WHY_INTERVALS: u64 = 12;
+const WHY_RUNS: usize = 20;
+
+impl<M: Machine> Campaign<M> {
+    /// Finds the moment that decided a failure of this campaign, by repeating its shrunk run about 500
+    /// times with other random numbers from different moments on. `SIM_WHY=1` makes [`Campaign::run`]
+    /// print the result.
+    ///
+    /// Returns `None` if the failure has no run, or if that run does not fail in this campaign.
+    pub fn why(&self, failure: &Failure) -> Option<Why> {
+        let plan = self.plan_of_case(failure.seed.map(|_| &failure.case)?);
+        let fails = |reseed| {
+            let outcome = machine::run(&self.setup, &plan, RunOptions { reseed, ..RunOptions::default() });
+            self.violates(&outcome, failure.invariant)
+        };
+        let jobs = std::thread::available_parallelism().map_or(1, usize::from);
+        let fails_after = |at, seed| fails(Some((at, seed)));
+        let chances = fails(None)
+            .then(|| failure_chances(failure.seen_at, WHY_INTERVALS, WHY_RUNS, jobs, fails_after, &|| {}))?;
+        Some(Why::new(chances, failure.transitions()))
+    }
+
+    /// The report of a failure with its files, followed by the details that `inspection` asks for.
+    pub(super) fn report(&self, failure: &Failure, inspection: Inspection) -> String {
+        let mut sections = vec![failure.with_files()];
+        if failure.seed.is_some() {
+            let steps = || failure.transitions().iter().map(|step| format!("{step}\n")).collect::<String>();
+            sections.extend(inspection.step.then(|| format!("all steps:\n{}", steps())));
+            sections.extend(inspection.at.map(|at| failure.state_at(at).to_string()));
+            sections.extend(inspection.why.then(|| self.why(failure)).flatten().map(|why| why.to_string()));
+        }
+        sections.join("\n")
+    }
+
+    /// Shrinks and explains the failing `plan` of `seed`.
+    pub(super) fn explain(&self, seed: u64, plan: Plan<M::Request>, jobs: usize) -> Failure {
+        if let Some(failure) = self.differs(seed, &plan) {
+            return failure;
+        }
+        let outcome = self.perform(&plan, false);
+        let Some(Finding { invariant, .. }) = self.judge(&outcome) else { return flaky(seed) };
+        let before = Size::of(&plan);
+        let perform = |plan: &Plan<M::Request>, keep_points| {
+            machine::run(&self.setup, plan, RunOptions { keep_points, ..RunOptions::default() })
+        };
+        let fails = |outcome: &Outcome<M>| self.violates(outcome, invariant);
+        let (plan, runs) = shrinker::shrink(plan, outcome.events, jobs, &perform, &fails);
+        let Size { faults, requests } = Size::of(&plan);
+        let (faults_before, requests_before) =
+            (counted(before.faults, "fault"), counted(before.requests, "request"));
+        let reduced = format!("{faults_before} -> {faults}, {requests_before} -> {requests}, in {runs} runs");
+        let outcome = self.perform(&plan, true);
+        match self.judge(&outcome) {
+            Some(finding) => Failure::new(seed, finding, self.setup.nodes, &plan, &outcome, reduced),
+            None => flaky(seed),
+        }
+    }
+
+    fn violates(&self, outcome: &Outcome<M>, invariant: &str) -> bool {
+        self.judge(outcome).is_some_and(|finding| finding.invariant == invariant)
+    }
+
+    /// Reports the first difference between repetitions of a run, if they differ.
+    fn differs(&self, seed: u64, plan: &Plan<M::Request>) -> Option<Failure> {
+        let hash = self.perform(plan, false).hash;
+        (0..REPETITIONS).find(|_| self.perform(plan, false).hash != hash)?;
+        let mut message = format!("two runs of seed {seed} differ, so {NONDETERMINISM}");
+        let first = self.perform(plan, true);
+        let other = (0..REPETITIONS).map(|_| self.perform(plan, true)).find(|other| other.hash != first.hash);
+        let mut pairs = first.trace.iter().zip(other.iter().flat_map(|other| &other.trace));
+        if let Some((one, other)) = pairs.find(|(one, other)| one.hash != other.hash) {
+            message +=
+                &format!(". The first difference:\n  {}\n  {}", format_event(one), format_event(other));
+        }
+        Some(Failure::general(DETERMINISM, &message))
+    }
+}
+
+fn flaky(seed: u64) -> Failure {
+    let message = format!("seed {seed} failed once, and held when it was run again, so {NONDETERMINISM}");
+    Failure::general(DETERMINISM, &message)
+}

@@ -1,0 +1,138 @@
+//! The order in which a failing plan is shrunk.
+
+use super::cuts;
+use crate::fault::ScheduledFault;
+use crate::machine::{Machine, Outcome, Plan};
+use crate::search::{Budget, Reducer, Tried};
+use crate::time::{Duration, Instant};
+
+/// The number of events that shrinking may simulate. A limit in events keeps the result deterministic.
+const BUDGET: Budget = Budget { events: 1_500_000, in_vain: 600_000 };
+/// A cut changes the timing of the whole run, so later rounds try each cut with several seeds.
+const SEEDS: [u64; 3] = [1, 4, 16];
+
+/// The size of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Size {
+    pub(super) faults: usize,
+    pub(super) requests: usize,
+}
+
+impl Size {
+    pub(super) fn of<R>(plan: &Plan<R>) -> Self {
+        Size { faults: plan.faults.len(), requests: plan.requests.len() }
+    }
+}
+
+/// Shrinks a failing plan whose run takes `events` events, and returns the result with the number of runs.
+/// `perform` must keep the injection points if its second argument is true.
+pub(super) fn shrink<M: Machine>(
+    plan: Plan<M::Request>,
+    events: u64,
+    jobs: usize,
+    perform: &(dyn Fn(&Plan<M::Request>, bool) -> Outcome<M> + Sync),
+    fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
+) -> (Plan<M::Request>, usize) {
+    let attempt = |plan: &Plan<M::Request>| {
+        let outcome = perform(plan, false);
+        Tried { events: outcome.events, fails: fails(&outcome).then(|| Size::of(plan)) }
+    };
+    let size = Size::of(&plan);
+    let reducer = Reducer::new(plan, size, events, BUDGET, jobs, reseeded, &attempt);
+    let mut shrinker = Shrinker { reducer, perform };
+    for seeds in SEEDS {
+        shrinker.reducer.try_harder(seeds);
+        shrinker.remove();
+    }
+    // Simplification has its own budget, because removal may have used up all of the first.
+    shrinker.reducer.left.events = BUDGET.events / 4;
+    shrinker.reducer.try_harder(1);
+    shrinker.simplify();
+    shrinker.remove();
+    (shrinker.reducer.case, shrinker.reducer.runs)
+}
+
+fn reseeded<R>(plan: Plan<R>, offset: u64) -> Plan<R> {
+    Plan { seed: plan.seed.wrapping_add(offset), ..plan }
+}
+
+type Perform<'a, M> = &'a dyn Fn(&Plan<<M as Machine>::Request>, bool) -> Outcome<M>;
+
+struct Shrinker<'a, M: Machine> {
+    reducer: Reducer<'a, Plan<M::Request>, Size>,
+    perform: Perform<'a, M>,
+}
+
+impl<M: Machine> Shrinker<'_, M> {
+    /// Removes faults and requests until no more can go.
+    fn remove(&mut self) {
+        while !self.reducer.is_over() {
+            let before = self.reducer.size;
+            self.normalize();
+            self.reducer
+                .first(&[()], |plan, ()| plan.buggify.then(|| Plan { buggify: false, ..plan.clone() }));
+            self.reducer.thin(
+                |plan| plan.faults.len(),
+                |plan, range| {
+                    let mut rest = plan.clone();
+                    rest.faults.drain(range);
+                    rest
+                },
+            );
+            self.reducer.thin(
+                |plan| plan.requests.len(),
+                |plan, range| {
+                    let mut rest = plan.clone();
+                    rest.requests.drain(range);
+                    rest
+                },
+            );
+            self.hurry();
+            if self.reducer.size == before {
+                return;
+            }
+        }
+    }
+
+    /// Rewrites the plan to match its run, and moves the heal to the end of the faults.
+    fn normalize(&mut self) {
+        let outcome = (self.perform)(&self.reducer.case, true);
+        let performed = cuts::as_performed(&self.reducer.case, &outcome);
+        let plans = [cuts::pinned(&performed, &outcome), performed];
+        self.reducer.first_with(1, &plans, |_, plan| Some(plan.clone()));
+        let last_fault =
+            cuts::started(&outcome).into_values().map(|(at, _)| at).max().unwrap_or(Instant::ZERO);
+        let heals = [last_fault, outcome.end].map(|at| at + Duration::from_millis(2));
+        self.reducer.first_with(1, &heals, |plan, at| cuts::healed_at(plan, *at));
+    }
+
+    /// Heals earlier, or runs the whole plan in a fraction of its time.
+    fn hurry(&mut self) {
+        let divisors = [16, 4, 2];
+        self.reducer.first_with(1, &divisors, |plan, divisor| {
+            cuts::healed_at(plan, Instant::from_nanos(plan.heal_at.as_nanos() / divisor))
+        });
+        self.reducer.first(&divisors, |plan, divisor| cuts::retimed(plan, |nanos| nanos / divisor));
+    }
+
+    /// Makes each fault milder, shorter and timed, as far as the failure survives.
+    fn simplify(&mut self) {
+        for index in 0..self.reducer.case.faults.len() {
+            self.replace(index, &cuts::milder(&self.reducer.case.faults[index]));
+            self.replace(index, &cuts::shorter(&self.reducer.case.faults[index]));
+            if !self.reducer.is_over() {
+                let started = cuts::started(&(self.perform)(&self.reducer.case, false));
+                self.replace(index, cuts::timed(&self.reducer.case.faults[index], &started).as_slice());
+            }
+        }
+    }
+
+    /// Replaces the fault at `index` with the first of `versions` that keeps the failure.
+    fn replace(&mut self, index: usize, versions: &[ScheduledFault]) {
+        self.reducer.first(versions, |plan, version| {
+            let mut rest = plan.clone();
+            rest.faults[index] = version.clone();
+            Some(rest)
+        });
+    }
+}

@@ -1,0 +1,354 @@
+//! Links the events of a failing run: each output to its invocation, and each message to its handling.
+
+use super::format::{self, TEXT_MAX, duration, shorten};
+use super::strike;
+use crate::fault::{Fault, FaultId, PointKind, Restart, ScheduledFault, Trigger};
+use crate::host::Node;
+use crate::machine::{Event, Fields, Machine, Outcome, Record, RequestId, Stimulus, Violation};
+use crate::time::{Duration, Instant};
+use crate::world::{StopReason, TraceEvent};
+use std::collections::BTreeMap;
+
+/// A message that takes longer than this was held up by a fault.
+const DELAY_NOTABLE: Duration = Duration::from_millis(25);
+
+/// A failing run with its cross-references. An invocation is identified by its index in
+/// [`Outcome::invocations`], and a record by its index in the history.
+pub(in crate::campaign) struct Analysis<'a, M: Machine> {
+    pub(in crate::campaign) outcome: &'a Outcome<M>,
+    pub(in crate::campaign) records: &'a [Record<M>],
+    pub(super) violation: &'a Violation,
+    pub(super) faults: &'a [ScheduledFault],
+    /// The time at which the violation became visible.
+    pub(in crate::campaign) seen_at: Instant,
+    pub(in crate::campaign) messages: BTreeMap<u64, Message>,
+    /// The time at which each request was answered by its node, and the invocation that answered it.
+    pub(super) answers: BTreeMap<RequestId, (Instant, usize)>,
+    /// The role that takes the most changes to reach from a node's first role, such as `"leader"`.
+    pub(super) top_role: Option<&'static str>,
+    /// The invocations of each node.
+    by_node: BTreeMap<Node, Vec<usize>>,
+}
+
+/// A message between nodes.
+pub(in crate::campaign) struct Message {
+    pub(super) from: Node,
+    pub(super) to: Node,
+    pub(super) text: String,
+    pub(super) sent_at: Instant,
+    pub(super) sent_by: usize,
+    /// The first invocation that handled the message.
+    pub(super) handled_by: Option<usize>,
+}
+
+impl<'a, M: Machine> Analysis<'a, M> {
+    pub(in crate::campaign) fn new(
+        outcome: &'a Outcome<M>,
+        violation: &'a Violation,
+        faults: &'a [ScheduledFault],
+    ) -> Self {
+        let records = &outcome.history.records[..];
+        let mut analysis = Analysis {
+            outcome,
+            records,
+            violation,
+            faults,
+            seen_at: outcome.end,
+            messages: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            top_role: top_role(records),
+            by_node: BTreeMap::new(),
+        };
+        for (index, invocation) in outcome.invocations.iter().enumerate() {
+            analysis.by_node.entry(invocation.node).or_default().push(index);
+        }
+        for (index, event) in outcome.trace.iter().enumerate() {
+            match (event.kind, &event.numbers[..], analysis.invocation_of_trace(index)) {
+                ("send", &[from, to, number], Some(sent_by)) => {
+                    let (from, to) = (Node(from as usize), Node(to as usize));
+                    let text = shorten(&String::from_utf8_lossy(&event.bytes), TEXT_MAX);
+                    let message = Message { from, to, text, sent_at: event.at, sent_by, handled_by: None };
+                    analysis.messages.insert(number, message);
+                }
+                ("answer", &[_, id], Some(invocation)) => {
+                    analysis.answers.insert(RequestId(id as u32), (event.at, invocation));
+                }
+                _ => {}
+            }
+        }
+        for (index, invocation) in outcome.invocations.iter().enumerate() {
+            if let Stimulus::Message(number) = invocation.stimulus
+                && let Some(message) = analysis.messages.get_mut(&number)
+            {
+                message.handled_by.get_or_insert(index);
+            }
+        }
+        if outcome.finding.is_none() {
+            let is_named = |id| violation.requests.contains(&id);
+            let last_named = records.iter().rfind(|record| record.what.request().is_some_and(is_named));
+            let quoted = || analysis.quoted_logs().into_iter().max().map(|index| &records[index]);
+            analysis.seen_at = last_named.or_else(quoted).map_or(outcome.end, |record| record.at);
+        }
+        analysis
+    }
+
+    /// The invocation that produced the trace event at `index`, if the event is an output of a node.
+    pub(in crate::campaign) fn invocation_of_trace(&self, index: usize) -> Option<usize> {
+        let event = &self.outcome.trace[index];
+        if !matches!(event.kind, "send" | "answer" | "synced" | "sync failed" | "write failed") {
+            return None;
+        }
+        let own = self.invocations_of(Node(*event.numbers.first()? as usize));
+        own[..own.partition_point(|other| self.outcome.invocations[*other].trace_len <= index)]
+            .last()
+            .copied()
+    }
+
+    /// The invocation that produced the record at `index`, if the record is an output of a node.
+    pub(in crate::campaign) fn invocation_of_record(&self, index: usize) -> Option<usize> {
+        match self.records[index].what {
+            Event::Told { node, .. }
+            | Event::Up { node }
+            | Event::Role { node, .. }
+            | Event::Marker { node, .. }
+            | Event::Applied { node, .. } => self.invocation_before(node, index),
+            _ => None,
+        }
+    }
+
+    /// The last invocation of `node` before the record at `index`.
+    pub(super) fn invocation_before(&self, node: Node, index: usize) -> Option<usize> {
+        let own = self.invocations_of(node);
+        let count = own.partition_point(|other| self.outcome.invocations[*other].history_len <= index);
+        own[..count].last().copied()
+    }
+
+    pub(super) fn invocations_of(&self, node: Node) -> &[usize] {
+        self.by_node.get(&node).map_or(&[], Vec::as_slice)
+    }
+
+    /// The fields of a node after an invocation, and after its previous successful invocation. That may
+    /// have been in an earlier process.
+    pub(in crate::campaign) fn fields_around(
+        &self,
+        index: usize,
+    ) -> (Option<&'a Fields>, Option<&'a Fields>) {
+        let fields = |index: usize| self.outcome.invocations[index].state.as_ref().map(|state| &*state.1);
+        let own = self.invocations_of(self.outcome.invocations[index].node);
+        let earlier = &own[..own.partition_point(|other| *other < index)];
+        (earlier.iter().rev().find_map(|other| fields(*other)), fields(index))
+    }
+
+    /// The changes that an invocation made, as in `term: 1 -> 2; vote: none -> node 1`.
+    pub(super) fn changes(&self, index: usize) -> String {
+        let (Some(old), Some(new)) = self.fields_around(index) else { return String::new() };
+        let changes = format::differences(old, new).into_iter();
+        changes.map(|(name, old, new)| format::change(name, old, new)).collect::<Vec<_>>().join("; ")
+    }
+
+    /// Describes the input of an invocation.
+    pub(in crate::campaign) fn describe_invocation(&self, index: usize) -> String {
+        let invocation = &self.outcome.invocations[index];
+        let node = invocation.node;
+        match invocation.stimulus {
+            Stimulus::Open if self.invocations_of(node)[0] == index => format!("node {node} starts"),
+            Stimulus::Open => format!("node {node} restarts"),
+            Stimulus::Request(id) => format!("node {node} handles {id}"),
+            Stimulus::Message(number) => {
+                let Message { from, text, .. } = &self.messages[&number];
+                let age = self.notable_delay(index).map(|age| format!(" (sent {} earlier)", duration(age)));
+                format!("node {node} receives from node {from}{}: {text}", age.unwrap_or_default())
+            }
+            Stimulus::LinkUp(peer) => format!("node {node} has a link to node {peer}"),
+            Stimulus::LinkDown(peer) => format!("node {node} loses its link to node {peer}"),
+            Stimulus::Timer => format!("the timer of node {node} expires"),
+            Stimulus::SyncDone => format!("a sync of node {node} completes"),
+            Stimulus::Shutdown => format!("node {node} begins to shut down"),
+        }
+    }
+
+    /// The message that an invocation handled.
+    pub(super) fn handled(&self, index: usize) -> Option<&Message> {
+        let Stimulus::Message(number) = self.outcome.invocations[index].stimulus else { return None };
+        self.messages.get(&number)
+    }
+
+    /// The age of the message that an invocation handled, if that message was held up.
+    pub(super) fn notable_delay(&self, index: usize) -> Option<Duration> {
+        let age = self.outcome.invocations[index].at.saturating_since(self.handled(index)?.sent_at);
+        (age > DELAY_NOTABLE).then_some(age)
+    }
+
+    /// Describes the record at `index`. A fault gets its duration and the point at which it struck.
+    pub(in crate::campaign) fn describe_record(&self, index: usize) -> String {
+        match &self.records[index].what {
+            Event::FaultBegan { id, fault } => {
+                let length = self.fault_end(index).filter(|_| lasts(fault));
+                let length = length.map(|end| duration(end.saturating_since(self.records[index].at)));
+                let length = length.map(|length| format!(" ({length})")).unwrap_or_default();
+                format!("fault {id}{length}: {fault}{}", self.strike(*id, fault))
+            }
+            Event::Down { node, why: why @ (StopReason::Killed | StopReason::PowerLost) } => {
+                let verb = if *why == StopReason::Killed { "is killed" } else { "loses power" };
+                format!("node {node} {verb}{}", self.crash_site(index))
+            }
+            Event::Down { node, why } => shorten(&format!("node {node} {why}"), 2 * TEXT_MAX),
+            Event::Up { node } if self.is_restart(index) => format!("node {node} restarts"),
+            other => shorten(&other.to_string(), 2 * TEXT_MAX),
+        }
+    }
+
+    /// Whether the `Up` record at `index` follows an earlier process of its node.
+    pub(super) fn is_restart(&self, index: usize) -> bool {
+        let Some(open) = self.invocation_of_record(index) else { return false };
+        self.invocations_of(self.outcome.invocations[open].node)[0] != open
+    }
+
+    /// The end of the fault that starts with the record at `index`.
+    pub(super) fn fault_end(&self, index: usize) -> Option<Instant> {
+        let Event::FaultBegan { id, .. } = self.records[index].what else { return None };
+        let is_end = |record: &&Record<M>| matches!(record.what, Event::FaultEnded { id: of } if of == id);
+        self.records[index..].iter().find(is_end).map(|record| record.at)
+    }
+
+    /// The fault that directly brought down the node of the `Down` record at `index`.
+    pub(super) fn crashing_fault(&self, index: usize) -> Option<(FaultId, &'a Fault)> {
+        let Event::Down { node, .. } = self.records[index].what else { return None };
+        let Event::FaultBegan { id, fault } = &self.records[index.checked_sub(1)?].what else { return None };
+        (fault.node() == Some(node) && fault.effects().down.is_some()).then_some((*id, fault))
+    }
+
+    /// The place of the crash in the `Down` record at `index`, with a leading comma. Empty if unknown.
+    pub(super) fn crash_site(&self, index: usize) -> String {
+        if let Some((id, fault)) = self.crashing_fault(index) {
+            return self.strike(id, fault);
+        }
+        // The only other crashes are those inside the node's code, which end at its last point there.
+        let Event::Down { node, .. } = self.records[index].what else { return String::new() };
+        let Some(call) = self.invocation_before(node, index) else { return String::new() };
+        let call = &self.outcome.invocations[call];
+        let is_disk =
+            |kind| matches!(kind, PointKind::DiskWrite | PointKind::DiskSync | PointKind::DiskRename);
+        let in_call = self.outcome.points.iter().filter(|(at, point)| *at == call.at && point.node == node);
+        let last = in_call.take_while(|(_, point)| point.kind != PointKind::Stop).last();
+        let last = last.filter(|(_, point)| call.state.is_none() && is_disk(point.kind));
+        last.map(|(_, point)| format!(", just before {}", strike::event(point))).unwrap_or_default()
+    }
+
+    /// The point at which a triggered fault struck, with a leading comma. Empty for a timed fault.
+    fn strike(&self, id: FaultId, fault: &Fault) -> String {
+        let scheduled = self.faults.iter().find(|scheduled| scheduled.id == id);
+        let Some(ScheduledFault { trigger: Trigger::On(trigger), .. }) = scheduled else {
+            return String::new();
+        };
+        let point = strike::fired(trigger, &self.outcome.points).map(|index| &self.outcome.points[index].1);
+        point.map(|point| format!(", {}", strike::describe(trigger, fault, point))).unwrap_or_default()
+    }
+
+    /// The log lines that the violation's message seems to quote: for each number in the message, the
+    /// line that contains it and shares the most numbers with the message. Empty if requests are named.
+    pub(super) fn quoted_logs(&self) -> Vec<usize> {
+        fn numbers(text: &str) -> Vec<&str> {
+            text.split(|c: char| !c.is_ascii_digit()).filter(|number| !number.is_empty()).collect()
+        }
+        if !self.violation.requests.is_empty() || self.outcome.finding.is_some() {
+            return Vec::new();
+        }
+        let wanted = numbers(&self.violation.message);
+        let logs = self.records.iter().enumerate().filter_map(|(index, record)| match &record.what {
+            Event::Told { words, .. } => Some((index, numbers(words))),
+            _ => None,
+        });
+        let logs: Vec<(usize, Vec<&str>)> = logs.collect();
+        // A long number is less likely to match by accident.
+        let weight =
+            |own: &[&str]| -> usize { wanted.iter().filter(|n| own.contains(n)).map(|n| n.len()).sum() };
+        let best = |number: &&str| {
+            let matching = logs.iter().rev().filter(|(_, own)| own.contains(number));
+            matching.max_by_key(|(_, own)| weight(own)).map(|(index, _)| *index)
+        };
+        let mut quoted: Vec<usize> = wanted.iter().filter_map(best).collect();
+        quoted.sort_unstable();
+        quoted.dedup();
+        quoted
+    }
+
+    /// The invocation during which an invariant over the nodes' state failed, or a node panicked.
+    pub(super) fn violating_invocation(&self) -> Option<usize> {
+        let last = self.outcome.invocations.len().checked_sub(1)?;
+        (self.outcome.finding.is_some() && self.outcome.invocations[last].at == self.outcome.end)
+            .then_some(last)
+    }
+
+    /// The first two `Applied` records that have the same index and different entries.
+    pub(super) fn divergence(&self) -> Option<[usize; 2]> {
+        let mut first = BTreeMap::new();
+        self.records.iter().enumerate().find_map(|(place, record)| {
+            let Event::Applied { index, entry, .. } = &record.what else { return None };
+            let (first_place, first_entry) = *first.entry(*index).or_insert((place, entry));
+            (first_entry != entry).then_some([first_place, place])
+        })
+    }
+
+    /// The messages that were sent by the process that ends with the record at `index`, and
+    /// that their receivers handled. The latest comes first.
+    pub(super) fn sent_before_crash(&self, index: usize) -> Vec<u64> {
+        let Event::Down { node, .. } = self.records[index].what else { return Vec::new() };
+        let Some(last) = self.invocation_before(node, index) else { return Vec::new() };
+        let mut own = self.invocations_of(node).iter().rev().skip_while(|other| **other > last);
+        let open = own.find(|other| self.outcome.invocations[**other].stimulus == Stimulus::Open);
+        let process = open.copied().unwrap_or(0)..=last;
+        let sent = self.messages.iter().rev().filter(|(_, message)| {
+            message.from == node && process.contains(&message.sent_by) && message.handled_by.is_some()
+        });
+        sent.map(|(number, _)| *number).collect()
+    }
+}
+
+/// Describes a completed sync or a failed disk call, as in `fails to sync 'log'`.
+pub(in crate::campaign) fn disk_event(event: &TraceEvent) -> Option<String> {
+    let verb = match event.kind {
+        "synced" => "has synced",
+        "sync failed" => "fails to sync",
+        "write failed" => "fails to write",
+        _ => return None,
+    };
+    Some(match &*String::from_utf8_lossy(&event.bytes) {
+        "." => format!("{verb} its directory"),
+        file => format!("{verb} '{}'", shorten(file, TEXT_MAX)),
+    })
+}
+
+/// Whether the end of a fault is the end of its effect, and is not visible as a restart.
+pub(super) fn lasts(fault: &Fault) -> bool {
+    let is_permanent = matches!(
+        fault,
+        Fault::Reset(..)
+            | Fault::WallJump { .. }
+            | Fault::FailSync(_)
+            | Fault::FailWrite(_)
+            | Fault::SmallDisk { .. }
+            | Fault::Join(_)
+    );
+    !is_permanent && fault.effects().back == Restart::Never
+}
+
+fn top_role<M: Machine>(records: &[Record<M>]) -> Option<&'static str> {
+    let mut depths: BTreeMap<&'static str, usize> = BTreeMap::new();
+    let mut current: BTreeMap<Node, usize> = BTreeMap::new();
+    for record in records {
+        match record.what {
+            Event::Up { node } => drop(current.remove(&node)),
+            Event::Role { node, role } => {
+                let depth = *depths.entry(role).or_insert(current.get(&node).map_or(0, |depth| depth + 1));
+                current.insert(node, depth);
+            }
+            _ => {}
+        }
+    }
+    depths
+        .into_iter()
+        .filter(|(role, depth)| *depth > 0 && !role.is_empty())
+        .max_by_key(|role| role.1)
+        .map(|role| role.0)
+}

@@ -1,0 +1,103 @@
+//! Explains a failing run in words: a summary of the cause, and the most relevant steps.
+
+mod analysis;
+mod cause;
+pub(super) mod format;
+mod relevance;
+mod strike;
+
+pub(super) use analysis::{Analysis, disk_event};
+pub(super) use cause::cause;
+pub(super) use strike::fired;
+
+use crate::machine::{Event, Machine, Stimulus};
+use crate::time::Instant;
+use relevance::Candidate;
+use std::fmt;
+
+/// An event on the way to a failure.
+#[derive(Clone, Debug)]
+pub(super) struct Step {
+    pub(super) at: Instant,
+    pub(super) text: String,
+    /// The state of the node after the step, or the fields that changed. May be empty.
+    pub(super) detail: String,
+    pub(super) of: Source,
+}
+
+/// The origin of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Source {
+    /// The record at this index of the history.
+    Record(usize),
+    /// The sending or the handling of the message with this number.
+    Message(u64),
+    /// A sync or a disk error.
+    Sync,
+    /// An input of a node that is not a message.
+    Input,
+}
+
+impl fmt::Display for Step {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:>9}  {}", format::seconds(self.at), self.text)
+    }
+}
+
+/// The most relevant steps in the order of time, and the number of events that are left out.
+pub(super) fn of<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Step>, usize) {
+    let (chosen, hidden) = relevance::choose(run);
+    let mut steps: Vec<_> =
+        chosen.iter().map(|candidate| (step(run, *candidate), order(run, *candidate))).collect();
+    steps.sort_by_key(|(step, order)| (step.at, *order));
+    (steps.into_iter().map(|(step, _)| step).collect(), hidden)
+}
+
+/// Orders the steps of one instant: an input, then its effects on the disk and its messages, then its records.
+fn order<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> (usize, usize, usize) {
+    let position = |index: usize| run.outcome.invocations[index].history_len;
+    match candidate {
+        Candidate::Invocation(index) => (position(index), index, 0),
+        Candidate::Trace(index) => {
+            run.invocation_of_trace(index).map_or((0, 0, index), |call| (position(call), call, index + 1))
+        }
+        Candidate::Record(index) => (index, usize::MAX, 0),
+    }
+}
+
+fn step<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> Step {
+    match candidate {
+        Candidate::Record(index) => {
+            let invocation = run.invocation_of_record(index);
+            let detail = match run.records[index].what {
+                Event::Up { .. } => invocation.map(|open| run.changes(open)),
+                Event::Role { role, .. } if Some(role) == run.top_role => {
+                    invocation.and_then(|call| run.fields_around(call).1).map(format::fields)
+                }
+                _ => None,
+            };
+            let (at, text) = (run.records[index].at, run.describe_record(index));
+            Step { at, text, detail: detail.unwrap_or_default(), of: Source::Record(index) }
+        }
+        Candidate::Invocation(index) => {
+            let invocation = &run.outcome.invocations[index];
+            let of = match invocation.stimulus {
+                Stimulus::Message(number) => Source::Message(number),
+                _ => Source::Input,
+            };
+            Step { at: invocation.at, text: run.describe_invocation(index), detail: run.changes(index), of }
+        }
+        Candidate::Trace(index) => {
+            let event = &run.outcome.trace[index];
+            let (node, text) = (event.numbers[0], String::from_utf8_lossy(&event.bytes));
+            let text = format::shorten(&text, format::TEXT_MAX);
+            let (text, of) = match (event.kind, &event.numbers[..]) {
+                ("send", [_, to, number]) => {
+                    (format!("node {node} sends to node {to}: {text}"), Source::Message(*number))
+                }
+                _ => (format!("node {node} {}", disk_event(event).unwrap_or(text)), Source::Sync),
+            };
+            Step { at: event.at, text, detail: String::new(), of }
+        }
+    }
+}

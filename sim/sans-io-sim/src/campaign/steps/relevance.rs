@@ -1,0 +1,237 @@
+//! Chooses the events that a report shows.
+//!
+//! The engine knows nothing about the protocol, so it scores events by their relation to the violation:
+//! the faults and their effects, the requests that the violation names, the changes of the top role, and
+//! the chains of messages that led to these events.
+
+use super::analysis::{Analysis, lasts};
+use crate::machine::{Event, Machine, Stimulus};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+/// The number of steps in a report. Only faults can exceed it.
+const STEPS_MAX: usize = 25;
+/// The number of steps besides the required ones that a report has room for at least.
+const OPTIONAL_STEPS_MIN: usize = 12;
+/// A run with at most this many events is shown in full.
+const SHORT_RUN: usize = 16;
+
+// Scores, from the most relevant to the least.
+const REQUIRED: i32 = 1_000;
+const EVIDENCE: i32 = 100;
+const EFFECT: i32 = 90;
+const CONTEXT: i32 = 70;
+const BACKGROUND: i32 = 45;
+/// An event with a lower score is shown only in a short run.
+const THRESHOLD: i32 = 30;
+/// The score that is lost with each step back in a chain of messages, or in a series of similar events.
+const DECAY: i32 = 12;
+
+/// An event that can become a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Candidate {
+    /// The record at this index of the history.
+    Record(usize),
+    /// The invocation with this index.
+    Invocation(usize),
+    /// The event at this index of the trace: a sent message, a sync or a disk error.
+    Trace(usize),
+}
+
+/// The events to show, and the number of events that are left out.
+pub(super) fn choose<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Candidate>, usize) {
+    let mut scores = Scores { run, scores: BTreeMap::new() };
+    scores.records();
+    scores.disks();
+    let total = scores.scores.len();
+    if total <= SHORT_RUN {
+        return (scores.scores.into_keys().collect(), 0);
+    }
+    scores.violation();
+    scores.state_changes();
+    let mut ranked: Vec<(Candidate, i32)> =
+        scores.scores.into_iter().filter(|it| it.1 >= THRESHOLD).collect();
+    ranked.sort_by_key(|(candidate, score)| Reverse((*score, *candidate)));
+    let required = ranked.partition_point(|(_, score)| *score >= REQUIRED);
+    ranked.truncate(STEPS_MAX.max(required + OPTIONAL_STEPS_MIN));
+    let hidden = total.saturating_sub(ranked.len());
+    (ranked.into_iter().map(|(candidate, _)| candidate).collect(), hidden)
+}
+
+struct Scores<'a, M: Machine> {
+    run: &'a Analysis<'a, M>,
+    scores: BTreeMap<Candidate, i32>,
+}
+
+/// Counts similar events, so that a long series does not crowd out everything else.
+#[derive(Default)]
+struct Series(BTreeMap<String, i32>);
+
+impl Series {
+    fn decayed(&mut self, score: i32, kind: impl Into<String>) -> i32 {
+        let count = self.0.entry(kind.into()).or_default();
+        *count += 1;
+        score.saturating_sub(DECAY.saturating_mul(*count - 1))
+    }
+}
+
+impl<M: Machine> Scores<'_, M> {
+    fn raise(&mut self, candidate: Candidate, score: i32) {
+        let known = self.scores.entry(candidate).or_insert(score);
+        *known = score.max(*known);
+    }
+
+    /// Scores an invocation that handled a message, the invocation that sent that message, and so on.
+    fn chain(&mut self, mut index: usize, mut score: i32) {
+        while score >= THRESHOLD
+            && let Some(message) = self.run.handled(index)
+        {
+            let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
+            self.raise(Candidate::Invocation(index), score + bonus);
+            (index, score) = (message.sent_by, score - 2 * DECAY);
+        }
+    }
+
+    /// Scores a record, and the chain of messages that led to it.
+    fn record_with_chain(&mut self, index: usize, score: i32) {
+        self.raise(Candidate::Record(index), score);
+        if let Some(invocation) = self.run.invocation_of_record(index) {
+            self.chain(invocation, score - DECAY);
+        }
+    }
+
+    /// Scores the history, from its end backwards.
+    fn records(&mut self) {
+        let (run, mut series) = (self.run, Series::default());
+        let named = &run.violation.requests;
+        let faults = run.records.iter().filter_map(|record| match &record.what {
+            Event::FaultBegan { id, fault } => Some((*id, fault)),
+            _ => None,
+        });
+        let faults: BTreeMap<_, _> = faults.collect();
+        for (index, record) in run.records.iter().enumerate().rev() {
+            let score = match &record.what {
+                Event::FaultBegan { .. } => REQUIRED,
+                _ if record.at > run.seen_at => continue,
+                Event::Asked { id, .. } | Event::Answered { id, .. } | Event::GivenUp { id } => {
+                    match named.iter().rev().position(|named| named == id) {
+                        Some(0..3) => REQUIRED,
+                        Some(_) => series.decayed(EFFECT, "named request"),
+                        None if id.is_last() && !named.is_empty() => 0,
+                        None => series.decayed(2 * CONTEXT, "request") / 2,
+                    }
+                }
+                // The fault's own step says that the node goes down.
+                Event::Down { .. } if run.crashing_fault(index).is_some() => continue,
+                Event::Down { node, why } => series.decayed(EVIDENCE, format!("down {node} {why}")),
+                Event::Up { node } if run.is_restart(index) => series.decayed(EFFECT, format!("up {node}")),
+                Event::DataLost { node, .. } => series.decayed(EVIDENCE, format!("loss {node}")),
+                Event::FaultEnded { id } if faults.get(id).is_some_and(|fault| lasts(fault)) => BACKGROUND,
+                Event::Role { role, .. } if Some(*role) == run.top_role => {
+                    let score = series.decayed(2 * EFFECT, "top role") / 2;
+                    if let Some(invocation) = run.invocation_of_record(index) {
+                        self.raise_handling(invocation, series.decayed(CONTEXT, "election"));
+                    }
+                    score
+                }
+                Event::Role { .. } if self.ends_top_role(index) => {
+                    series.decayed(CONTEXT - DECAY, "demotion")
+                }
+                Event::Told { .. } if run.top_role.is_none() => series.decayed(2 * BACKGROUND, "log") / 2,
+                Event::Marker { .. } | Event::Told { .. } => series.decayed(THRESHOLD + DECAY, "marker"),
+                Event::Healed if record.at < run.seen_at => THRESHOLD,
+                Event::Role { .. } | Event::Applied { .. } if record.at.as_nanos() > 0 => 0,
+                _ => continue,
+            };
+            self.raise(Candidate::Record(index), score);
+        }
+    }
+
+    /// Like [`Scores::chain`], but only for the first message.
+    fn raise_handling(&mut self, index: usize, score: i32) {
+        if self.run.handled(index).is_some() {
+            let bonus = if self.run.notable_delay(index).is_some() { 2 * DECAY } else { 0 };
+            self.raise(Candidate::Invocation(index), score + bonus);
+        }
+    }
+
+    /// Whether the `Role` record at `index` ends the top role of a running process.
+    fn ends_top_role(&self, index: usize) -> bool {
+        let (run, invocations) = (self.run, &self.run.outcome.invocations);
+        let Some(call) = run.invocation_of_record(index) else { return false };
+        let own = run.invocations_of(invocations[call].node);
+        let previous = own[..own.partition_point(|other| *other < call)].last();
+        let role = previous.and_then(|previous| Some(invocations[*previous].state.as_ref()?.0));
+        invocations[call].stimulus != Stimulus::Open && role.is_some() && role == run.top_role
+    }
+
+    /// Scores messages, syncs and disk errors, and the last message before each loss of data.
+    fn disks(&mut self) {
+        let (run, mut series) = (self.run, Series::default());
+        let losses =
+            (1..run.records.len()).filter(|index| matches!(run.records[*index].what, Event::DataLost { .. }));
+        let last_words: Vec<u64> =
+            losses.filter_map(|index| run.sent_before_crash(index - 1).first().copied()).collect();
+        for (index, event) in
+            run.outcome.trace.iter().enumerate().filter(|(_, event)| event.at <= run.seen_at)
+        {
+            let score = match (event.kind, &event.numbers[..]) {
+                ("sync failed" | "write failed", [node]) => series.decayed(EVIDENCE, format!("{node}")),
+                ("send", [_, _, number]) if last_words.contains(number) => CONTEXT + DECAY,
+                ("send" | "synced", _) => 0,
+                _ => continue,
+            };
+            self.raise(Candidate::Trace(index), score);
+        }
+    }
+
+    /// Scores the events that show the violation, and the chains that led to them.
+    fn violation(&mut self) {
+        let run = self.run;
+        for (rank, id) in (0..).zip(run.violation.requests.iter().rev().take(3)) {
+            if let Some((_, invocation)) = run.answers.get(id) {
+                self.chain(*invocation, EFFECT - rank * DECAY);
+            }
+        }
+        for index in run.divergence().into_iter().flatten().chain(run.quoted_logs()) {
+            self.record_with_chain(index, EVIDENCE);
+        }
+        if let Some(last) = run.violating_invocation() {
+            self.raise(Candidate::Invocation(last), EVIDENCE);
+            self.chain(last, EVIDENCE);
+        }
+        // The first application of the highest index is the latest decision of the cluster.
+        let applied = run.records.iter().enumerate().filter_map(|(place, record)| match record.what {
+            Event::Applied { index, .. } if record.at <= run.seen_at => Some((index, Reverse(place))),
+            _ => None,
+        });
+        if let Some((_, Reverse(place))) = applied.max() {
+            self.record_with_chain(
+                place,
+                if run.violation.requests.is_empty() { EFFECT } else { BACKGROUND },
+            );
+        }
+    }
+
+    /// Scores the latest inputs that changed a state, and changes that were caused by a late message.
+    fn state_changes(&mut self) {
+        let (run, mut series) = (self.run, Series::default());
+        for (index, invocation) in run.outcome.invocations.iter().enumerate().rev() {
+            let (old, new) = run.fields_around(index);
+            if invocation.at > run.seen_at
+                || invocation.stimulus == Stimulus::Open
+                || old == new
+                || new.is_none()
+            {
+                continue;
+            }
+            let score = match run.notable_delay(index) {
+                Some(_) => series.decayed(CONTEXT, "late"),
+                None => series.decayed(2 * BACKGROUND, "change") / 2,
+            };
+            if score >= THRESHOLD {
+                self.raise(Candidate::Invocation(index), score);
+            }
+        }
+    }
+}

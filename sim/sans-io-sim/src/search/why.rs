@@ -1,0 +1,111 @@
+//! Finds the moment that decided a failure.
+//!
+//! The failing run is repeated many times. Each repetition is identical up to a chosen moment, and uses
+//! other random numbers from then on (see [`WorldConfig::reseed`](crate::world::WorldConfig::reseed)).
+//! The share of failing repetitions jumps at the event that the failure depends on.
+
+use super::parallel::in_order;
+use crate::rng::mix;
+use crate::time::Instant;
+use std::cmp::Reverse;
+
+/// How often a run still fails if it is reseeded at a moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Chance {
+    /// The moment of the reseeding.
+    pub from: Instant,
+    /// The number of repetitions that fail.
+    pub failed: usize,
+    /// The number of repetitions.
+    pub runs: usize,
+}
+
+impl Chance {
+    /// `failed` of `runs` repetitions fail if they are reseeded at `from`.
+    pub const fn new(from: Instant, failed: usize, runs: usize) -> Self {
+        Chance { from, failed, runs }
+    }
+}
+
+/// Measures the chance of a failure that becomes visible at `until`, and returns the results in the order
+/// of time. They do not depend on `jobs`, the number of threads.
+///
+/// The first pass divides the time up to `until` into `intervals` parts, and the second pass divides the
+/// part with the steepest rise again. Each moment gets `runs` repetitions. `fails(moment, seed)` makes one
+/// repetition, and `on_run` is called after each.
+///
+/// ```
+/// use sans_io_sim::Instant;
+/// use sans_io_sim::search::{decisive_window, failure_chances};
+///
+/// // The failure is rare before 250 ms, and certain afterwards.
+/// let fails = |moment: Instant, seed: u64| moment.as_millis() >= 250 || seed % 10 == 0;
+/// let chances = failure_chances(Instant::from_millis(1_000), 10, 20, 1, fails, &|| {});
+/// let (before, after) = decisive_window(&chances).unwrap();
+/// assert_eq!((before.from.as_millis(), after.from.as_millis()), (240, 250));
+/// ```
+pub fn failure_chances(
+    until: Instant,
+    intervals: u64,
+    runs: usize,
+    jobs: usize,
+    fails: impl Fn(Instant, u64) -> bool + Sync,
+    on_run: &dyn Fn(),
+) -> Vec<Chance> {
+    let measure = |from: Instant, until: Instant| -> Vec<Chance> {
+        let length = u128::from(until.as_nanos() - from.as_nanos());
+        let offset = |index: u64| (length * u128::from(index) / u128::from(intervals.max(1))) as u64;
+        let moments = (0..=intervals).map(|index| Instant::from_nanos(from.as_nanos() + offset(index)));
+        let seeds = (1..=runs as u64).map(mix);
+        let reseeds: Vec<(Instant, u64)> =
+            moments.clone().flat_map(|moment| seeds.clone().map(move |seed| (moment, seed))).collect();
+        let failed =
+            in_order(&reseeds, jobs, |&(at, seed)| fails(at, seed), || true, |_| false, |_| on_run());
+        let count = |index: usize| (index * runs..(index + 1) * runs).filter(|run| failed[run]).count();
+        moments.enumerate().map(|(index, from)| Chance { from, failed: count(index), runs }).collect()
+    };
+    let mut chances = measure(Instant::ZERO, until);
+    if let Some((before, after)) = steepest_rise(&chances) {
+        chances.extend(measure(before.from, after.from));
+        chances.sort_by_key(|chance| chance.from);
+        chances.dedup_by_key(|chance| chance.from);
+    }
+    chances
+}
+
+/// The two adjacent moments between which the chance rises most. `None` if it rises by less than 40
+/// percentage points, which sampling noise can explain.
+pub fn decisive_window(chances: &[Chance]) -> Option<(Chance, Chance)> {
+    steepest_rise(chances).filter(|(before, after)| 5 * (after.failed - before.failed) >= 2 * after.runs)
+}
+
+/// Of several equal rises, the first is returned.
+fn steepest_rise(chances: &[Chance]) -> Option<(Chance, Chance)> {
+    let pairs = chances.windows(2).map(|pair| (pair[0], pair[1]));
+    let rising = pairs.filter(|(before, after)| after.failed > before.failed);
+    rising.min_by_key(|(before, after)| Reverse(after.failed - before.failed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, decisive_window, failure_chances};
+
+    const UNTIL: Instant = Instant::from_millis(1_000);
+
+    #[test]
+    fn a_gradual_rise_has_no_decisive_window() {
+        let fails = |moment: Instant, seed: u64| seed % 1_000 < moment.as_millis();
+        let chances = failure_chances(UNTIL, 10, 50, 1, fails, &|| {});
+        assert_eq!((chances[0].failed, chances[chances.len() - 1].failed), (0, 50));
+        assert_eq!(decisive_window(&chances), None);
+        assert_eq!(chances, failure_chances(UNTIL, 10, 50, 3, fails, &|| {}));
+    }
+
+    #[test]
+    fn a_certain_failure_needs_only_one_pass() {
+        let chances = failure_chances(UNTIL, 4, 3, 2, |_, _| true, &|| {});
+        let moments: Vec<u64> = chances.iter().map(|chance| chance.from.as_millis()).collect();
+        assert_eq!(moments, [0, 250, 500, 750, 1_000]);
+    }
+}
