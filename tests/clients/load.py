@@ -49,9 +49,22 @@ class Traveller:
             self.connected.set()
 
     def _go_on(self):
+        self._keep_pending_pubrels()
         self.place += 1
         # The loop of this client connects there next.
         self.client.connect_async("localhost", PORTS[self.place % len(PORTS)], keepalive=10)
+
+    def _keep_pending_pubrels(self):
+        """Works around a QoS 2 defect of Paho 2.1.
+
+        A connection attempt changes a message from `wait_for_pubcomp` to `resend_pubrel`. If that attempt gets no CONNACK, the next
+        attempt changes it to `publish`. The client then repeats the PUBLISH after its PUBREL, against [MQTT-4.3.3-1], and every
+        broker has to treat that as a new message.
+        """
+        with self.client._out_message_mutex:
+            for message in self.client._out_messages.values():
+                if message.state == mqtt.mqtt_ms_resend_pubrel:
+                    message.state = mqtt.mqtt_ms_wait_for_pubcomp
 
 
 class Subscriber(Traveller):
