@@ -1,0 +1,131 @@
+//! Configuration, mixed versions, nodes that join, graceful shutdown, and stateful clients.
+
+use crate::{failure, log, observe};
+use sans_io_sim::fault::Fault;
+use sans_io_sim::{Campaign, Client, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Rng};
+
+/// Answers with its version, and tells each peer that version.
+struct Versioned;
+
+impl Machine for Versioned {
+    type Message = u32;
+    type Request = u32;
+    type Answer = u32;
+
+    fn open(_: &mut Io<'_, Self>) -> Result<Self, Halt> {
+        Ok(Versioned)
+    }
+
+    fn handle(&mut self, input: Input<Self>, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+        match input {
+            Input::Request(id, number) => io.answer(id, number + io.version()),
+            Input::LinkUp(peer) => io.send(peer, io.version()),
+            Input::Message(_, version) if version != io.version() => io.log("mixed"),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn shutdown(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
+        io.log("shutdown");
+        Ok(())
+    }
+}
+
+fn without_faults(campaign: Campaign<Versioned>) -> Campaign<Versioned> {
+    campaign.fault_classes(&[]).last(0, Duration::from_millis(500))
+}
+
+#[test]
+fn versions_mix_during_a_run_and_end_as_the_newest() {
+    let runs = observe(without_faults(Campaign::new(|_| 0)).versions(2), 20, |history| {
+        let last: Vec<u32> = history.last_answers().into_iter().map(|(_, version)| *version).collect();
+        (last, log(history))
+    });
+    assert!(runs.iter().all(|(last, _)| *last == [2, 2, 2]), "{runs:?}");
+    for line in ["mixed", "shutdown"] {
+        assert!(runs.iter().any(|(_, lines)| lines.iter().any(|logged| logged == line)), "{line}");
+    }
+}
+
+#[test]
+fn a_joining_node_starts_after_the_others() {
+    let first_starts = observe(without_faults(Campaign::new(|_| 0)).joining(1), 20, |history| {
+        let first_start = |of| {
+            history
+                .records
+                .iter()
+                .find(|record| matches!(record.what, Event::Up { node } if node == Node(of)))
+        };
+        [0, 1, 2].map(|node| first_start(node).expect("every node starts").at)
+    });
+    assert!(
+        first_starts.iter().all(|[a, b, c]| *a == Instant::ZERO && *b == Instant::ZERO && *c > Instant::ZERO)
+    );
+}
+
+#[test]
+fn a_scripted_stop_is_graceful() {
+    let stop = Fault::Stop(Node(1));
+    let campaign = without_faults(Campaign::new(|_| 0)).inject(
+        Instant::from_millis(10),
+        Duration::from_millis(300),
+        stop,
+    );
+    for history in observe(campaign, 4, |history| format!("{history:?}")) {
+        let (before, _) = history.split_once("node 1 is down: shut down").expect(&history);
+        assert!(before.contains("node 1 logs: shutdown"), "{history}");
+    }
+}
+
+/// Sends one more than its latest answer, always to node 2.
+struct Incrementer(u32);
+
+impl Client<Versioned> for Incrementer {
+    fn next_request(&mut self, _: &mut Rng, nodes: usize) -> (Node, u32) {
+        (Node(nodes - 1), self.0 + 1)
+    }
+
+    fn on_answer(&mut self, answer: Option<&u32>) {
+        self.0 = *answer.expect("there are no faults");
+    }
+}
+
+#[test]
+fn a_stateful_client_builds_on_its_answers() {
+    let campaign =
+        Campaign::with_clients(|index| Incrementer(100 * index as u32)).clients(2, 3).fault_classes(&[]);
+    let runs = observe(campaign, 4, |history| {
+        let of_second = history.operations().into_iter().filter(|operation| operation.client == 1);
+        of_second.map(|operation| (operation.node.0, *operation.request)).collect::<Vec<_>>()
+    });
+    assert!(
+        runs.iter()
+            .all(|requests| !requests.is_empty() && [(2, 101), (2, 102), (2, 103)].starts_with(requests)),
+        "{runs:?}"
+    );
+    assert!(runs.iter().any(|requests| requests.len() == 3));
+}
+
+struct Configured;
+
+impl Machine for Configured {
+    type Message = ();
+    type Request = ();
+    type Answer = ();
+
+    fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
+        io.config::<u16>();
+        Ok(Configured)
+    }
+
+    fn handle(&mut self, _: Input<Self>, _: &mut Io<'_, Self>) -> Result<(), Halt> {
+        Ok(())
+    }
+}
+
+#[test]
+fn a_configuration_of_the_wrong_type_names_the_expected_type() {
+    let failure = failure(&Campaign::<Configured>::new(|_| ()).config(1_u8), 1);
+    assert!(failure.because.contains("no configuration of type `u16`"), "{failure}");
+}

@@ -1,0 +1,42 @@
+//! Tests each feature of the engine with a small machine that needs it.
+
+mod deployment;
+mod monitors;
+mod storage;
+mod streams;
+mod triggers;
+
+use sans_io_sim::{Campaign, Event, Failure, History, Machine};
+use std::sync::{Arc, Mutex};
+
+/// Runs `seeds` seeds, which must hold, and returns the result of `extract` for each run.
+fn observe<M: Machine, T: Send + 'static>(
+    campaign: Campaign<M>,
+    seeds: u64,
+    extract: impl Fn(&History<M>) -> T + Sync + 'static,
+) -> Vec<T> {
+    let results = Arc::new(Mutex::new(Vec::new()));
+    let sink = results.clone();
+    let campaign = campaign.check("observation", move |history| {
+        let result = extract(history);
+        sink.lock().expect("no check panics with the lock").push(result);
+        Ok(())
+    });
+    campaign.try_run(0..seeds).unwrap_or_else(|failure| panic!("{failure}"));
+    let results = std::mem::take(&mut *results.lock().expect("no check panics with the lock"));
+    assert!(!results.is_empty());
+    results
+}
+
+/// The lines that the nodes logged.
+fn log<M: Machine>(history: &History<M>) -> Vec<String> {
+    let lines = history.records.iter().filter_map(|record| match &record.what {
+        Event::Told { words, .. } => Some(words.clone()),
+        _ => None,
+    });
+    lines.collect()
+}
+
+fn failure<M: Machine>(campaign: &Campaign<M>, seeds: u64) -> Box<Failure> {
+    campaign.try_run(0..seeds).expect_err("the machine has a bug")
+}
