@@ -45,6 +45,16 @@ fn real_runtime_has_no_import_cycle() {
 }
 
 #[test]
+fn the_simulation_engine_has_no_import_cycle() {
+    let graph = sibling_imports(&modules_of("sim/sans-io-sim"), &[]);
+    // The methods of `World` and of the machine driver are spread over the files of one folder each.
+    let top_level: Graph = graph.into_iter().filter(|(module, _)| !module.contains("::")).collect();
+    assert!(top_level["world"].contains("net"), "the imports of `world` were not found");
+    let cycles = cycles(&top_level);
+    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
+}
+
+#[test]
 fn no_library_module_imports_the_commands() {
     let graph = sibling_imports(&modules_of("real-runtime"), &[]);
     assert!(graph["commands"].contains("node"), "the imports of `commands` were not found");
