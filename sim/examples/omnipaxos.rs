@@ -1,5 +1,5 @@
-//! A published crate under the simulator, as it is published: the replicated log OmniPaxos. Here is
-//! what a driver of it has to write: storage on a disk, messages over links, a clock that ticks.
+//! Simulates an unmodified published crate: the replicated log OmniPaxos. The example shows the
+//! parts that a driver must supply: storage on a disk, message transport, and a clock tick.
 //!
 //! `cargo run --release --example omnipaxos`
 
@@ -9,7 +9,7 @@ use omnipaxos::storage::{Entry, NoSnapshot, StopSign, Storage, StorageOp, Storag
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
 use sans_io_sim::disk::Disk;
-use sans_io_sim::{Because, Campaign, Duration, Halt, History, Input, Io, Machine, Node, RequestId};
+use sans_io_sim::{Campaign, Duration, Halt, History, Input, Io, Machine, Node, RequestId, Violation};
 use serde::{Deserialize, Serialize};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use std::rc::Rc;
 
 const TICK: Duration = Duration::from_millis(10);
 
-/// What clients put into the log. Each value is there once.
+/// A log entry. Each value is appended only once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Value(u64);
 
@@ -26,10 +26,10 @@ impl Entry for Value {
 }
 
 struct Replica {
-    paxos: OmniPaxos<Value, OnDisk>,
-    /// Whether the disk has failed. The crate knows no way to go on then.
+    paxos: OmniPaxos<Value, DiskStorage>,
+    /// Whether the disk has failed. OmniPaxos cannot continue after a storage error.
     failed: Rc<Cell<bool>>,
-    /// The clients that wait until a value is decided.
+    /// The requests that wait for their value to be decided.
     waiting: BTreeMap<Value, RequestId>,
     answered: usize,
 }
@@ -53,7 +53,7 @@ impl Machine for Replica {
 
     fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
         let failed = Rc::new(Cell::new(false));
-        let storage = OnDisk::open(io.disk().clone(), failed.clone())?;
+        let storage = DiskStorage::open(io.disk().clone(), failed.clone())?;
         let nodes = [io.node()].into_iter().chain(io.peers()).map(pid).collect();
         let cluster = ClusterConfig { configuration_id: 1, nodes, flexible_quorum: None };
         let server = ServerConfig {
@@ -73,7 +73,7 @@ impl Machine for Replica {
         match input {
             Input::Request(id, Request::Append(value)) => {
                 self.waiting.insert(value, id);
-                // A value that is refused stays unanswered.
+                // A rejected append gets no response.
                 let _ = self.paxos.append(value);
             }
             Input::Request(id, Request::Read) => io.answer(id, Answer::Log(self.decided(0))),
@@ -90,7 +90,8 @@ impl Machine for Replica {
 }
 
 impl Replica {
-    /// Sends what the crate wants to be sent, and answers the clients whose values are decided.
+    /// Sends the outgoing messages of OmniPaxos, and responds to the requests whose values are
+    /// decided.
     fn send(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
         if self.failed.get() {
             Err("the disk has failed")?;
@@ -121,77 +122,78 @@ fn pid(node: Node) -> u64 {
     node.0 as u64 + 1
 }
 
-/// Everything that the crate wants to be kept.
+/// The state that OmniPaxos requires to be durable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Kept {
+struct DurableState {
     log: Vec<Value>,
     promise: Option<(u32, u32, u32, u64)>,
     accepted: Option<(u32, u32, u32, u64)>,
     decided: usize,
 }
 
-/// Keeps everything in two files, which take turns: so the old state is whole while the new one is
-/// written.
-struct OnDisk {
+/// Writes the whole state to two files alternately, so that the old state stays intact while the
+/// new state is written.
+struct DiskStorage {
     disk: Disk,
     failed: Rc<Cell<bool>>,
-    kept: Kept,
-    /// How often it was written.
+    state: DurableState,
+    /// The number of writes so far.
     version: u64,
 }
 
 const FILES: [&str; 2] = ["even", "odd"];
 
-impl OnDisk {
+impl DiskStorage {
     fn open(disk: Disk, failed: Rc<Cell<bool>>) -> Result<Self, Halt> {
-        let there = disk.list()?;
-        for file in FILES.into_iter().filter(|file| !there.iter().any(|name| name == file)) {
+        let existing = disk.list()?;
+        for file in FILES.into_iter().filter(|file| !existing.iter().any(|name| name == file)) {
             disk.create(file, 0)?;
         }
         disk.sync_dir()?;
-        let mut latest = (0, Kept::default());
+        let mut latest = (0, DurableState::default());
         for file in FILES {
             let bytes = disk.read_at(file, 0, usize::MAX)?;
-            if let Some((version, kept)) = read(&bytes).filter(|(version, _)| *version > latest.0) {
-                latest = (version, kept);
+            if let Some((version, state)) = read(&bytes).filter(|(version, _)| *version > latest.0) {
+                latest = (version, state);
             }
         }
-        let (version, kept) = latest;
-        let mut storage = OnDisk { disk, failed, kept, version };
-        // What can be read need not be on the disk: a sync may have failed.
+        let (version, state) = latest;
+        let mut storage = DiskStorage { disk, failed, state, version };
+        // Readable data may not be durable, because an earlier sync may have failed.
         storage.write()?;
         Ok(storage)
     }
 
-    /// Writes the state, and waits until it is on the disk.
+    /// Writes and syncs the state.
     fn write(&mut self) -> Result<(), Halt> {
         self.version += 1;
-        let text = serde_json::to_string(&(self.version, &self.kept))?;
+        let text = serde_json::to_string(&(self.version, &self.state))?;
         let file = FILES[(self.version % 2) as usize];
-        self.disk.write_at(file, 0, format!("{:016x}{:08}{text}", sum(&text), text.len()).as_bytes())?;
+        self.disk.write_at(file, 0, format!("{:016x}{:08}{text}", checksum(&text), text.len()).as_bytes())?;
         Ok(self.disk.sync(file)?)
     }
 
-    fn change(&mut self, change: impl FnOnce(&mut Kept)) -> StorageResult<()> {
-        change(&mut self.kept);
-        // The crate would panic. The driver looks whether the disk has failed, and stops.
+    fn change(&mut self, change: impl FnOnce(&mut DurableState)) -> StorageResult<()> {
+        change(&mut self.state);
+        // OmniPaxos would panic on an error. Instead, the driver checks `failed` and halts.
         let written = self.write();
         self.failed.set(self.failed.get() || written.is_err());
         Ok(())
     }
 }
 
-fn read(bytes: &[u8]) -> Option<(u64, Kept)> {
+fn read(bytes: &[u8]) -> Option<(u64, DurableState)> {
     let text =
         str::from_utf8(bytes.get(24..)?.get(..str::from_utf8(&bytes[16..24]).ok()?.parse().ok()?)?).ok()?;
     let written = u64::from_str_radix(str::from_utf8(&bytes[..16]).ok()?, 16).ok()?;
-    (written == sum(text)).then(|| serde_json::from_str(text).ok())?
+    (written == checksum(text)).then(|| serde_json::from_str(text).ok())?
 }
 
 /// A checksum (FNV-1a).
-fn sum(text: &str) -> u64 {
-    text.bytes()
-        .fold(0xcbf2_9ce4_8422_2325, |sum, byte| (sum ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3))
+fn checksum(text: &str) -> u64 {
+    text.bytes().fold(0xcbf2_9ce4_8422_2325, |checksum, byte| {
+        (checksum ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 fn ballot((config_id, n, priority, pid): (u32, u32, u32, u64)) -> Ballot {
@@ -202,35 +204,37 @@ fn parts(ballot: Ballot) -> (u32, u32, u32, u64) {
     (ballot.config_id, ballot.n, ballot.priority, ballot.pid)
 }
 
-impl Storage<Value> for OnDisk {
+impl Storage<Value> for DiskStorage {
     fn write_atomically(&mut self, ops: Vec<StorageOp<Value>>) -> StorageResult<()> {
-        self.change(|kept| {
+        self.change(|state| {
             for op in ops {
                 match op {
-                    StorageOp::AppendEntry(entry) => kept.log.push(entry),
-                    StorageOp::AppendEntries(entries) => kept.log.extend(entries),
+                    StorageOp::AppendEntry(entry) => state.log.push(entry),
+                    StorageOp::AppendEntries(entries) => state.log.extend(entries),
                     StorageOp::AppendOnPrefix(from, entries) => {
-                        kept.log.truncate(from);
-                        kept.log.extend(entries);
+                        state.log.truncate(from);
+                        state.log.extend(entries);
                     }
-                    StorageOp::SetPromise(promise) => kept.promise = Some(parts(promise)),
-                    StorageOp::SetDecidedIndex(decided) => kept.decided = decided,
-                    StorageOp::SetAcceptedRound(round) => kept.accepted = Some(parts(round)),
+                    StorageOp::SetPromise(promise) => state.promise = Some(parts(promise)),
+                    StorageOp::SetDecidedIndex(decided) => state.decided = decided,
+                    StorageOp::SetAcceptedRound(round) => state.accepted = Some(parts(round)),
                     StorageOp::SetCompactedIdx(_)
                     | StorageOp::Trim(_)
                     | StorageOp::SetStopsign(_)
-                    | StorageOp::SetSnapshot(_) => unreachable!("nobody asks for these here"),
+                    | StorageOp::SetSnapshot(_) => {
+                        unreachable!("this example does not reconfigure, trim or snapshot")
+                    }
                 }
             }
         })
     }
 
     fn append_entry(&mut self, entry: Value) -> StorageResult<()> {
-        self.change(|kept| kept.log.push(entry))
+        self.change(|state| state.log.push(entry))
     }
 
     fn append_entries(&mut self, entries: Vec<Value>) -> StorageResult<()> {
-        self.change(|kept| kept.log.extend(entries))
+        self.change(|state| state.log.extend(entries))
     }
 
     fn append_on_prefix(&mut self, from: usize, entries: Vec<Value>) -> StorageResult<()> {
@@ -238,42 +242,42 @@ impl Storage<Value> for OnDisk {
     }
 
     fn set_promise(&mut self, promise: Ballot) -> StorageResult<()> {
-        self.change(|kept| kept.promise = Some(parts(promise)))
+        self.change(|state| state.promise = Some(parts(promise)))
     }
 
     fn set_decided_idx(&mut self, decided: usize) -> StorageResult<()> {
-        self.change(|kept| kept.decided = decided)
+        self.change(|state| state.decided = decided)
     }
 
     fn get_decided_idx(&self) -> StorageResult<usize> {
-        Ok(self.kept.decided)
+        Ok(self.state.decided)
     }
 
     fn set_accepted_round(&mut self, round: Ballot) -> StorageResult<()> {
-        self.change(|kept| kept.accepted = Some(parts(round)))
+        self.change(|state| state.accepted = Some(parts(round)))
     }
 
     fn get_accepted_round(&self) -> StorageResult<Option<Ballot>> {
-        Ok(self.kept.accepted.map(ballot))
+        Ok(self.state.accepted.map(ballot))
     }
 
     fn get_entries(&self, from: usize, to: usize) -> StorageResult<Vec<Value>> {
-        Ok(self.kept.log.get(from..to).unwrap_or_default().to_vec())
+        Ok(self.state.log.get(from..to).unwrap_or_default().to_vec())
     }
 
     fn get_log_len(&self) -> StorageResult<usize> {
-        Ok(self.kept.log.len())
+        Ok(self.state.log.len())
     }
 
     fn get_suffix(&self, from: usize) -> StorageResult<Vec<Value>> {
-        Ok(self.kept.log.get(from..).unwrap_or_default().to_vec())
+        Ok(self.state.log.get(from..).unwrap_or_default().to_vec())
     }
 
     fn get_promise(&self) -> StorageResult<Option<Ballot>> {
-        Ok(self.kept.promise.map(ballot))
+        Ok(self.state.promise.map(ballot))
     }
 
-    // Nobody reconfigures, trims or snapshots here.
+    // This example does not reconfigure, trim or snapshot.
     fn set_stopsign(&mut self, _: Option<StopSign>) -> StorageResult<()> {
         Err("no reconfiguration here")?
     }
@@ -303,9 +307,8 @@ impl Storage<Value> for OnDisk {
     }
 }
 
-/// In the end, all nodes have the same log, and everything is in it that a client was told is
-/// decided.
-fn logs_agree(history: &History<Replica>) -> Result<(), Because> {
+/// Invariant: at the end, all nodes have the same log, and it contains every acknowledged value.
+fn logs_agree(history: &History<Replica>) -> Result<(), Violation> {
     let last = history.last_answers();
     let logs = last.iter().filter_map(|(node, answer)| match answer {
         Answer::Log(log) => Some((*node, log)),
@@ -313,17 +316,17 @@ fn logs_agree(history: &History<Replica>) -> Result<(), Because> {
     });
     let logs: Vec<(Node, &Vec<Value>)> = logs.collect();
     for pair in logs.windows(2) {
-        let [(one, log), (other, their)] = [pair[0], pair[1]];
-        if log != their {
-            return Err(format!("node {one} has {log:?}, and node {other} has {their:?}").into());
+        let [(one, log), (other, other_log)] = [pair[0], pair[1]];
+        if log != other_log {
+            return Err(format!("node {one} has {log:?}, and node {other} has {other_log:?}").into());
         }
     }
     for operation in history.operations() {
         if let (Request::Append(value), Some(_)) = (operation.request, operation.answer)
             && let Some((node, _)) = logs.iter().find(|(_, log)| !log.contains(value))
         {
-            let words = format!("{value:?} was decided, and is not in the log of node {node}");
-            return Err(Because::from(words).about([operation.id]));
+            let message = format!("{value:?} was decided, and is not in the log of node {node}");
+            return Err(Violation::from(message).about([operation.id]));
         }
     }
     Ok(())

@@ -1,35 +1,35 @@
-//! A log on three nodes. Node 0 leads: it takes entries, and sends them to the others. A client is
-//! told that its entry is kept when most of the nodes have it on disk.
+//! A replicated log on three nodes. Node 0 is the leader: it accepts entries and replicates them to
+//! the followers. It acknowledges an entry when a majority of the nodes has synced it.
 //!
-//! There is a mistake in it. `cargo run --example replicated_log` finds it.
+//! The log has a bug. `cargo run --example replicated_log` finds it.
 
 use sans_io_sim::{
-    Because, Campaign, Duration, Halt, History, Input, Io, Machine, Node, Operation, RequestId,
+    Campaign, Duration, Halt, History, Input, Io, Machine, Node, Operation, RequestId, Violation,
 };
 use std::collections::{BTreeMap, VecDeque};
 
 const LEADER: Node = Node(0);
 const FILE: &str = "log";
-/// How many bytes an entry takes on disk.
-const ENTRY: usize = 16;
-/// The leader writes at once, and syncs for all that came meanwhile.
+/// The size of an entry on disk, in bytes.
+const ENTRY_BYTES: usize = 16;
+/// Group commit: the leader writes each entry at once, and syncs after this delay.
 const SYNC_EVERY: Duration = Duration::from_millis(5);
 
 struct Log {
     entries: Vec<u64>,
-    /// How many entries are safe on this disk.
+    /// The number of entries that are durable on this node.
     synced: usize,
-    /// How many entries the others have on their disks. Only the leader knows.
-    others: BTreeMap<Node, usize>,
-    /// The clients that wait for an entry to be kept, and the place of that entry.
+    /// The number of entries that each follower has synced. Only the leader tracks this.
+    followers: BTreeMap<Node, usize>,
+    /// The unacknowledged appends, each with the index of its entry.
     waiting: VecDeque<(RequestId, usize)>,
 }
 
 #[derive(Clone, Debug)]
 enum Message {
-    /// From this place on, the log has these entries, and no others.
+    /// Replaces the log from index `from` on with `entries`.
     Entries { from: usize, entries: Vec<u64> },
-    /// So many entries are on my disk.
+    /// Reports the number of entries that the sender has synced.
     Have(usize),
 }
 
@@ -58,9 +58,9 @@ impl Machine for Log {
             disk.sync_dir()?;
         }
         let bytes = disk.read_at(FILE, 0, usize::MAX)?;
-        let entries = bytes.chunks_exact(ENTRY).map_while(decode).collect();
-        let mut log = Log { entries, synced: 0, others: BTreeMap::new(), waiting: VecDeque::new() };
-        // What can be read need not be on the disk: a sync may have failed.
+        let entries = bytes.chunks_exact(ENTRY_BYTES).map_while(decode).collect();
+        let mut log = Log { entries, synced: 0, followers: BTreeMap::new(), waiting: VecDeque::new() };
+        // Readable data may not be durable, because an earlier sync may have failed.
         log.write_from(0, io)?;
         log.sync(io)?;
         Ok(log)
@@ -86,9 +86,9 @@ impl Machine for Log {
                 io.send(peer, Message::Entries { from: 0, entries: self.entries.clone() });
             }
             Input::LinkUp(_) => {}
-            Input::LinkDown(peer) => drop(self.others.remove(&peer)),
+            Input::LinkDown(peer) => drop(self.followers.remove(&peer)),
             Input::Message(from, Message::Have(count)) => {
-                self.others.insert(from, count);
+                self.followers.insert(from, count);
                 self.answer_clients(io);
             }
             Input::Message(leader, Message::Entries { from, entries }) => {
@@ -108,27 +108,27 @@ impl Machine for Log {
 }
 
 impl Log {
-    /// Tells clients of the entries that most nodes have.
+    /// Acknowledges the entries that a majority has synced.
     fn answer_clients(&mut self, io: &mut Io<'_, Self>) {
         let mut counts = [0, 0, self.synced];
-        for (place, count) in self.others.values().enumerate() {
-            counts[place] = *count;
+        for (index, count) in self.followers.values().enumerate() {
+            counts[index] = *count;
         }
         counts.sort_unstable();
-        // Two of three have at least as many.
+        // The median: two of the three nodes have at least this many entries.
         let kept = counts[1];
-        while let Some((id, _)) = self.waiting.pop_front_if(|(_, place)| *place < kept) {
+        while let Some((id, _)) = self.waiting.pop_front_if(|(_, index)| *index < kept) {
             io.answer(id, Answer::Kept);
         }
     }
 
-    /// Writes the entries from this place on, and zeros over what was behind them.
+    /// Writes the entries from index `from` on, and overwrites the rest of the file with zeros.
     fn write_from(&mut self, from: usize, io: &mut Io<'_, Self>) -> Result<(), Halt> {
         let mut bytes: Vec<u8> = self.entries[from..].iter().flat_map(|entry| encode(*entry)).collect();
         let old = usize::try_from(io.disk().len(FILE)?)?;
-        bytes.resize(bytes.len().max(old.saturating_sub(from * ENTRY)), 0);
+        bytes.resize(bytes.len().max(old.saturating_sub(from * ENTRY_BYTES)), 0);
         self.synced = self.synced.min(from);
-        Ok(io.disk().write_at(FILE, (from * ENTRY) as u64, &bytes)?)
+        Ok(io.disk().write_at(FILE, (from * ENTRY_BYTES) as u64, &bytes)?)
     }
 
     fn sync(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
@@ -138,9 +138,9 @@ impl Log {
     }
 }
 
-/// An entry, and its complement: so a torn one is noticed.
-fn encode(entry: u64) -> [u8; ENTRY] {
-    let mut bytes = [0; ENTRY];
+/// Encodes an entry followed by its complement, so that recovery detects a torn write.
+fn encode(entry: u64) -> [u8; ENTRY_BYTES] {
+    let mut bytes = [0; ENTRY_BYTES];
     bytes[..8].copy_from_slice(&entry.to_le_bytes());
     bytes[8..].copy_from_slice(&(!entry).to_le_bytes());
     bytes
@@ -152,17 +152,19 @@ fn decode(bytes: &[u8]) -> Option<u64> {
     (entry == !check).then_some(entry)
 }
 
-/// In the end, every node has every entry that a client was told is kept.
-fn what_was_kept_is_there(history: &History<Log>) -> Result<(), Because> {
+/// Invariant: at the end, every node has every acknowledged entry.
+fn acknowledged_entries_survive(history: &History<Log>) -> Result<(), Violation> {
     let operations = history.operations();
-    let told = operations.iter().filter(|operation| matches!(operation.answer, Some((_, Answer::Kept))));
-    for Operation { id, request, .. } in told {
+    let acknowledged =
+        operations.iter().filter(|operation| matches!(operation.answer, Some((_, Answer::Kept))));
+    for Operation { id, request, .. } in acknowledged {
         let Request::Append(entry) = request else { continue };
         for (node, answer) in history.last_answers() {
-            let there = matches!(answer, Answer::Entries(entries) if entries.contains(entry));
-            if !there {
-                let why = format!("the client was told that entry {entry} is kept, and node {node} lacks it");
-                return Err(Because::from(why).about([*id]));
+            let present = matches!(answer, Answer::Entries(entries) if entries.contains(entry));
+            if !present {
+                let message =
+                    format!("the client was told that entry {entry} is kept, and node {node} lacks it");
+                return Err(Violation::from(message).about([*id]));
             }
         }
     }
@@ -172,6 +174,6 @@ fn what_was_kept_is_there(history: &History<Log>) -> Result<(), Because> {
 fn main() {
     Campaign::<Log>::new(|random| Request::Append(random.below(1_000)))
         .last(Request::Read, Duration::from_secs(2))
-        .check("what was kept is there", what_was_kept_is_there)
+        .check("what was kept is there", acknowledged_entries_survive)
         .run(10_000);
 }

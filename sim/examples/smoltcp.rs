@@ -1,9 +1,9 @@
-//! A published crate under the simulator, as it is published: the TCP of smoltcp. Node 0 sends bytes
-//! to node 1 over one connection. Datagrams are lost, doubled, and overtake each other.
+//! Simulates an unmodified published crate: the TCP stack of smoltcp. Node 0 sends bytes to node 1
+//! over one connection. Datagrams are lost, duplicated and reordered.
 //!
 //! `cargo run --release --example smoltcp`
 
-use sans_io_sim::{Because, Campaign, Duration, Halt, History, Input, Io, Machine, Node, Trouble};
+use sans_io_sim::{Campaign, Duration, FaultClass, Halt, History, Input, Io, Machine, Node, Violation};
 use smoltcp::iface::{Config, Interface, SocketHandle, SocketSet};
 use smoltcp::phy::{Device, DeviceCapabilities, Medium, RxToken, TxToken};
 use smoltcp::socket::tcp::{Socket, SocketBuffer};
@@ -14,16 +14,16 @@ use std::collections::VecDeque;
 const PORT: u16 = 80;
 
 struct Host {
-    wire: Wire,
+    device: QueueDevice,
     interface: Interface,
     sockets: SocketSet<'static>,
     socket: SocketHandle,
-    /// What the socket has not taken yet.
-    waiting: Vec<u8>,
+    /// The bytes that the socket has not accepted yet.
+    unsent: Vec<u8>,
     /// How many bytes clients have asked this node to send.
     sent: usize,
     received: usize,
-    /// The place of the first byte that was another one than was sent.
+    /// The stream offset of the first corrupted byte.
     wrong: Option<usize>,
 }
 
@@ -47,10 +47,10 @@ impl Machine for Host {
 
     fn open(io: &mut Io<'_, Self>) -> Result<Self, Halt> {
         let address = |node: Node| IpAddress::v4(10, 0, 0, 1 + node.0 as u8);
-        let mut wire = Wire::default();
+        let mut device = QueueDevice::default();
         let mut config = Config::new(HardwareAddress::Ip);
         config.random_seed = io.random();
-        let mut interface = Interface::new(config, &mut wire, now(io));
+        let mut interface = Interface::new(config, &mut device, now(io));
         interface.update_ip_addrs(|own| own.extend([IpCidr::new(address(io.node()), 24)]));
         let buffer = || SocketBuffer::new(vec![0; 4_096]);
         let mut sockets = SocketSet::new(Vec::new());
@@ -60,9 +60,9 @@ impl Machine for Host {
             Node(0) => socket.connect(interface.context(), (address(Node(1)), PORT), 50_000)?,
             _ => socket.listen(PORT)?,
         }
-        let waiting = Vec::new();
+        let unsent = Vec::new();
         let mut host =
-            Host { wire, interface, sockets, socket: handle, waiting, sent: 0, received: 0, wrong: None };
+            Host { device, interface, sockets, socket: handle, unsent, sent: 0, received: 0, wrong: None };
         host.poll(io)?;
         Ok(host)
     }
@@ -71,12 +71,12 @@ impl Machine for Host {
         match input {
             Input::Request(id, request) => {
                 if let Request::Send(count) = request {
-                    self.waiting.extend((self.sent..self.sent + count).map(byte));
+                    self.unsent.extend((self.sent..self.sent + count).map(byte));
                     self.sent += count;
                 }
                 io.answer(id, Answer { sent: self.sent, received: self.received, wrong: self.wrong });
             }
-            Input::Message(_, packet) => self.wire.arrived.push_back(packet),
+            Input::Message(_, packet) => self.device.rx_queue.push_back(packet),
             Input::Wake | Input::LinkUp(_) | Input::LinkDown(_) => {}
         }
         self.poll(io)
@@ -84,28 +84,28 @@ impl Machine for Host {
 }
 
 impl Host {
-    /// Lets the crate do what is due, and passes bytes and packets on.
+    /// Polls smoltcp, and moves data between the socket, the application and the network.
     fn poll(&mut self, io: &mut Io<'_, Self>) -> Result<(), Halt> {
         let now = now(io);
-        // What the socket is given or relieved of may let it send more.
+        // Reading from or writing to the socket may allow it to send more.
         for _ in 0..3 {
-            self.interface.poll(now, &mut self.wire, &mut self.sockets);
+            self.interface.poll(now, &mut self.device, &mut self.sockets);
             let socket = self.sockets.get_mut::<Socket<'_>>(self.socket);
             while socket.can_recv() {
                 let (received, wrong) = (&mut self.received, &mut self.wrong);
                 socket.recv(|bytes| {
-                    let other = bytes.iter().zip(*received..).find(|(is, place)| **is != byte(*place));
-                    *wrong = wrong.or(other.map(|(_, place)| place));
+                    let other = bytes.iter().zip(*received..).find(|(is, offset)| **is != byte(*offset));
+                    *wrong = wrong.or(other.map(|(_, offset)| offset));
                     *received += bytes.len();
                     (bytes.len(), ())
                 })?;
             }
             if socket.can_send() {
-                let taken = socket.send_slice(&self.waiting)?;
-                self.waiting.drain(..taken);
+                let taken = socket.send_slice(&self.unsent)?;
+                self.unsent.drain(..taken);
             }
         }
-        for packet in self.wire.leaving.drain(..) {
+        for packet in self.device.tx_queue.drain(..) {
             io.send(Node(1 - io.node().0), packet);
         }
         if let Some(delay) = self.interface.poll_delay(now, &self.sockets) {
@@ -119,32 +119,32 @@ fn now(io: &Io<'_, Host>) -> Instant {
     Instant::from_micros(io.now().as_micros() as i64)
 }
 
-/// What is sent at this place of the stream.
-fn byte(place: usize) -> u8 {
-    (place % 251) as u8
+/// The byte that is sent at this offset of the stream.
+fn byte(offset: usize) -> u8 {
+    (offset % 251) as u8
 }
 
-/// Packets that have arrived, and packets that are to leave.
+/// The receive and transmit queues of the network device.
 #[derive(Default)]
-struct Wire {
-    arrived: VecDeque<Vec<u8>>,
-    leaving: Vec<Vec<u8>>,
+struct QueueDevice {
+    rx_queue: VecDeque<Vec<u8>>,
+    tx_queue: Vec<Vec<u8>>,
 }
 
-struct Arrived(Vec<u8>);
+struct Rx(Vec<u8>);
 
-struct Leaving<'a>(&'a mut Vec<Vec<u8>>);
+struct Tx<'a>(&'a mut Vec<Vec<u8>>);
 
-impl Device for Wire {
-    type RxToken<'a> = Arrived;
-    type TxToken<'a> = Leaving<'a>;
+impl Device for QueueDevice {
+    type RxToken<'a> = Rx;
+    type TxToken<'a> = Tx<'a>;
 
-    fn receive(&mut self, _: Instant) -> Option<(Arrived, Leaving<'_>)> {
-        Some((Arrived(self.arrived.pop_front()?), Leaving(&mut self.leaving)))
+    fn receive(&mut self, _: Instant) -> Option<(Rx, Tx<'_>)> {
+        Some((Rx(self.rx_queue.pop_front()?), Tx(&mut self.tx_queue)))
     }
 
-    fn transmit(&mut self, _: Instant) -> Option<Leaving<'_>> {
-        Some(Leaving(&mut self.leaving))
+    fn transmit(&mut self, _: Instant) -> Option<Tx<'_>> {
+        Some(Tx(&mut self.tx_queue))
     }
 
     fn capabilities(&self) -> DeviceCapabilities {
@@ -154,13 +154,13 @@ impl Device for Wire {
     }
 }
 
-impl RxToken for Arrived {
+impl RxToken for Rx {
     fn consume<R, F: FnOnce(&[u8]) -> R>(self, read: F) -> R {
         read(&self.0)
     }
 }
 
-impl TxToken for Leaving<'_> {
+impl TxToken for Tx<'_> {
     fn consume<R, F: FnOnce(&mut [u8]) -> R>(self, len: usize, write: F) -> R {
         let mut packet = vec![0; len];
         let result = write(&mut packet);
@@ -169,12 +169,12 @@ impl TxToken for Leaving<'_> {
     }
 }
 
-/// In the end, node 1 has what node 0 has sent, in order.
-fn all_arrives(history: &History<Host>) -> Result<(), Because> {
+/// Invariant: at the end, node 1 has received all bytes that node 0 has sent, in order.
+fn stream_is_delivered(history: &History<Host>) -> Result<(), Violation> {
     let last = history.last_answers();
     let (sent, Answer { received, wrong, .. }) = (last[0].1.sent, last[1].1);
     match wrong {
-        Some(place) => Err(format!("byte {place} is another one").into()),
+        Some(offset) => Err(format!("byte {offset} is another one").into()),
         None if *received != sent => {
             Err(format!("{received} of {sent} bytes have arrived two minutes later").into())
         }
@@ -183,13 +183,13 @@ fn all_arrives(history: &History<Host>) -> Result<(), Because> {
 }
 
 fn main() {
-    // A connection does not outlive its hosts, so these stay up.
-    let troubles = [Trouble::Partitions, Trouble::SlowLinks, Trouble::Pauses, Trouble::Clocks];
+    // A TCP connection does not survive a crash of its host, so no class here crashes a node.
+    let classes = [FaultClass::Partitions, FaultClass::SlowLinks, FaultClass::Pauses, FaultClass::Clocks];
     Campaign::<Host>::new(|random| Request::Send(random.index(900)))
         .nodes(2)
         .datagrams()
-        .troubles(&troubles)
+        .fault_classes(&classes)
         .last(Request::Read, Duration::from_secs(120))
-        .check("all that was sent arrives, in order", all_arrives)
+        .check("all that was sent arrives, in order", stream_is_delivered)
         .run(20_000);
 }

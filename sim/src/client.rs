@@ -1,14 +1,15 @@
-//! Simulated clients. They exchange real bytes and behave like real clients.
+//! Simulated MQTT clients. They exchange encoded packets with the broker, as real clients do.
 //!
-//! A client keeps a [`Store`] of the unfinished exchanges in both directions. It reconnects when it
-//! is cut off, resends, answers and pings. A script or the client's own workload decides what it
-//! does. The client's conduct decides how it does it.
+//! A client keeps the in-flight exchanges of both directions in a [`Store`]. It reconnects after a
+//! connection loss, retransmits, acknowledges and pings. Its operations come from the script or
+//! from a random workload. Its [`Conduct`](crate::scenario::Conduct) sets delays, timeouts and
+//! backoff.
 
 mod connection;
 mod context;
 mod inbound;
+mod lifecycle;
 mod outbound;
-mod presence;
 mod request;
 mod store;
 mod wire;
@@ -28,37 +29,38 @@ use sans_io_sim::rng::RngStream;
 use std::collections::{BTreeMap, VecDeque};
 use workload::Work;
 
-/// One client.
+/// A simulated MQTT client.
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) number: ClientNo,
     spec: ClientSpec,
-    /// Whether the client belongs to another user than the other clients with its identifier.
-    stranger: bool,
+    /// Whether the client logs in as a different user than the other clients with its identifier.
+    other_user: bool,
     rng: RngStream,
     faults: ClientFaults,
-    /// The client's process runs.
+    /// Whether the client's process is running.
     up: bool,
-    /// The client wants to be connected.
-    wanted: bool,
-    /// The run is in its last phase: the client starts no new work, and behaves well.
+    /// Whether the client should be connected, and so reconnects after a connection loss.
+    wants_connection: bool,
+    /// Whether the liveness phase has begun. The client then starts no new work and stops
+    /// misbehaving.
     healed: bool,
-    /// The node where the client is connected, or was connected last.
-    home: NodeId,
-    /// That node turned the client away.
-    turned_away: bool,
+    /// The node of the current or most recent connection.
+    node: NodeId,
+    /// Whether that node failed to accept the connection, or redirected the client.
+    rejected: bool,
     connection: Option<OpenConnection>,
-    /// Connections that a newer one has replaced, until the broker closes them.
-    old: BTreeMap<ConnId, OpenConnection>,
+    /// Connections that a newer connection has superseded, until the broker closes them.
+    superseded: BTreeMap<ConnId, OpenConnection>,
     reconnect_at: Option<Instant>,
     attempts: u32,
     connects: u32,
     last_conn: Option<ConnId>,
-    /// Publishes that wait for a connection or for quota.
+    /// Publishes that wait for a connection or for send quota.
     pending: VecDeque<(Publish, Option<StepId>)>,
     /// Requests that wait for a connection.
     requests: VecDeque<Request>,
-    /// The subscriptions that the client wants. It renews them if the broker has no session.
+    /// The desired subscriptions. The client resubscribes if the broker has no session.
     subscriptions: BTreeMap<ByteString, Request>,
     next_number: u32,
     received: u32,
@@ -66,8 +68,9 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// `stranger`: it belongs to another user than the other clients with its identifier.
-    pub(crate) fn new(scenario: &Scenario, number: ClientNo, stranger: bool) -> Self {
+    /// With `other_user`, the client logs in as a different user than the other clients with its
+    /// identifier.
+    pub(crate) fn new(scenario: &Scenario, number: ClientNo, other_user: bool) -> Self {
         let spec = scenario.clients[number.index()].clone();
         let work = spec.workload.clone().map(Work::new);
         Client {
@@ -75,12 +78,12 @@ impl Client {
             rng: RngStream::new(scenario.seed, &format!("client {number}")),
             faults: ClientFaults::default(),
             up: true,
-            wanted: spec.connect_at.is_some(),
+            wants_connection: spec.connect_at.is_some(),
             healed: false,
-            home: *spec.nodes.first().expect("a client has a node to connect to"),
-            turned_away: false,
+            node: *spec.nodes.first().expect("a client has a node to connect to"),
+            rejected: false,
             connection: None,
-            old: BTreeMap::new(),
+            superseded: BTreeMap::new(),
             reconnect_at: spec.connect_at,
             attempts: 0,
             connects: 0,
@@ -91,7 +94,7 @@ impl Client {
             next_number: 0,
             received: 0,
             work,
-            stranger,
+            other_user,
             spec,
         }
     }
@@ -106,26 +109,28 @@ impl Client {
         self.rng.reseed(seed);
     }
 
-    /// The node where the client is connected, or was connected last.
+    /// The node of the current or most recent connection.
     pub(crate) fn node(&self) -> NodeId {
-        self.home
+        self.node
     }
 
-    /// When the client wants to be called next.
+    /// The time of the next call to [`Client::on_time`].
     pub(crate) fn deadline(&self) -> Option<Instant> {
         if !self.up || self.faults.stalled {
             return None;
         }
         let connection = self.connection.as_ref();
-        let answers = if self.faults.mute { None } else { connection.and_then(OpenConnection::answer_due) };
-        let patience = connection.and_then(OpenConnection::gives_up_at);
+        let acks =
+            if self.faults.withholds_acks { None } else { connection.and_then(OpenConnection::ack_due) };
+        let timeout = connection.and_then(OpenConnection::timeout_at);
         let ping = connection.and_then(OpenConnection::ping_at);
         let reconnect = if self.connection.is_none() { self.reconnect_at } else { None };
         let work = if self.healed { None } else { self.work.as_ref().and_then(Work::next_at) };
-        [answers, patience, ping, reconnect, work].into_iter().flatten().min()
+        [acks, timeout, ping, reconnect, work].into_iter().flatten().min()
     }
 
-    /// Does everything that is due.
+    /// Fires the timers that are due: reconnect, delayed acknowledgements, timeout, ping and
+    /// workload.
     pub(crate) fn on_time(&mut self, cx: &mut ClientContext<'_>) {
         if !self.up || self.faults.stalled {
             return;
@@ -134,10 +139,10 @@ impl Client {
         if self.connection.is_none() && self.reconnect_at.is_some_and(|at| at <= now) {
             self.connect(cx, None, None, None);
         }
-        self.send_answers(cx);
+        self.send_acks(cx);
         if let Some(connection) = &self.connection {
-            if connection.gives_up_at().is_some_and(|at| at <= now) {
-                self.lose(cx, false, Closer::Client);
+            if connection.timeout_at().is_some_and(|at| at <= now) {
+                self.close(cx, false, Closer::Client);
             } else if connection.ping_at().is_some_and(|at| at <= now) {
                 self.ping(cx);
             }
@@ -147,14 +152,14 @@ impl Client {
         }
     }
 
-    /// Does one step of a script.
+    /// Executes one step of the script.
     pub(crate) fn act(&mut self, cx: &mut ClientContext<'_>, step: StepId, action: &Action) {
         if !self.up {
             return;
         }
         match action {
             Action::Connect { clean_start, node } => {
-                self.wanted = true;
+                self.wants_connection = true;
                 self.connect(cx, *clean_start, *node, Some(step));
             }
             Action::Publish(spec) => self.publish(cx, spec, Some(step)),
@@ -167,11 +172,11 @@ impl Client {
                 self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: Some(step) });
             }
             Action::Disconnect(disconnect) => {
-                self.leave(cx, Some(*disconnect));
+                self.disconnect(cx, Some(*disconnect));
                 cx.reached(Some(step), Milestone::Done);
             }
             Action::Drop => {
-                self.leave(cx, None);
+                self.disconnect(cx, None);
                 cx.reached(Some(step), Milestone::Done);
             }
             Action::Ping => {
@@ -185,7 +190,7 @@ impl Client {
         }
     }
 
-    /// The client's process dies.
+    /// Crashes the client's process.
     pub(crate) fn crash(&mut self, cx: &mut ClientContext<'_>) {
         if !self.up {
             return;
@@ -194,9 +199,9 @@ impl Client {
         // If another client has taken the session over, that client keeps it.
         let keeps_session = self.spec.keeps_session() || !self.owned_last(cx.store);
         if self.connection.is_some() {
-            self.lose(cx, false, Closer::Network);
+            self.close(cx, false, Closer::Network);
         }
-        for (conn, _) in std::mem::take(&mut self.old) {
+        for (conn, _) in std::mem::take(&mut self.superseded) {
             cx.commands.push(Command::Close(conn, false));
             cx.record(What::Closed { client: self.number, conn, by: Closer::Network });
         }
@@ -209,41 +214,41 @@ impl Client {
         cx.record(What::ClientDown { client: self.number, keeps_session });
     }
 
-    /// The client's process runs again.
+    /// Restarts the client's process after a crash.
     pub(crate) fn restart(&mut self, cx: &mut ClientContext<'_>) {
         if self.up {
             return;
         }
         self.up = true;
         cx.record(What::ClientUp { client: self.number });
-        if self.wanted {
+        if self.wants_connection {
             self.reconnect_at = Some(cx.now());
         }
     }
 
-    /// The effect of the active faults changes.
+    /// Applies the combined effect of the active faults.
     pub(crate) fn set_faults(&mut self, faults: ClientFaults) {
         self.faults = faults;
     }
 
-    /// Everything heals. The client starts no new work, and behaves well. One client for each store
-    /// is the keeper: it connects and stays connected.
-    pub(crate) fn heal(&mut self, cx: &mut ClientContext<'_>, keeper: bool) {
+    /// Enters the liveness phase: the client starts no new work and stops misbehaving. One client
+    /// for each store has `resumes_session` set. That client connects and stays connected.
+    pub(crate) fn heal(&mut self, cx: &mut ClientContext<'_>, resumes_session: bool) {
         self.healed = true;
         self.spec.conduct.refuse_percent = 0;
         self.spec.conduct.double_pubrel_percent = 0;
         self.spec.conduct.ack_ms = Span::exactly(0);
         self.spec.clean_start = CleanStart::Never;
-        if keeper && (self.wanted || (self.connects > 0 && self.spec.keeps_session())) {
+        if resumes_session && (self.wants_connection || (self.connects > 0 && self.spec.keeps_session())) {
             if !self.owns(cx.store) {
                 // Another client had taken the session over, and has disconnected since.
-                self.lose(cx, false, Closer::Client);
+                self.close(cx, false, Closer::Client);
             }
-            self.wanted = true;
+            self.wants_connection = true;
             self.attempts = 0;
             self.reconnect_at = Some(cx.now());
         } else {
-            self.wanted = false;
+            self.wants_connection = false;
             self.reconnect_at = None;
             self.pending.clear();
             self.requests.clear();
@@ -260,23 +265,23 @@ impl Client {
         store.owner == self.last_conn
     }
 
-    /// Whether the client knows of nothing that is left to do.
-    pub(crate) fn is_at_rest(&self, store: &Store) -> bool {
-        if !self.wanted {
+    /// Whether the client has no pending work.
+    pub(crate) fn is_quiescent(&self, store: &Store) -> bool {
+        if !self.wants_connection {
             return true;
         }
-        let quiet = self.connection.as_ref().is_some_and(OpenConnection::is_quiet);
-        quiet && self.pending.is_empty() && self.requests.is_empty() && store.is_settled()
+        let quiet = self.connection.as_ref().is_some_and(OpenConnection::is_idle);
+        quiet && self.pending.is_empty() && self.requests.is_empty() && store.is_idle()
     }
 
-    /// The other end closed a connection, or the connection broke.
+    /// Handles a connection that the broker closed, or that broke.
     pub(crate) fn on_end(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, by: Closer) {
-        if self.old.remove(&conn).is_some() {
+        if self.superseded.remove(&conn).is_some() {
             cx.record(What::Closed { client: self.number, conn, by });
             return;
         }
         if self.connection.as_ref().is_some_and(|connection| connection.conn == conn) {
-            self.lose(cx, true, by);
+            self.close(cx, true, by);
         }
     }
 
@@ -288,7 +293,7 @@ impl Client {
 }
 
 impl ClientContext<'_> {
-    /// A step reached a milestone.
+    /// Reports to the script that `step` has reached `milestone`.
     fn reached(&mut self, step: Option<StepId>, milestone: Milestone) {
         if let Some(step) = step {
             self.commands.push(Command::Reached(step, milestone));

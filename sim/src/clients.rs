@@ -51,13 +51,13 @@ impl Clients {
     pub(crate) fn new(scenario: &Scenario, context: &mut SimContext) -> Self {
         let count = scenario.clients.len();
         let numbers = (0..count).map(|index| ClientNo(index as u32));
-        let strangers = scenario.strangers();
-        let store_of = assign_stores(scenario, &strangers);
+        let other_user_clients = scenario.other_user_clients();
+        let store_of = assign_stores(scenario, &other_user_clients);
         let mut users = vec![Vec::new(); count];
         numbers.clone().for_each(|number| users[store_of[number.index()]].push(number));
         Clients {
             clients: numbers
-                .map(|number| Client::new(scenario, number, strangers.contains(&number)))
+                .map(|number| Client::new(scenario, number, other_user_clients.contains(&number)))
                 .collect(),
             timers: vec![None; count],
             stores: store_of.iter().map(|_| Store::default()).collect(),
@@ -178,7 +178,7 @@ impl Clients {
     /// The clients that have unfinished work.
     pub(crate) fn unfinished(&self) -> impl Iterator<Item = ClientNo> {
         let is_unfinished =
-            |client: &&Client| !client.is_at_rest(&self.stores[self.store_of[client.number.index()]]);
+            |client: &&Client| !client.is_quiescent(&self.stores[self.store_of[client.number.index()]]);
         self.clients.iter().filter(is_unfinished).map(|client| client.number)
     }
 
@@ -233,10 +233,10 @@ impl Clients {
 
 /// The index of each client's store. Clients with the same client identifier use the store of the first
 /// such client. A client without an identifier, or with another user's identifier, has its own store.
-fn assign_stores<'a>(scenario: &'a Scenario, strangers: &BTreeSet<ClientNo>) -> Vec<usize> {
+fn assign_stores<'a>(scenario: &'a Scenario, other_user_clients: &BTreeSet<ClientNo>) -> Vec<usize> {
     let mut first: BTreeMap<&'a str, usize> = BTreeMap::new();
     let store = |(index, spec): (usize, &'a ClientSpec)| {
-        let is_alone = spec.client_id.is_empty() || strangers.contains(&ClientNo(index as u32));
+        let is_alone = spec.client_id.is_empty() || other_user_clients.contains(&ClientNo(index as u32));
         if is_alone { index } else { *first.entry(&spec.client_id).or_insert(index) }
     };
     scenario.clients.iter().enumerate().map(store).collect()

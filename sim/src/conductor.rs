@@ -1,10 +1,10 @@
-//! Runs a scenario on nodes and a network outside the simulator. They are real, or belong to
+//! Runs a scenario on external nodes and an external network, which are either real or part of
 //! another simulator.
 //!
-//! The clients, the script, the times of the faults and the history are the same as in the
-//! simulator. Therefore, the checkers are the same too. The program that runs the nodes is called
-//! an *engine*. It reports what arrives on its clients' connections, and what happens to its nodes.
-//! It carries out the [`Cue`]s.
+//! The clients, the script, the fault schedule and the history are the same as in the simulator, so
+//! the same checkers apply. The program that runs the nodes is called an *engine*. It reports the
+//! data that arrives on client connections and the events of its nodes, and it executes the
+//! commands ([`Cue`]s).
 //!
 //! ```text
 //!               advance, received, ended, record
@@ -33,7 +33,9 @@ pub use sans_io_sim::fault::{LinkFaults as PeerWeather, NodeFaults as Ground};
 use sans_io_sim::world::{Due, FaultPhase};
 use std::collections::BTreeMap;
 
-/// The combined effect of the active faults on the network between one client and its node.
+/// The network faults of a client: the combined effect of the active faults on the path between one
+/// client and its node.
+#[doc(alias = "PathFaults")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Weather {
     /// The extra latency in each direction.
@@ -50,7 +52,8 @@ pub struct Weather {
     pub black_hole: bool,
 }
 
-/// An instruction to the engine.
+/// A command for the external engine.
+#[doc(alias = "Command")]
 #[derive(Clone, Debug)]
 pub enum Cue {
     /// A client opens a connection.
@@ -73,14 +76,15 @@ pub enum Cue {
     Close {
         /// The connection.
         conn: ConnId,
-        /// Whether to close only after everything written was sent. If not, the connection is reset
-        /// at once.
+        /// Whether to close gracefully, after all written data was sent. If not, the connection is
+        /// reset at once.
         in_order: bool,
     },
     /// A fault begins. [`Conductor::weather`], [`Conductor::peer_weather`] and
-    /// [`Conductor::ground`] describe its lasting effects. The engine must carry out the rest.
+    /// [`Conductor::ground`] describe its lasting effects. The engine must inject its other
+    /// effects.
     Begin(FaultKind),
-    /// A fault ends. The engine starts a node that the fault had brought down.
+    /// A fault ends. The engine restarts a node that the fault had brought down.
     End(FaultKind),
     /// The link between two nodes is reset.
     ResetPeers(NodeId, NodeId),
@@ -88,14 +92,15 @@ pub enum Cue {
     Heal,
 }
 
-/// Runs the clients and the fault schedule of a scenario for an external engine.
+/// The scenario driver for an external engine: it runs the clients and the fault schedule.
+#[doc(alias = "Driver")]
 #[derive(Debug)]
 pub struct Conductor {
     scenario: Scenario,
     context: SimContext,
     clients: Clients,
     view: ClusterView,
-    /// The active faults. A fault of a leader is resolved to the node that led when it started.
+    /// The active faults. A fault that targets a leader is resolved to the leader at its start.
     active: BTreeMap<FaultId, FaultKind>,
     /// The client of each open connection.
     conns: BTreeMap<ConnId, ClientNo>,
@@ -178,6 +183,7 @@ impl Conductor {
     }
 
     /// The effect of the active faults on the network between `client` and its node.
+    #[doc(alias = "path_faults")]
     pub fn weather(&self, client: ClientNo) -> Weather {
         let path = self.context.faults().path_faults(client.index());
         Weather {
@@ -191,6 +197,7 @@ impl Conductor {
     }
 
     /// The effect of the active faults on the network from one node to another.
+    #[doc(alias = "link_faults")]
     pub fn peer_weather(&self, from: NodeId, to: NodeId) -> LinkFaults {
         self.context.faults().link_faults(engine_node(&self.scenario, from), engine_node(&self.scenario, to))
     }
@@ -202,6 +209,7 @@ impl Conductor {
     }
 
     /// The effect of the active faults on a node.
+    #[doc(alias = "node_faults")]
     pub fn ground(&self, node: NodeId) -> NodeFaults {
         self.context.faults().node_faults(engine_node(&self.scenario, node))
     }

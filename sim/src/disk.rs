@@ -1,5 +1,5 @@
-//! The simulated disk, as the core's log takes it. What it forgets, tears and rots is described in
-//! [`sans_io_sim::disk`].
+//! Adapts the simulated disk to the `Disk` trait of the broker's WAL. [`sans_io_sim::disk`]
+//! describes the fault model: lost writes, torn writes and bit rot.
 
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
@@ -14,12 +14,13 @@ pub struct SimDisk {
 }
 
 impl SimDisk {
-    /// An empty disk. `rng` decides where a crash cuts a write, and what a failing sync leaves.
+    /// An empty disk. `rng` decides where a crash cuts a write, and which sectors a failing sync
+    /// persists.
     pub fn new(mut rng: Rng) -> SimDisk {
-        SimDisk { medium: disk::Disk::new(drawn(&mut rng)) }
+        SimDisk { medium: disk::Disk::new(to_engine_rng(&mut rng)) }
     }
 
-    /// The disk itself.
+    /// The underlying disk of the engine.
     pub fn medium(&self) -> &disk::Disk {
         &self.medium
     }
@@ -32,7 +33,7 @@ impl SimDisk {
 
     /// See [`disk::Disk::power_loss`].
     pub fn power_loss(&self, rng: &mut Rng) -> PowerLoss {
-        self.medium.power_loss(&mut drawn(rng))
+        self.medium.power_loss(&mut to_engine_rng(rng))
     }
 
     /// See [`disk::Disk::process_crash`].
@@ -72,7 +73,7 @@ impl SimDisk {
 
     /// See [`disk::Disk::rot_random`].
     pub fn rot_random(&self, prefix: &str, rng: &mut Rng) -> Option<(String, u64)> {
-        self.medium.rot_random(prefix, &mut drawn(rng))
+        self.medium.rot_random(prefix, &mut to_engine_rng(rng))
     }
 
     /// See [`disk::Disk::counters`].
@@ -99,39 +100,39 @@ impl From<disk::Disk> for SimDisk {
 
 impl Disk for SimDisk {
     fn list(&mut self) -> Result<Vec<String>, DiskError> {
-        self.medium.list().map_err(told)
+        self.medium.list().map_err(to_core_error)
     }
 
     fn create(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
-        self.medium.create(name, len).map_err(told)
+        self.medium.create(name, len).map_err(to_core_error)
     }
 
     fn len(&mut self, name: &str) -> Result<u64, DiskError> {
-        self.medium.len(name).map_err(told)
+        self.medium.len(name).map_err(to_core_error)
     }
 
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
-        self.medium.read_at(name, offset, len).map_err(told)
+        self.medium.read_at(name, offset, len).map_err(to_core_error)
     }
 
     fn write_at(&mut self, name: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
-        self.medium.write_at(name, offset, data).map_err(told)
+        self.medium.write_at(name, offset, data).map_err(to_core_error)
     }
 
     fn sync(&mut self, name: &str) -> Result<(), DiskError> {
-        self.medium.sync(name).map_err(told)
+        self.medium.sync(name).map_err(to_core_error)
     }
 
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
-        self.medium.rename(from, to).map_err(told)
+        self.medium.rename(from, to).map_err(to_core_error)
     }
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
-        self.medium.remove(name).map_err(told)
+        self.medium.remove(name).map_err(to_core_error)
     }
 
     fn sync_dir(&mut self) -> Result<(), DiskError> {
-        self.medium.sync_dir().map_err(told)
+        self.medium.sync_dir().map_err(to_core_error)
     }
 
     fn free_bytes(&mut self) -> Option<u64> {
@@ -139,13 +140,13 @@ impl Disk for SimDisk {
     }
 }
 
-/// The simulator's own randomness, drawn from that of the core.
-fn drawn(rng: &mut Rng) -> rng::Rng {
+/// Seeds a generator of the engine from a generator of the core.
+fn to_engine_rng(rng: &mut Rng) -> rng::Rng {
     rng::Rng::from_seed(rng.next_u64())
 }
 
-/// The core's words for a failure.
-fn told(error: disk::DiskError) -> DiskError {
+/// Converts a disk error of the engine into the core's type.
+fn to_core_error(error: disk::DiskError) -> DiskError {
     let disk::DiskError { call, file, kind, reason } = error;
     let kind = match kind {
         disk::DiskErrorKind::Full => DiskErrorKind::Full,
@@ -163,7 +164,7 @@ mod tests {
     use broker_core::wal::conformance;
 
     #[test]
-    fn the_simulated_disk_does_what_every_disk_must() {
+    fn the_simulated_disk_passes_the_conformance_suite() {
         conformance::check(&mut SimDisk::new(Rng::from_seed(1))).unwrap();
     }
 }

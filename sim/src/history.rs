@@ -1,11 +1,15 @@
-//! What happened in a run, as its clients saw it. Checkers read nothing else.
+//! The history of a run, as its clients observed it. It is the only input of the checkers.
 //!
-//! Records are in the order of time. A packet counts as received when the client *processed* it.
+//! These types are the MQTT view of the engine's history, [`sans_io_sim::world::History`]. The
+//! engine records the run, and its entries are converted into [`Record`]s when the run ends.
+//!
+//! Records are in chronological order. A packet counts as received when the client *processed* it.
 //! Bytes that were still in transit, or in the buffer of a client that crashed, are not recorded.
-//! The broker's own events are kept apart, for the few checkers that need recorded reasons.
+//! The broker's own events have a separate variant, for the few checkers that need recorded
+//! reasons.
 
+mod display;
 mod index;
-mod line;
 mod packet;
 
 pub use index::{Connection, Index, Session};
@@ -53,24 +57,25 @@ impl fmt::Display for FaultId {
     }
 }
 
-/// A run.
+/// The history of a run.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct History {
-    /// What happened, in the order of time.
+    /// The records, in chronological order.
     pub records: Vec<Record>,
 }
 
-/// One thing that happened.
+/// A timestamped event.
 #[derive(Clone, Debug, Serialize)]
 pub struct Record {
-    /// When it happened, in world time. Clients and the network follow world time, but a node's own
-    /// clock may run at another rate.
+    /// The time of the event, in world time. Clients and the network follow world time, but a
+    /// node's own clock may run at another rate.
     pub at: Instant,
-    /// What happened.
+    /// The event.
     pub what: What,
 }
 
-/// Everything that can happen. A connection number is never used again within a run.
+/// A history event. Connection numbers are unique within a run.
+#[doc(alias("Event", "HistoryEvent"))]
 #[derive(Clone, Debug, Serialize)]
 pub enum What {
     /// A client opened a connection. It has not sent CONNECT yet.
@@ -88,7 +93,7 @@ pub enum What {
         client: ClientNo,
         /// The connection.
         conn: ConnId,
-        /// Who ended it.
+        /// The party that closed the connection.
         by: Closer,
     },
     /// A client sent a packet: the network took all of it.
@@ -101,8 +106,8 @@ pub enum What {
         packet: Packet,
     },
     /// A client processed a packet. For a PUBLISH, this is the delivery to the client's
-    /// application. The exception is a QoS 2 PUBLISH whose identifier the client still remembers:
-    /// that is a resend, not a second delivery.
+    /// application. The exception is a QoS 2 PUBLISH whose identifier has not been released yet:
+    /// that is a retransmission, not a second delivery.
     Received {
         /// The client.
         client: ClientNo,
@@ -115,16 +120,16 @@ pub enum What {
     ClientDown {
         /// The client.
         client: ClientNo,
-        /// Whether the client's session store survives. The store holds the unfinished exchanges in
+        /// Whether the client's session store survives. The store holds the in-flight exchanges of
         /// both directions.
         keeps_session: bool,
     },
-    /// A client process runs again after [`What::ClientDown`].
+    /// A client process restarted after [`What::ClientDown`].
     ClientUp {
         /// The client.
         client: ClientNo,
     },
-    /// A client read bytes that are not a packet. That is the broker's mistake, whatever the fault.
+    /// A client received bytes that are not a valid packet. This is a broker bug under any fault.
     Undecodable {
         /// The client.
         client: ClientNo,
@@ -152,10 +157,10 @@ pub enum What {
         records: u64,
         /// Whether the end of the log held torn, unsynced writes, which were discarded.
         torn_tail: bool,
-        /// The number of snapshots that could not be read. An older one took their place.
+        /// The number of unreadable snapshots. Recovery fell back to an older snapshot.
         unreadable_snapshots: u32,
     },
-    /// A node serves clients, for the first time or again.
+    /// A node has started or restarted, and serves clients.
     NodeUp {
         /// The node.
         node: NodeId,
@@ -164,7 +169,7 @@ pub enum What {
     NodeDown {
         /// The node.
         node: NodeId,
-        /// Why.
+        /// The reason.
         why: NodeDown,
     },
     /// A node has a link to another node. The node reports this itself.
@@ -190,21 +195,20 @@ pub enum What {
         why: String,
     },
     /// The safety phase is over. Every fault has ended, and no new work starts. Clients reconnect
-    /// and finish what is open.
+    /// and complete their in-flight exchanges.
     Healed,
     /// The run is over.
     End {
-        /// The clients that were not at rest. Each of them knew of something unfinished: for
-        /// example, a packet of its own was not acknowledged, or it wanted a connection and had
-        /// none. Empty if all clients came to rest.
+        /// The clients that still had pending work, such as an unacknowledged packet or a
+        /// connection that they could not establish. Empty if all clients were quiescent.
         restless: Vec<ClientNo>,
     },
-    /// An event that a node recorded. Clients cannot see it, and histories of foreign brokers have
-    /// none.
+    /// An internal event of a broker node. Clients cannot observe it, and histories of third-party
+    /// brokers have none.
     Broker {
         /// The node.
         node: NodeId,
-        /// What it recorded.
+        /// The event.
         event: Event,
     },
     /// A member's view of its cluster from now on. The member reports it when it has started, and
@@ -212,9 +216,9 @@ pub enum What {
     Cluster {
         /// The node.
         node: NodeId,
-        /// The level that the cluster uses.
+        /// The cluster's feature level.
         level: FeatureLevel,
-        /// The members, in the order of their names.
+        /// The members, sorted by node id.
         members: Vec<NodeId>,
     },
     /// The health that a node of a cluster reports from now on. The simulator samples it every
@@ -222,14 +226,14 @@ pub enum What {
     Health(Box<Health>),
 }
 
-/// Who ended a connection.
+/// The party that closed a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Closer {
     /// The client, with or without a DISCONNECT.
     Client,
-    /// The broker, with an orderly close: everything that it had sent before arrived.
+    /// The broker, with a graceful close: all data that it had sent was delivered.
     Broker,
-    /// Nobody on purpose: a reset, a crash at either end, or a refused connection.
+    /// Neither end: a reset, a crash at either end, or a refused connection.
     Network,
 }
 
@@ -238,13 +242,13 @@ pub enum Closer {
 pub enum NodeDown {
     /// The process was killed. Writes that the operating system had accepted survive.
     Killed,
-    /// The machine lost power. Unsynced writes are lost, torn or reordered.
+    /// The host lost power. Unsynced writes are lost, torn or reordered.
     PowerLost,
-    /// A disk call failed. This is the node's error message.
+    /// A disk call failed, with the node's error message.
     DiskFailed(String),
-    /// The broker panicked. This is its panic message. A panic is always a finding.
+    /// The broker panicked, with this message. A panic always fails the run.
     Panicked(String),
-    /// The node was told to stop, and shut down cleanly.
+    /// The node shut down gracefully on request.
     Stopped,
 }
 
@@ -254,7 +258,10 @@ impl History {
     /// # Panics
     /// If time runs backwards.
     pub fn push(&mut self, at: Instant, what: What) {
-        assert!(self.records.last().is_none_or(|last| last.at <= at), "a history is in the order of time");
+        assert!(
+            self.records.last().is_none_or(|last| last.at <= at),
+            "history records must be in chronological order"
+        );
         self.records.push(Record { at, what });
     }
 
@@ -273,7 +280,7 @@ impl History {
         self.records.iter().find(|record| matches!(record.what, What::Healed)).map(|record| record.at)
     }
 
-    /// The broker's own events. Empty for a foreign broker.
+    /// The broker's own events. Empty for a third-party broker.
     pub fn events(&self) -> impl Iterator<Item = (Instant, NodeId, &Event)> {
         self.records.iter().filter_map(|record| match &record.what {
             What::Broker { node, event } => Some((record.at, *node, event)),

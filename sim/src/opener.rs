@@ -4,16 +4,17 @@ use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Federation, Setup};
 
-/// Opens the core of a node. The core is the production one, or one with a planted mistake.
+/// A factory for the broker core of a node: the production core, or a core with a seeded bug.
+#[doc(alias = "Factory")]
 pub trait Opener {
     /// Opens a core.
     ///
     /// # Errors
-    /// Why the core cannot continue from the recovered data, in words.
+    /// A message that says why the core cannot start from the recovered data.
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String>;
 
-    /// Opens a core as a program would whose newest level is `program`. An opener that knows no
-    /// levels ignores `program`.
+    /// Opens a core that behaves like a binary whose newest feature level is `program`. An opener
+    /// without feature levels ignores `program`.
     ///
     /// # Errors
     /// As [`Opener::open`].
@@ -31,7 +32,7 @@ pub trait Opener {
     /// Opens a core that is part of a federation.
     ///
     /// # Errors
-    /// As [`Opener::open`]. The default implementation reports that the core knows no federation.
+    /// As [`Opener::open`]. The default implementation reports that federation is not supported.
     fn open_federated(
         &self,
         federation: Federation,

@@ -18,15 +18,14 @@ use std::collections::BTreeMap;
 pub struct RunOptions {
     /// Whether to keep every event of the trace.
     pub events: bool,
-    /// After this many events, the run is aborted and counts as a crash, because time no longer
-    /// passes.
+    /// After this many events, the run is aborted as a livelock, which counts as a crash.
     pub events_max: u64,
-    /// Whether to report what the nodes hold at the end.
+    /// Whether to report the shard states of the nodes at the end.
     pub states: bool,
     /// Stop at this time, as if the scenario ended there.
     pub until: Option<Instant>,
-    /// From this time on, everything random happens as if the run had another seed. The scenario
-    /// does not change, and neither does what it prescribes.
+    /// Reseeds all random streams at this time, with this seed. The scenario, including its steps
+    /// and faults, does not change.
     pub reseed: Option<(Instant, u64)>,
 }
 
@@ -39,23 +38,22 @@ impl Default for RunOptions {
 /// The result of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// What happened, as the clients saw it.
+    /// The history, as the clients observed it.
     pub history: History,
     /// The hash of the run's trace.
     pub trace: TraceHash,
     /// The events of the trace, if asked for.
     pub events: Option<Vec<TraceEvent>>,
-    /// What each node that was up at the end held, if asked for. There is one description for each
-    /// shard.
+    /// The final state of each node that was up at the end, if requested. There is one description
+    /// for each shard.
     pub states: BTreeMap<NodeId, BTreeMap<ShardId, String>>,
-    /// Figures of the run.
+    /// The statistics of the run.
     pub stats: Stats,
-    /// Why the run crashed: the panic message of the broker, or a note that the run did not come to
-    /// an end.
+    /// The reason why the run crashed: the broker's panic message, or a report of a livelock.
     pub crash: Option<String>,
 }
 
-/// Figures of a run.
+/// The statistics of the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Events of the trace.

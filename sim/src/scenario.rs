@@ -1,9 +1,9 @@
-//! A scenario: everything a run depends on, as data.
+//! A scenario: the complete input of a run, as data.
 //!
 //! The same scenario always gives exactly the same run. Clients, steps and faults are independent
-//! items that refer to each other by name, so that a shrinker can remove them one at a time. Steps
-//! and faults have ids. A `ClientNo` is a position in the list of clients, so clients keep their
-//! positions. A step that waits for a removed step never happens.
+//! items that refer to each other by id, so that a shrinker can remove them one at a time. A
+//! `ClientNo` is an index into the list of clients, so clients keep their positions. A step that
+//! waits for a removed step never runs.
 
 mod client;
 mod fault;
@@ -26,14 +26,14 @@ use broker_core::{ClusterSetup, Durability, Federation, auth};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Everything that a run depends on.
+/// The complete input of a run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Scenario {
-    /// The name of the story that the scenario belongs to.
+    /// The name of the scenario, which all its seeds share.
     pub name: String,
-    /// The seed of every draw in the run.
+    /// The seed of all random streams of the run.
     pub seed: u64,
-    /// How the nodes work together.
+    /// The broker architecture.
     pub architecture: Architecture,
     /// The nodes and the network around them.
     pub topology: Topology,
@@ -42,7 +42,7 @@ pub struct Scenario {
     pub acl: Vec<AccessList>,
     /// The clients. A client's position here is its [`ClientNo`].
     pub clients: Vec<ClientSpec>,
-    /// What the clients do, step by step. A client may also have a [`Workload`] of its own.
+    /// The scripted operations of the clients. A client may also have a random [`Workload`].
     pub steps: Vec<Step>,
     /// The faults.
     pub faults: Vec<Fault>,
@@ -50,7 +50,7 @@ pub struct Scenario {
     pub phases: Phases,
 }
 
-/// How the nodes work together.
+/// The broker architecture.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Architecture {
     /// One node.
@@ -65,7 +65,7 @@ pub enum Architecture {
         /// replica.
         replicas: u8,
     },
-    /// Each node holds what its own clients need, and tells the other nodes what is published.
+    /// Each node holds the state of its own clients, and forwards publishes to the other nodes.
     Federated(Federation),
 }
 
@@ -80,14 +80,14 @@ pub struct Topology {
     pub peers: LinkConfig,
 }
 
-/// One node.
+/// The configuration of one node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeSpec {
     /// The node's id.
     pub node: NodeId,
     /// The node's limits.
     pub limits: Limits,
-    /// What the node waits for before it acknowledges.
+    /// The durability that a write must reach before the node acknowledges it.
     pub durability: Durability,
     /// How long a disk sync takes, in microseconds.
     pub sync_us: Span,
@@ -102,15 +102,15 @@ pub struct NodeSpec {
     pub segment_bytes: u64,
     /// The node takes a snapshot after this many bytes of log.
     pub snapshot_log_bytes: u64,
-    /// How often the node reports on itself, in milliseconds. `None` means never.
+    /// The interval of the node's `$SYS` reports, in milliseconds. `None` disables them.
     #[serde(default)]
     pub report_every_ms: Option<u64>,
-    /// What the node's wall clock shows when the run begins, in milliseconds since 1970.
+    /// The node's wall-clock time at the start of the run, in milliseconds since 1970.
     pub wall_ms: u64,
-    /// Whether the node is not among the founding members of the cluster.
+    /// Whether the node joins later, and is not a founding member of the cluster.
     #[serde(default)]
     pub joins: bool,
-    /// The limits for what each of the node's shard replicas holds and sends at a time.
+    /// The limits on the data that each of the node's shard replicas holds and has in flight.
     #[serde(default)]
     pub groups: GroupLimits,
 }
@@ -135,17 +135,17 @@ impl Default for NodeSpec {
     }
 }
 
-/// How long a run takes.
+/// The durations of the safety phase and the liveness phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Phases {
-    /// The length of the safety phase in milliseconds. Faults and work happen in this phase. At its
-    /// end, everything heals.
+    /// The length of the safety phase in milliseconds. Faults and workloads run in this phase. At
+    /// its end, all faults heal.
     pub safety_ms: u64,
-    /// The longest time after the heal until nothing may be stuck, in milliseconds. The run ends
-    /// earlier if all clients are at rest.
+    /// The maximum length of the liveness phase in milliseconds: pending work must complete within
+    /// this time after the heal. The run ends earlier if all clients are quiescent.
     pub liveness_ms: u64,
-    /// Whether an early end must wait until the member that [`Scenario::leaders`] names leads each
-    /// shard.
+    /// Whether an early end must wait until each shard has the leader that [`Scenario::leaders`]
+    /// names.
     #[serde(default)]
     pub until_led: bool,
 }
@@ -157,7 +157,7 @@ impl Default for Phases {
 }
 
 impl Phases {
-    /// When everything heals.
+    /// The time at which all faults heal.
     pub fn heal_at(&self) -> Instant {
         Instant::ZERO + Duration::from_millis(self.safety_ms)
     }
@@ -168,18 +168,19 @@ impl Phases {
     }
 }
 
-/// An access list and the time when it takes effect, also for clients that are connected.
+/// An access control list, and the time when it takes effect. It also applies to clients that are
+/// already connected.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessList {
     /// When the list takes effect.
     pub from: Instant,
     /// The rules. The first match wins.
     pub rules: Vec<AccessRule>,
-    /// The answer if no rule matches.
+    /// Whether to allow an action that no rule matches.
     pub otherwise: bool,
 }
 
-/// One line of an access list.
+/// One rule of an access list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AccessRule {
     /// The client that the rule applies to. `None` means every client.
@@ -236,24 +237,24 @@ impl Scenario {
     /// Checks that the scenario can run: every node and client that it names exists.
     ///
     /// # Errors
-    /// The reason why it cannot run, in words.
+    /// A message that names the missing node or client.
     pub fn check(&self) -> Result<(), String> {
         let nodes: Vec<NodeId> = self.topology.nodes.iter().map(|node| node.node).collect();
         if nodes.is_empty() {
             return Err("it has no node".to_owned());
         }
         let is_client = |client: ClientNo| client.index() < self.clients.len();
-        for (place, client) in self.clients.iter().enumerate() {
+        for (index, client) in self.clients.iter().enumerate() {
             if client.nodes.is_empty() || !client.nodes.iter().all(|node| nodes.contains(node)) {
                 return Err(format!(
-                    "client {place} is to connect to {:?}, and the nodes are {nodes:?}",
+                    "client {index} is to connect to {:?}, and the nodes are {nodes:?}",
                     client.nodes
                 ));
             }
         }
         for step in &self.steps {
-            let wish = if let Action::Connect { node, .. } = &step.action { *node } else { None };
-            if !is_client(step.client) || wish.is_some_and(|node| !nodes.contains(&node)) {
+            let requested = if let Action::Connect { node, .. } = &step.action { *node } else { None };
+            if !is_client(step.client) || requested.is_some_and(|node| !nodes.contains(&node)) {
                 return Err(format!("step {} is about a client or a node that is not there", step.id.0));
             }
         }
@@ -266,18 +267,18 @@ impl Scenario {
         Ok(())
     }
 
-    /// The faults that happen. A fault that would begin at the heal or later does not happen.
+    /// The faults that are injected. A fault that would begin at or after the heal is skipped.
     pub fn faults_that_happen(&self) -> impl Iterator<Item = &Fault> {
         let heal_at = self.phases.heal_at();
         self.faults.iter().filter(move |fault| fault.from < heal_at)
     }
 
-    /// Whether its nodes talk to each other.
+    /// Whether the nodes have peer links.
     pub fn nodes_have_links(&self) -> bool {
         self.architecture != Architecture::Centralized && self.topology.nodes.len() > 1
     }
 
-    /// What a node is told about its cluster. `None` if each node runs alone.
+    /// The cluster configuration of `node`. `None` if each node runs standalone.
     pub fn cluster_setup(&self, node: &NodeSpec) -> Option<ClusterSetup> {
         let shape = match self.architecture {
             Architecture::Centralized => None,
@@ -295,9 +296,8 @@ impl Scenario {
         }
     }
 
-    /// The node that should lead each group of a cluster, including the group that keeps the
-    /// directory. This holds as long as the members are the founding members. Empty if the nodes
-    /// elect no leaders.
+    /// The preferred leader of each Raft group, including the group that holds the directory. Valid
+    /// only while the members are the founding members. Empty if the nodes elect no leaders.
     pub fn leaders(&self) -> BTreeMap<ShardId, NodeId> {
         if !self.has_leaders() {
             return BTreeMap::new();
@@ -309,13 +309,13 @@ impl Scenario {
         })
     }
 
-    /// Whether the nodes agree on a leader for each shard.
+    /// Whether the nodes elect a leader for each shard.
     pub fn has_leaders(&self) -> bool {
         matches!(self.architecture, Architecture::Ownership { .. })
     }
 
-    /// The number of shards that hold the sessions and messages. It is 1 if a node holds everything
-    /// itself.
+    /// The number of shards that hold the sessions and messages. It is 1 if the architecture is not
+    /// sharded.
     pub fn shards(&self) -> usize {
         match self.architecture {
             Architecture::Centralized | Architecture::Federated(_) => 1,
@@ -347,33 +347,33 @@ impl Scenario {
 
     /// The clients that connect or have steps.
     pub fn busy_clients(&self) -> impl Iterator<Item = ClientNo> + '_ {
-        let numbers = (0..self.clients.len()).map(|place| ClientNo(place as u32));
+        let numbers = (0..self.clients.len()).map(|index| ClientNo(index as u32));
         numbers.filter(|number| {
             let connects = self.clients[number.index()].connect_at.is_some();
             connects || self.steps.iter().any(|step| step.client == *number)
         })
     }
 
-    /// The clients that belong to another user than the other clients with their identifiers.
-    pub(crate) fn strangers(&self) -> BTreeSet<ClientNo> {
-        let strange = |fault: &Fault| match fault.kind {
+    /// The clients that log in as a different user than the other clients with their identifiers.
+    pub(crate) fn other_user_clients(&self) -> BTreeSet<ClientNo> {
+        let other_user = |fault: &Fault| match fault.kind {
             FaultKind::Stranger { client } => Some(client),
             _ => None,
         };
-        self.faults.iter().filter_map(strange).collect()
+        self.faults.iter().filter_map(other_user).collect()
     }
 
-    /// Whether `client` belongs to another user than the other clients with its identifier.
+    /// Whether `client` logs in as a different user than the other clients with its identifier.
     pub fn is_stranger(&self, client: ClientNo) -> bool {
         self.faults.iter().any(|fault| fault.kind == FaultKind::Stranger { client })
     }
 
-    /// What `client` may do if it authenticates at the time `at`.
+    /// The permissions of `client` if it authenticates at the time `at`.
     pub fn permissions(&self, client: ClientNo, at: Instant) -> auth::Permissions {
         let Some(list) = self.acl.iter().rev().find(|list| list.from <= at) else {
             return auth::Permissions::all();
         };
-        let relevant = list.rules.iter().filter(|rule| rule.client.is_none_or(|whom| whom == client));
+        let relevant = list.rules.iter().filter(|rule| rule.client.is_none_or(|target| target == client));
         let rules = relevant.filter_map(AccessRule::to_rule).collect();
         auth::Permissions { rules, otherwise: list.otherwise }
     }

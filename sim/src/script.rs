@@ -36,22 +36,22 @@ impl Script {
         script
     }
 
-    /// A step reached a milestone.
+    /// Schedules the steps that wait for `step` to reach `milestone`.
     pub(crate) fn reached(&mut self, context: &mut SimContext, step: StepId, milestone: Milestone) {
         schedule(context, self.after.remove(&(step, milestone)));
     }
 
-    /// A client received its `count`-th PUBLISH.
+    /// Schedules the steps that wait for the `count`-th PUBLISH that `client` receives.
     pub(crate) fn received(&mut self, context: &mut SimContext, client: ClientNo, count: u32) {
         schedule(context, self.received.remove(&(client, count)));
     }
 
-    /// The step with this name.
+    /// Looks up a step by its id.
     pub(crate) fn step(scenario: &Scenario, id: StepId) -> Option<&Step> {
         let steps = &scenario.steps;
-        // Unless some were removed, each step is at the place of its name.
-        let at_its_place = steps.get(id.0 as usize).filter(|step| step.id == id);
-        at_its_place.or_else(|| steps.iter().find(|step| step.id == id))
+        // Unless steps were removed, a step's id equals its index.
+        let at_index = steps.get(id.0 as usize).filter(|step| step.id == id);
+        at_index.or_else(|| steps.iter().find(|step| step.id == id))
     }
 }
 

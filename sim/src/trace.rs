@@ -7,11 +7,12 @@ use std::fmt;
 /// An event of the trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
-    /// When it happened.
+    /// The time of the event.
     pub at: Instant,
     /// The kind of event.
     pub kind: &'static str,
-    /// Whom the event concerns, and how much. A node is identified by its position in the topology.
+    /// The identifiers and quantities of the event. A node is identified by its index in the
+    /// topology.
     pub numbers: Vec<u64>,
     /// The bytes that were sent or written.
     pub bytes: Vec<u8>,

@@ -1,5 +1,5 @@
-//! Members come and go, although a group has so few replicas that no remaining member could lead
-//! it.
+//! Membership changes in clusters with so few replicas that no other replica could take over as a
+//! group's leader.
 
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -49,12 +49,12 @@ fn a_node_joins_another_is_drained_and_a_third_leaves_with_one_replica_and_with_
             let begun = count(&outcome, |what| {
                 matches!(what, What::Broker { node: NodeId(4), event: Event::ReplicaBegun { .. } })
             });
-            assert!(begun > 0, "{of}: the node that joins is given nothing");
-            // The node that leaves is gone when neither it nor the drained node holds anything.
+            assert!(begun > 0, "{of}: the joining node received no replica");
+            // The leaving node stops once neither it nor the drained node holds a replica.
             let gone = count(&outcome, |what| {
                 matches!(what, What::NodeDown { node: NodeId(1), why: NodeDown::Stopped })
             });
-            assert_eq!(gone, 1, "{of}: the node that leaves never does");
+            assert_eq!(gone, 1, "{of}: the leaving node never stopped");
             let received = count(
                 &outcome,
                 |what| matches!(what, What::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber),

@@ -1,20 +1,20 @@
 //! Integration tests of the simulator, and of the core under it.
 
-mod bad_disks;
-mod counts;
+mod client_failover;
+mod disk_faults;
+mod end_to_end;
 mod few_replicas;
+mod log_compaction;
 mod peer_links;
+mod random_faults;
+mod receive_maximum;
 mod replica_count;
-mod roaming;
-mod short_logs;
-mod storm;
 mod support;
-mod thin_slice;
+mod sys_counters;
 mod upgrades;
 mod wal_crash;
 mod wal_damage;
-mod wal_room;
-mod windows;
+mod wal_disk_full;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
 #[global_allocator]

@@ -1,17 +1,17 @@
-//! Tests the links between nodes, with a stand-in for the core: what nodes hear, in which order,
-//! and when a link ends.
+//! Tests the links between nodes with a stub core: the events that nodes receive, their order, and
+//! the time at which a link goes down.
 
 use crate::support::peers;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use peers::{Entry, Heard, Log, Words, talkers};
+use peers::{Entry, Frame, LinkEvent, Log, stub_cores};
 use sim::history::{Record, What};
 use sim::scenario::{FaultKind, Scenario, Span};
 use sim::{Outcome, RunOptions, run};
 use std::collections::BTreeMap;
 
-/// A cluster of talkers, without clients.
+/// A cluster of stub cores, without clients.
 fn cluster(seed: u64, nodes: u32) -> Scenario {
     let mut scenario = Scenario::cluster("talkers", seed, nodes, 4, 3);
     scenario.phases.safety_ms = 8_000;
@@ -19,8 +19,8 @@ fn cluster(seed: u64, nodes: u32) -> Scenario {
     scenario
 }
 
-fn perform(scenario: &Scenario) -> (Outcome, Log) {
-    let (opener, log) = talkers();
+fn simulate(scenario: &Scenario) -> (Outcome, Log) {
+    let (opener, log) = stub_cores();
     let outcome = run(scenario, &opener, RunOptions::default());
     drop(opener);
     assert_eq!(outcome.crash, None, "seed {}", scenario.seed);
@@ -28,103 +28,103 @@ fn perform(scenario: &Scenario) -> (Outcome, Log) {
     (outcome, log)
 }
 
-/// What each process heard from each peer, in order.
+/// The events that each process received from each peer, in order.
 fn by_link(log: &Log) -> BTreeMap<(NodeId, u32, NodeId), Vec<&Entry>> {
     let mut links: BTreeMap<_, Vec<&Entry>> = BTreeMap::new();
-    for entry in &log.heard {
+    for entry in &log.received {
         links.entry((entry.0, entry.1, entry.3)).or_default().push(entry);
     }
     links
 }
 
-/// What must hold whatever happens. A link goes up and down in turns, and frames arrive only in
-/// between. The frames of one such period belong to a single link of the sender. They begin with
-/// its first frame and have no gaps. No link of the sender is heard over two links.
+/// Asserts the link invariants. `Up` and `Down` alternate, and frames arrive only while the link is
+/// up. The frames of one such period belong to a single connection of the sender, begin with its
+/// first frame and have no gaps. No connection of the sender spans two periods.
 fn assert_in_order(seed: u64, log: &Log) {
-    for ((node, life, peer), entries) in by_link(log) {
-        let about = format!("seed {seed}: node {node}, life {life}, from node {peer}");
+    for ((node, epoch, peer), entries) in by_link(log) {
+        let about = format!("seed {seed}: node {node}, boot {epoch}, from node {peer}");
         let mut up = false;
-        let mut before: Option<Words> = None;
-        let mut over: Option<Words> = None;
-        for (_, _, _, _, heard) in entries {
-            match heard {
-                Heard::Up => {
+        let mut before: Option<Frame> = None;
+        let mut over: Option<Frame> = None;
+        for (_, _, _, _, received) in entries {
+            match received {
+                LinkEvent::Up => {
                     assert!(!up, "{about}: up twice");
                     (up, over) = (true, None);
                 }
-                Heard::Down => {
+                LinkEvent::Down => {
                     assert!(up, "{about}: down without a link");
                     up = false;
                 }
-                Heard::Frame(words) => {
-                    assert!(up, "{about}: {words:?} without a link");
+                LinkEvent::Frame(frame) => {
+                    assert!(up, "{about}: {frame:?} without a link");
                     let next = over.map_or(0, |last| last.number + 1);
-                    assert_eq!(words.number, next, "{about}: a gap before {words:?}");
+                    assert_eq!(frame.number, next, "{about}: a gap before {frame:?}");
                     if let Some(last) = over {
-                        assert_eq!((last.life, last.link), (words.life, words.link), "{about}");
+                        assert_eq!((last.epoch, last.link), (frame.epoch, frame.link), "{about}");
                     } else if let Some(last) = before {
-                        let later = (words.life, words.link) > (last.life, last.link);
-                        assert!(later, "{about}: {words:?} after {last:?} of an earlier link");
+                        let later = (frame.epoch, frame.link) > (last.epoch, last.link);
+                        assert!(later, "{about}: {frame:?} after {last:?} of an earlier link");
                     }
-                    (over, before) = (Some(*words), Some(*words));
+                    (over, before) = (Some(*frame), Some(*frame));
                 }
             }
         }
     }
 }
 
-/// When `node` was told that its link to `peer` is down, in world time.
+/// The world times at which `node` saw its link to `peer` go down.
 fn downs(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
-    let told = records.filter(|record| {
-        matches!(record.what, What::PeerDown { node: who, peer: whom } if (who, whom) == (NodeId(node), NodeId(peer)))
+    let matching = records.filter(|record| {
+        matches!(record.what, What::PeerDown { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
     });
-    told.map(|record| record.at).collect()
+    matching.map(|record| record.at).collect()
 }
 
-/// When `node` was told of a link to `peer`.
+/// The world times at which `node` saw its link to `peer` come up.
 fn ups(outcome: &Outcome, node: u32, peer: u32) -> Vec<Instant> {
     let records = outcome.history.records.iter();
-    let told = records.filter(|record| {
-        matches!(record.what, What::PeerUp { node: who, peer: whom } if (who, whom) == (NodeId(node), NodeId(peer)))
+    let matching = records.filter(|record| {
+        matches!(record.what, What::PeerUp { node: local, peer: remote } if (local, remote) == (NodeId(node), NodeId(peer)))
     });
-    told.map(|record| record.at).collect()
+    matching.map(|record| record.at).collect()
 }
 
 const MS: Duration = Duration::from_millis(1);
 
 #[test]
-fn every_pair_of_nodes_finds_each_other_and_frames_keep_their_order() {
+fn all_nodes_connect_and_frames_keep_their_order() {
     for seed in 0..20 {
         let scenario = cluster(seed, 5);
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert_eq!(by_link(&log).len(), 20, "seed {seed}: five nodes have twenty ends of links");
         for ((node, _, peer), entries) in by_link(&log) {
             assert_eq!(ups(&outcome, node.0, peer.0).len(), 1, "seed {seed}: a healthy link is made once");
-            assert!(entries.len() > 300, "seed {seed}: node {node} heard {} from {peer}", entries.len());
+            assert!(entries.len() > 300, "seed {seed}: node {node} received {} from {peer}", entries.len());
         }
         assert!(log.setups.iter().all(|setup| setup.founders.len() == 5 && setup.shards == 4));
     }
 }
 
 #[test]
-fn a_node_that_stands_alone_has_no_links() {
+fn a_standalone_node_has_no_links() {
     let scenario = Scenario::single_node("alone", 1);
-    let (opener, log) = talkers();
+    let (opener, log) = stub_cores();
     let outcome = run(&scenario, &opener, RunOptions::default());
     let refused =
         outcome.history.records.iter().any(|record| matches!(record.what, What::NodeRefused { .. }));
-    assert!(refused, "the stand-in refuses a setup without a cluster");
-    assert!(log.borrow().heard.is_empty());
+    assert!(refused, "the stub refuses a setup without a cluster");
+    assert!(log.borrow().received.is_empty());
 }
 
 #[test]
-fn a_killed_process_is_missed_at_once_and_found_again() {
+fn a_killed_process_is_detected_at_once_and_reconnects() {
     for seed in 0..50 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(2_000, 4_000, FaultKind::Kill { node: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         for peer in [1, 3] {
             let downs = downs(&outcome, peer, 2);
@@ -132,18 +132,18 @@ fn a_killed_process_is_missed_at_once_and_found_again() {
             let late = downs[0].saturating_since(Instant::from_millis(2_000));
             assert!(late <= 100 * MS, "seed {seed}: a reset takes {late:?}");
             let again = ups(&outcome, peer, 2)[1];
-            assert!(again <= Instant::from_millis(4_200), "seed {seed}: found again at {again:?}");
+            assert!(again <= Instant::from_millis(4_200), "seed {seed}: reconnected at {again:?}");
         }
         assert!(downs(&outcome, 1, 3).is_empty(), "seed {seed}: the others keep their link");
     }
 }
 
 #[test]
-fn a_machine_without_power_is_missed_by_its_silence() {
+fn a_power_loss_is_detected_by_timeout() {
     for seed in 0..50 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(2_000, 6_000, FaultKind::PowerLoss { node: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert_eq!(downs(&outcome, 1, 2), [Instant::from_millis(5_000)], "seed {seed}");
         assert_eq!(ups(&outcome, 1, 2).len(), 2, "seed {seed}");
@@ -151,11 +151,11 @@ fn a_machine_without_power_is_missed_by_its_silence() {
 }
 
 #[test]
-fn a_machine_that_is_back_before_it_was_missed_resets_the_old_link() {
+fn a_host_that_restarts_before_the_timeout_resets_the_old_link() {
     for seed in 0..50 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(2_000, 2_500, FaultKind::PowerLoss { node: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         let downs = downs(&outcome, 1, 2);
         assert_eq!(downs.len(), 1, "seed {seed}");
@@ -167,24 +167,24 @@ fn a_machine_that_is_back_before_it_was_missed_resets_the_old_link() {
 }
 
 #[test]
-fn a_process_that_stands_still_is_given_up_by_its_peers_and_learns_it_when_it_goes_on() {
+fn a_paused_process_times_out_and_sees_the_link_down_when_it_resumes() {
     for seed in 0..20 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(1_000, 5_500, FaultKind::Pause { node: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert_eq!(downs(&outcome, 1, 2), [Instant::from_millis(4_000)], "seed {seed}");
-        let heard: Vec<&Entry> = by_link(&log)[&(NodeId(2), 1, NodeId(1))].clone();
-        let down = heard.iter().find(|entry| entry.4 == Heard::Down).expect("it is told");
-        assert!(down.2 >= Instant::from_millis(5_500), "seed {seed}: told while it stood still");
+        let received: Vec<&Entry> = by_link(&log)[&(NodeId(2), 1, NodeId(1))].clone();
+        let down = received.iter().find(|entry| entry.4 == LinkEvent::Down).expect("the link must go down");
+        assert!(down.2 >= Instant::from_millis(5_500), "seed {seed}: received an event while paused");
         let mut short = cluster(seed, 3);
         short.fault(1_000, 3_500, FaultKind::Pause { node: NodeId(2) });
-        assert!(downs(&perform(&short).0, 1, 2).is_empty(), "seed {seed}: given up too early");
+        assert!(downs(&simulate(&short).0, 1, 2).is_empty(), "seed {seed}: timed out too early");
     }
 }
 
-/// Which nodes have a link to which others after these records, by what the nodes were told. A node
-/// that goes down has no links.
+/// The links that are up after these records, as the nodes see them. A node that goes down has no
+/// links.
 fn linked<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<(u32, u32)> {
     let mut links = Vec::new();
     for record in records {
@@ -199,14 +199,14 @@ fn linked<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<(u32, u32)> {
     links
 }
 
-/// The links that are left when `kind` has lasted for long.
+/// The links that are still up after `kind` has lasted for seven seconds.
 fn left_by(seed: u64, nodes: u32, kind: FaultKind) -> Vec<(u32, u32)> {
     let mut scenario = cluster(seed, nodes);
     scenario.fault(1_000, 8_000, kind);
-    let (outcome, log) = perform(&scenario);
+    let (outcome, log) = simulate(&scenario);
     assert_in_order(seed, &log);
     let healed: Vec<Instant> = (2..=nodes).flat_map(|peer| ups(&outcome, 1, peer).last().copied()).collect();
-    assert_eq!(healed.len(), nodes as usize - 1, "seed {seed}: everybody finds each other again");
+    assert_eq!(healed.len(), nodes as usize - 1, "seed {seed}: all nodes must reconnect");
     linked(outcome.history.records.iter().take_while(|record| !matches!(record.what, What::Healed)))
 }
 
@@ -219,9 +219,9 @@ fn a_partition_ends_the_links_between_its_groups_and_no_others() {
         let isolated = FaultKind::Isolate { node: NodeId(1) };
         assert_eq!(left_by(seed, 3, isolated), [(2, 3), (3, 2)], "seed {seed}");
         let leader = FaultKind::IsolateLeader { shard: ShardId(2), otherwise: NodeId(1) };
-        assert_eq!(left_by(seed, 3, leader), [(1, 3), (3, 1)], "seed {seed}: node 2 said that it leads");
-        let nobody = FaultKind::IsolateLeader { shard: ShardId(9), otherwise: NodeId(1) };
-        assert_eq!(left_by(seed, 3, nobody), [(2, 3), (3, 2)], "seed {seed}");
+        assert_eq!(left_by(seed, 3, leader), [(1, 3), (3, 1)], "seed {seed}: node 2 is the leader");
+        let no_leader = FaultKind::IsolateLeader { shard: ShardId(9), otherwise: NodeId(1) };
+        assert_eq!(left_by(seed, 3, no_leader), [(2, 3), (3, 2)], "seed {seed}");
         let bridge = FaultKind::Bridge { bridge: NodeId(2), half: ids(&[1]) };
         assert_eq!(left_by(seed, 3, bridge), [(1, 2), (2, 1), (2, 3), (3, 2)], "seed {seed}");
         let ring = left_by(seed, 5, FaultKind::MajoritiesRing { order: ids(&[1, 2, 3, 4, 5]) });
@@ -234,54 +234,58 @@ fn a_block_of_one_direction_ends_the_whole_link() {
     for seed in 0..20 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(1_000, 7_000, FaultKind::PeerBlock { from: NodeId(1), to: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
-        assert_eq!(downs(&outcome, 2, 1), [Instant::from_millis(4_000)], "seed {seed}: it hears nothing");
-        let told = downs(&outcome, 1, 2)[0];
-        let late = told.saturating_since(Instant::from_millis(4_000));
-        assert!(late > Duration::ZERO && late < 100 * MS, "seed {seed}: the other is told by a reset");
+        assert_eq!(
+            downs(&outcome, 2, 1),
+            [Instant::from_millis(4_000)],
+            "seed {seed}: the receiver times out"
+        );
+        let reset_at = downs(&outcome, 1, 2)[0];
+        let late = reset_at.saturating_since(Instant::from_millis(4_000));
+        assert!(late > Duration::ZERO && late < 100 * MS, "seed {seed}: the sender gets a reset");
         assert!(ups(&outcome, 2, 1)[1] >= Instant::from_millis(7_000), "seed {seed}");
     }
 }
 
 #[test]
-fn a_short_cut_ends_a_link_only_if_a_router_forgot_it() {
+fn a_short_partition_ends_a_link_only_if_it_is_black_holed() {
     let mut lost = 0;
     for seed in 0..60 {
         let mut scenario = cluster(seed, 2);
         scenario.fault(1_000, 2_000, FaultKind::Isolate { node: NodeId(1) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         let down = downs(&outcome, 1, 2);
         assert!(down.iter().all(|at| *at >= Instant::from_millis(4_000)), "seed {seed}: {down:?}");
         lost += usize::from(!down.is_empty());
     }
-    assert!((20..60).contains(&lost), "{lost} of 60 links were forgotten one way or the other");
+    assert!((20..60).contains(&lost), "{lost} of 60 links were black-holed in some direction");
 }
 
 #[test]
-fn a_clogged_node_hears_everything_later_and_loses_no_link() {
+fn a_clogged_node_receives_frames_late_and_keeps_its_links() {
     for seed in 0..20 {
         let mut scenario = cluster(seed, 3);
         scenario.fault(1_000, 3_500, FaultKind::Clog { node: NodeId(2) });
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert!(downs(&outcome, 1, 2).is_empty() && downs(&outcome, 2, 3).is_empty(), "seed {seed}");
-        let heard = by_link(&log)[&(NodeId(2), 1, NodeId(1))]
+        let received = by_link(&log)[&(NodeId(2), 1, NodeId(1))]
             .iter()
             .filter(|entry| entry.2 > Instant::from_millis(1_010) && entry.2 < Instant::from_millis(3_500))
             .count();
-        assert_eq!(heard, 0, "seed {seed}: heard while it was clogged");
+        assert_eq!(received, 0, "seed {seed}: received frames while clogged");
     }
 }
 
 #[test]
-fn a_flapping_link_comes_and_goes() {
+fn a_flapping_link_goes_down_repeatedly() {
     for seed in 0..10 {
         let mut scenario = cluster(seed, 3);
         let flap = FaultKind::Flap { a: NodeId(1), b: NodeId(2), period_ms: 1_000 };
         scenario.fault(1_000, 6_000, flap);
-        let (outcome, log) = perform(&scenario);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         assert!(downs(&outcome, 1, 2).len() >= 3, "seed {seed}: {:?}", downs(&outcome, 1, 2));
         assert!(downs(&outcome, 1, 3).is_empty(), "seed {seed}");
@@ -289,25 +293,25 @@ fn a_flapping_link_comes_and_goes() {
 }
 
 #[test]
-fn latency_and_a_narrow_road_delay_frames_in_one_direction() {
-    let heard_until = |kind: FaultKind, from: u32, to: u32| {
+fn latency_and_low_bandwidth_delay_frames_in_one_direction() {
+    let frames_in_time = |kind: FaultKind, from: u32, to: u32| {
         let mut scenario = cluster(3, 2);
         scenario.topology.peers.latency_us = Span { min: 100, max: 200 };
         scenario.fault(1_000, 8_000, kind);
-        let (_, log) = perform(&scenario);
-        let heard = &by_link(&log)[&(NodeId(to), 1, NodeId(from))];
-        heard.iter().filter(|entry| entry.2 < Instant::from_millis(1_400)).count()
+        let (_, log) = simulate(&scenario);
+        let received = &by_link(&log)[&(NodeId(to), 1, NodeId(from))];
+        received.iter().filter(|entry| entry.2 < Instant::from_millis(1_400)).count()
     };
     let late = |extra_ms| FaultKind::PeerLatency { from: NodeId(1), to: NodeId(2), extra_ms };
     let narrow = |bytes_per_ms| FaultKind::PeerBandwidth { from: NodeId(1), to: NodeId(2), bytes_per_ms };
-    let (usual, slow) = (heard_until(late(0), 1, 2), heard_until(late(300), 1, 2));
+    let (usual, slow) = (frames_in_time(late(0), 1, 2), frames_in_time(late(300), 1, 2));
     assert!(slow + 10 < usual, "{slow} of {usual} frames in time");
-    let (wide, thin) = (heard_until(narrow(100_000), 1, 2), heard_until(narrow(1), 1, 2));
+    let (wide, thin) = (frames_in_time(narrow(100_000), 1, 2), frames_in_time(narrow(1), 1, 2));
     assert!(thin + 10 < wide, "{thin} of {wide} frames of 60 bytes through a byte a millisecond");
 }
 
-/// Any faults of nodes and of the network between them.
-fn storm(seed: u64) -> Scenario {
+/// A scenario with random faults of nodes and of the network between them.
+fn random_faults(seed: u64) -> Scenario {
     let mut rng = Rng::from_seed(seed).fork("peers");
     let nodes = u32::try_from(rng.between(2, 5)).expect("few");
     let mut scenario = cluster(seed, nodes);
@@ -336,23 +340,23 @@ fn storm(seed: u64) -> Scenario {
 }
 
 #[test]
-fn whatever_happens_frames_keep_their_order_and_links_are_made_again() {
+fn frames_keep_their_order_and_links_reconnect_under_random_faults() {
     for seed in 0..300 {
-        let scenario = storm(seed);
-        let (outcome, log) = perform(&scenario);
+        let scenario = random_faults(seed);
+        let (outcome, log) = simulate(&scenario);
         assert_in_order(seed, &log);
         let nodes = scenario.topology.nodes.len();
         let up = linked(outcome.history.records.iter());
-        assert_eq!(up.len(), nodes * (nodes - 1), "seed {seed}: all find each other after the heal");
+        assert_eq!(up.len(), nodes * (nodes - 1), "seed {seed}: all nodes must reconnect after the heal");
     }
 }
 
 #[test]
-fn the_same_storm_gives_the_same_trace() {
+fn the_same_random_faults_give_the_same_trace() {
     for seed in 0..30 {
-        let scenario = storm(seed);
-        let (first, second) = (perform(&scenario), perform(&scenario));
+        let scenario = random_faults(seed);
+        let (first, second) = (simulate(&scenario), simulate(&scenario));
         assert_eq!(first.0.trace, second.0.trace, "seed {seed}");
-        assert_eq!(first.1.heard, second.1.heard, "seed {seed}");
+        assert_eq!(first.1.received, second.1.received, "seed {seed}");
     }
 }

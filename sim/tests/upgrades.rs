@@ -1,4 +1,5 @@
-//! Nodes that begin with an older program, and are later started with the current one.
+//! Upgrades: nodes that start with an older binary, and are later restarted with the current
+//! binary.
 
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -13,11 +14,11 @@ use std::collections::BTreeMap;
 const NODE: NodeId = NodeId(1);
 const UPGRADE: FaultKind = FaultKind::Upgrade { node: NODE, orderly: true };
 
-/// Opens production cores, and records the program level of each.
+/// Opens production cores, and records the feature level of each binary.
 #[derive(Default)]
-struct Register(RefCell<Vec<FeatureLevel>>);
+struct RecordingOpener(RefCell<Vec<FeatureLevel>>);
 
-impl Opener for Register {
+impl Opener for RecordingOpener {
     fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
         self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
     }
@@ -34,25 +35,25 @@ impl Opener for Register {
     }
 }
 
-/// When a single node was started under these faults, in milliseconds, and whether with the current
-/// program.
+/// The starts of a single node under these faults: the time in milliseconds, and whether the
+/// current binary was started.
 fn starts(faults: &[(u64, u64, FaultKind)]) -> (Vec<(u64, bool)>, Outcome) {
     let mut scenario = Scenario::single_node("upgrade", 1);
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(*from_ms, *until_ms, kind.clone());
     }
-    let register = Register::default();
-    let outcome = run(&scenario, &register, RunOptions::default());
+    let opener = RecordingOpener::default();
+    let outcome = run(&scenario, &opener, RunOptions::default());
     assert_eq!(outcome.crash, None);
     let ups = outcome.history.records.iter().filter(|record| matches!(record.what, What::NodeUp { .. }));
-    let programs = register.0.into_inner();
+    let programs = opener.0.into_inner();
     let starts: Vec<_> = ups.map(|record| record.at.as_millis()).zip(programs.iter().copied()).collect();
-    assert_eq!(starts.len(), programs.len(), "every start went well");
+    assert_eq!(starts.len(), programs.len(), "every start must succeed");
     (starts.into_iter().map(|(at, program)| (at, program == FeatureLevel::NEWEST)).collect(), outcome)
 }
 
 #[test]
-fn a_node_runs_the_older_program_until_its_upgrade_ends_and_todays_for_good() {
+fn a_node_runs_the_old_binary_until_its_upgrade_ends_and_the_current_one_afterwards() {
     assert_eq!(starts(&[(1_000, 1_200, FaultKind::Kill { node: NODE })]).0, [(0, true), (1_200, true)]);
     let kill = |from_ms| (from_ms, from_ms + 100, FaultKind::Kill { node: NODE });
     for (orderly, why) in [(true, NodeDown::Stopped), (false, NodeDown::Killed)] {
@@ -65,26 +66,28 @@ fn a_node_runs_the_older_program_until_its_upgrade_ends_and_todays_for_good() {
 }
 
 #[test]
-fn what_starts_a_node_during_its_upgrade_starts_the_older_program() {
+fn a_restart_during_an_upgrade_uses_the_old_binary() {
     let kill = (1_900, 2_200, FaultKind::Kill { node: NODE });
     for orderly in [true, false] {
         let upgrade = (2_000, 2_500, FaultKind::Upgrade { node: NODE, orderly });
         let (starts, _) = starts(&[kill.clone(), upgrade]);
         assert_eq!(starts[..2], [(0, false), (2_200, false)]);
-        let [(at_ms, true)] = starts[2..] else { panic!("once more, with today's program: {starts:?}") };
+        let [(at_ms, true)] = starts[2..] else {
+            panic!("expected one more start, with the current binary: {starts:?}")
+        };
         assert!((2_500..2_700).contains(&at_ms), "{at_ms}");
     }
 }
 
 #[test]
-fn a_stop_that_takes_longer_than_the_upgrade_ends_before_todays_program_starts() {
+fn a_slow_shutdown_completes_before_the_current_binary_starts() {
     let (starts, _) = starts(&[(2_000, 2_001, UPGRADE)]);
     let [(0, false), (at_ms, true)] = starts[..] else { panic!("{starts:?}") };
     assert!((2_050..2_300).contains(&at_ms), "{at_ms}");
 }
 
 #[test]
-fn a_node_whose_disk_was_wiped_has_the_program_that_it_had() {
+fn a_disk_wipe_does_not_change_the_binary() {
     let wipe = (1_000, 1_100, FaultKind::Wipe { node: NODE });
     assert_eq!(starts(&[wipe, (2_000, 2_200, UPGRADE)]).0, [(0, false), (1_100, false), (2_200, true)]);
 }
@@ -97,16 +100,16 @@ fn the_heal_ends_every_upgrade_and_none_begins_after_it() {
 }
 
 #[test]
-fn members_are_replaced_one_by_one() {
+fn members_are_upgraded_one_by_one() {
     let mut scenario = Scenario::cluster("upgrade", 1, 3, 2, 3);
     for (node, at_ms) in [(2, 2_000), (3, 3_000)] {
         scenario.fault(at_ms, at_ms + 500, FaultKind::Upgrade { node: NodeId(node), orderly: false });
     }
-    let register = Register::default();
-    let outcome = run(&scenario, &register, RunOptions::default());
+    let opener = RecordingOpener::default();
+    let outcome = run(&scenario, &opener, RunOptions::default());
     assert_eq!(outcome.crash, None);
     let (new, old) = (FeatureLevel::NEWEST, FeatureLevel::FIRST);
-    assert_eq!(register.0.into_inner(), [new, old, old, new, new]);
+    assert_eq!(opener.0.into_inner(), [new, old, old, new, new]);
 }
 
 #[test]
@@ -117,17 +120,17 @@ fn a_cluster_of_level_2_stays_there_until_its_last_member_is_upgraded() {
         let upgrade = FaultKind::UpgradeFrom { node: NodeId(node), orderly: node == 2, level };
         scenario.fault(at_ms, at_ms + 500, upgrade);
     }
-    let register = Register::default();
-    let outcome = run(&scenario, &register, RunOptions::default());
+    let opener = RecordingOpener::default();
+    let outcome = run(&scenario, &opener, RunOptions::default());
     assert_eq!(outcome.crash, None);
-    assert_eq!(register.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
+    assert_eq!(opener.0.into_inner(), [[level; 3], [FeatureLevel::NEWEST; 3]].concat());
     let mut early = outcome.history.records.iter().take_while(|record| record.at.as_millis() < 5_000);
     assert!(early.any(|record| matches!(record.what, What::Cluster { level: used, .. } if used == level)));
     assert!(risen_at(&outcome) >= Instant::from_millis(7_500));
 }
 
 /// A cluster whose last old member is upgraded after 1.5 to 2 seconds. If `join_at` is given, a
-/// node with an older program joins then, and is upgraded long after that.
+/// node with an older binary joins then, and is upgraded much later.
 fn joined_at(join_at: Option<Instant>) -> Outcome {
     let (newcomer, orderly) = (NodeId(4), false);
     let mut scenario = Scenario::cluster("join", 1, 3, 1, 3);
@@ -145,7 +148,7 @@ fn joined_at(join_at: Option<Instant>) -> Outcome {
     outcome
 }
 
-/// When the first member began to use the newest level.
+/// The time at which the first member began to use the newest feature level.
 fn risen_at(outcome: &Outcome) -> Instant {
     let mut records = outcome.history.records.iter();
     let risen =
@@ -154,7 +157,7 @@ fn risen_at(outcome: &Outcome) -> Instant {
 }
 
 #[test]
-fn the_level_waits_for_who_joins_just_before_it_rises() {
+fn the_level_waits_for_a_node_that_joins_just_before_it_rises() {
     let rises_at = risen_at(&joined_at(None));
     let mut waited = 0;
     for step in 0..60 {
@@ -167,7 +170,7 @@ fn the_level_waits_for_who_joins_just_before_it_rises() {
                 members_at_first_level.insert(*node, members);
             } else if record.at < Instant::from_millis(8_100) {
                 let known = members_at_first_level.get(node).is_some_and(|known| known.contains(&NodeId(4)));
-                assert!(!known, "{early:?} before: the program of node 4 does not know level {level}");
+                assert!(!known, "{early:?} before: the binary of node 4 does not support level {level}");
             }
         }
         waited += usize::from(risen_at(&outcome) >= Instant::from_millis(8_100));

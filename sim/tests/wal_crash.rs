@@ -1,7 +1,7 @@
-//! The log on a disk that crashes: at every call, with and without a power loss, and again during
+//! The WAL on a disk that crashes: at every call, with and without a power loss, and again during
 //! recovery.
 
-use crate::support::wal::{Ledger, live, open};
+use crate::support::wal::{Model, open, run_workload};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::WalError;
 use broker_core::wal::disk::DiskErrorKind;
@@ -12,8 +12,8 @@ fn is_crash(error: &WalError) -> bool {
 }
 
 /// Opens the log, and uses it until the end or the crash. Returns false if it crashed.
-fn live_until_crash(disk: &SimDisk, ledger: &mut Ledger, rng: &mut Rng, rounds: u64) -> bool {
-    match open(disk, ledger).and_then(|mut wal| live(&mut wal, ledger, rng, rounds)) {
+fn run_until_crash(disk: &SimDisk, model: &mut Model, rng: &mut Rng, rounds: u64) -> bool {
+    match open(disk, model).and_then(|mut wal| run_workload(&mut wal, model, rng, rounds)) {
         Ok(()) => true,
         Err(error) => {
             assert!(is_crash(&error), "{error}");
@@ -28,71 +28,74 @@ fn a_crash_at_any_call_loses_nothing_that_was_synced() {
     let mut crash_at = 0;
     loop {
         let disk = SimDisk::new(root.fork("disk"));
-        let mut ledger = Ledger::default();
+        let mut model = Model::default();
         disk.crash_after_ops(crash_at);
-        let finished = live_until_crash(&disk, &mut ledger, &mut root.fork("work"), 60);
+        let finished = run_until_crash(&disk, &mut model, &mut root.fork("work"), 60);
         for survival in 0..8 {
-            let (disk, mut ledger) = (disk.copy(), ledger.clone());
+            let (disk, mut model) = (disk.copy(), model.clone());
             let mut rng = root.fork(&format!("survival {crash_at} {survival}"));
             restart(&disk, &mut rng, survival < 3);
-            // The second life crashes early, often during recovery. So does the third life, which
-            // shows what the second one left.
+            // The second process crashes early, often during recovery. So does the third, which
+            // checks the state that the second left.
             for _ in 0..2 {
                 disk.crash_after_ops(rng.below(30));
-                live_until_crash(&disk, &mut ledger, &mut rng, 8);
+                run_until_crash(&disk, &mut model, &mut rng, 8);
                 let kill_only = rng.chance(1, 4);
                 restart(&disk, &mut rng, kill_only);
             }
-            assert!(live_until_crash(&disk, &mut ledger, &mut rng, 12));
-            open(&disk, &mut ledger).unwrap();
+            assert!(run_until_crash(&disk, &mut model, &mut rng, 12));
+            open(&disk, &mut model).unwrap();
         }
         if finished {
             break;
         }
         crash_at += 1;
     }
-    assert!(crash_at > 150, "the script is too short to mean something: {crash_at} calls");
+    assert!(crash_at > 150, "the workload is too short to be meaningful: {crash_at} calls");
 }
 
 #[test]
-fn a_log_survives_a_life_of_crashes() {
-    let mut seen = Seen::default();
+fn a_log_survives_repeated_crashes() {
+    let mut coverage = Coverage::default();
     for seed in 0..400 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut ledger = Ledger::default();
+        let mut model = Model::default();
         for _ in 0..12 {
             disk.crash_after_ops(rng.below(90));
-            let opened = open(&disk, &mut ledger);
+            let opened = open(&disk, &mut model);
             if let Err(error) = &opened {
                 assert!(is_crash(error), "{error}");
             }
             if let Ok(mut wal) = opened {
-                seen.torn_tails += u64::from(wal.report().torn.is_some());
+                coverage.torn_tails += u64::from(wal.report().torn.is_some());
                 // The crash interrupts the log sooner or later. Until then, the log works.
-                if let Err(error) = live(&mut wal, &mut ledger, &mut rng, 40) {
+                if let Err(error) = run_workload(&mut wal, &mut model, &mut rng, 40) {
                     assert!(is_crash(&error), "{error}");
                 }
             }
             if rng.chance(1, 3) {
                 disk.process_crash();
-                seen.kills += 1;
+                coverage.kills += 1;
             } else {
                 let loss = disk.power_loss(&mut rng);
-                seen.sectors_torn += loss.sectors_torn;
-                seen.names_undone += loss.names_undone;
+                coverage.sectors_torn += loss.sectors_torn;
+                coverage.names_undone += loss.names_undone;
             }
         }
-        open(&disk, &mut ledger).unwrap();
-        seen.records += ledger.last();
+        open(&disk, &mut model).unwrap();
+        coverage.records += model.last();
     }
     // Check that the run covered what this test is about.
-    assert!(seen.torn_tails > 100 && seen.kills > 100, "{seen:?}");
-    assert!(seen.sectors_torn > 100 && seen.names_undone > 100 && seen.records > 10_000, "{seen:?}");
+    assert!(coverage.torn_tails > 100 && coverage.kills > 100, "{coverage:?}");
+    assert!(
+        coverage.sectors_torn > 100 && coverage.names_undone > 100 && coverage.records > 10_000,
+        "{coverage:?}"
+    );
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     torn_tails: u64,
     sectors_torn: u64,
     names_undone: u64,

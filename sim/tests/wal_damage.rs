@@ -1,7 +1,7 @@
-//! The files of the log. These tests cover the normal case, and a disk that rots, fills up, fails,
-//! or holds what it should not. They check what the log reports, and what it leaves alone.
+//! The files of the WAL, in normal operation and with bit rot, a full disk, I/O errors and foreign
+//! files. The tests check the errors that the WAL reports, and the files that it leaves unchanged.
 
-use crate::support::wal::{Ledger, OPTIONS, append, image, live, open, put, refused, sync};
+use crate::support::wal::{Model, OPTIONS, append, image, open, put, refused, run_workload, sync};
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk as _, DiskErrorKind};
@@ -12,35 +12,35 @@ fn disk() -> SimDisk {
     SimDisk::new(Rng::from_seed(1))
 }
 
-/// A log of three segments that was closed in order.
-fn three_segments(disk: &SimDisk) -> Ledger {
-    let mut ledger = Ledger::default();
-    let mut wal = open(disk, &mut ledger).unwrap();
+/// A WAL of three segments that was closed cleanly.
+fn three_segments(disk: &SimDisk) -> Model {
+    let mut model = Model::default();
+    let mut wal = open(disk, &mut model).unwrap();
     for _ in 0..5 {
-        append(&mut wal, &mut ledger, 5, 300);
-        sync(&mut wal, &mut ledger);
+        append(&mut wal, &mut model, 5, 300);
+        sync(&mut wal, &mut model);
     }
     wal.attest().unwrap();
     assert_eq!(image(disk).len(), 3);
-    ledger
+    model
 }
 
 #[test]
-fn a_segment_that_was_prepared_is_there_when_it_is_needed() {
+fn a_preallocated_segment_is_used_for_the_next_rollover() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
     assert_eq!((wal.report().segments, image(&disk).len()), (1, 1));
     wal.prepare().unwrap();
     assert_eq!(image(&disk).len(), 2);
     drop(wal);
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 5, 900);
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 5, 900);
     let names: Vec<String> = image(&disk).into_keys().collect();
     assert_eq!(names, ["wal-0000000000000001", "wal-0000000000000002"], "none but the prepared one");
 
     wal.prepare().unwrap();
-    sync(&mut wal, &mut ledger);
+    sync(&mut wal, &mut model);
     drop(wal);
     let longer = WalOptions { segment_bytes: 8192, ..OPTIONS };
     Wal::open(disk.clone(), longer).unwrap();
@@ -53,22 +53,22 @@ fn a_segment_that_was_prepared_is_there_when_it_is_needed() {
 fn a_segment_is_used_to_its_end() {
     for (body, segments) in [(4096 - 512 - 24, 1), (4096 - 512 - 24 + 1, 2)] {
         let disk = disk();
-        let mut ledger = Ledger::default();
-        let mut wal = open(&disk, &mut ledger).unwrap();
-        append(&mut wal, &mut ledger, 1, body - Ledger::MARK_BYTES);
+        let mut model = Model::default();
+        let mut wal = open(&disk, &mut model).unwrap();
+        append(&mut wal, &mut model, 1, body - Model::MARK_BYTES);
         assert_eq!(image(&disk).len(), segments, "with {body} bytes");
     }
 }
 
 #[test]
-fn what_is_on_disk_is_not_synced_again() {
+fn durable_records_are_not_synced_again() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 1, 100);
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 1, 100);
     let before = disk.counters().syncs;
     for _ in 0..3 {
-        sync(&mut wal, &mut ledger);
+        sync(&mut wal, &mut model);
     }
     assert_eq!(disk.counters().syncs, before + 1);
 
@@ -79,27 +79,27 @@ fn what_is_on_disk_is_not_synced_again() {
 }
 
 #[test]
-fn a_snapshot_does_not_wait_for_records_behind_it() {
+fn a_snapshot_does_not_wait_for_later_records() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 1, 100);
-    sync(&mut wal, &mut ledger);
-    append(&mut wal, &mut ledger, 2, 100);
-    wal.store_snapshot(&ledger.snapshot(1)).unwrap();
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 1, 100);
+    sync(&mut wal, &mut model);
+    append(&mut wal, &mut model, 2, 100);
+    wal.store_snapshot(&model.snapshot(1)).unwrap();
     assert_eq!(wal.durable_lsn(), Lsn(1));
-    wal.store_snapshot(&ledger.snapshot(2)).unwrap();
+    wal.store_snapshot(&model.snapshot(2)).unwrap();
     assert_eq!(wal.durable_lsn(), Lsn(3));
 }
 
 #[test]
-fn nothing_of_what_was_discarded_is_left_in_a_long_segment() {
+fn a_discarded_tail_is_fully_zeroed_in_a_long_segment() {
     let disk = disk();
     let options = WalOptions { segment_bytes: 1 << 18, ..OPTIONS };
     let name = "wal-0000000000000001";
-    let mut ledger = Ledger::default();
+    let mut model = Model::default();
     let (mut wal, _) = Wal::open(disk.clone(), options).unwrap();
-    append(&mut wal, &mut ledger, 5, 40_000);
+    append(&mut wal, &mut model, 5, 40_000);
     // The first record never reached the disk.
     assert!(disk.rot(name, 600, 0xff));
     let (wal, recovered) = Wal::open(disk.clone(), options).unwrap();
@@ -108,12 +108,12 @@ fn nothing_of_what_was_discarded_is_left_in_a_long_segment() {
 }
 
 #[test]
-fn a_log_that_is_only_read_stays_as_it_is() {
+fn reading_a_log_does_not_modify_it() {
     let disk = disk();
-    let mut ledger = three_segments(&disk);
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 3, 100);
-    wal.begin_snapshot(ledger.snapshot(2)).unwrap();
+    let mut model = three_segments(&disk);
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 3, 100);
+    wal.begin_snapshot(model.snapshot(2)).unwrap();
     drop(wal);
     disk.clone().create("spare-0000000000000009", 100).unwrap();
     let (before, changes) = (image(&disk), disk.counters().changes);
@@ -126,22 +126,22 @@ fn a_log_that_is_only_read_stays_as_it_is() {
     let (found, again) = Wal::read(disk.clone(), OPTIONS).unwrap();
     assert_eq!(again, recovered);
     let wal = found.repair().unwrap();
-    ledger.check(&recovered, wal.last_lsn());
+    model.check(&recovered, wal.last_lsn());
     assert_eq!(image(&disk).len(), before.len() - 2, "the rest of the snapshot and the odd spare are gone");
 }
 
 #[test]
 fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
     let disk = disk();
-    let ledger = three_segments(&disk);
+    let model = three_segments(&disk);
     let mut refusals = 0;
     for (name, content) in image(&disk) {
         for offset in (0..content.len()).step_by(3) {
-            let (rotten, mut ledger) = (disk.copy(), ledger.clone());
+            let (rotten, mut model) = (disk.copy(), model.clone());
             assert!(rotten.rot(&name, offset as u64, 1 << (offset % 8)));
             // Only padding and unused space may rot without harm. If the log opens, `open` checks
             // that nothing else was damaged.
-            if open(&rotten.copy(), &mut ledger).is_err() {
+            if open(&rotten.copy(), &mut model).is_err() {
                 refused(&rotten);
                 refusals += 1;
             }
@@ -153,57 +153,56 @@ fn rot_anywhere_in_a_closed_log_is_refused_or_harmless() {
 #[test]
 fn rot_in_the_last_sync_alone_looks_like_a_torn_tail_and_loses_no_more_than_it() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 3, 100);
-    sync(&mut wal, &mut ledger);
-    let before_last_sync = ledger.durable;
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 3, 100);
+    sync(&mut wal, &mut model);
+    let before_last_sync = model.durable;
     let end = image(&disk)["wal-0000000000000001"].iter().rposition(|byte| *byte != 0).unwrap();
-    append(&mut wal, &mut ledger, 2, 100);
-    sync(&mut wal, &mut ledger);
+    append(&mut wal, &mut model, 2, 100);
+    sync(&mut wal, &mut model);
 
     assert!(disk.rot("wal-0000000000000001", end as u64 + 60, 1));
-    ledger.durable = before_last_sync;
-    let wal = open(&disk, &mut ledger).unwrap();
-    let torn = wal.report().torn.clone().expect("told");
-    assert_eq!((torn.lsn, ledger.last()), (Lsn(4), 3));
+    model.durable = before_last_sync;
+    let wal = open(&disk, &mut model).unwrap();
+    let torn = wal.report().torn.clone().expect("the torn tail must be reported");
+    assert_eq!((torn.lsn, model.last()), (Lsn(4), 3));
 }
 
 #[test]
 fn a_later_record_that_survived_an_earlier_one_is_no_damage_when_neither_was_synced() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 1, 400);
-    sync(&mut wal, &mut ledger);
-    append(&mut wal, &mut ledger, 4, 600);
-    // The sector of the first unsynced record never reached the disk, but the sectors behind it
-    // did.
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 1, 400);
+    sync(&mut wal, &mut model);
+    append(&mut wal, &mut model, 4, 600);
+    // The sector of the first unsynced record never reached the disk, but the later sectors did.
     assert!(disk.rot("wal-0000000000000001", 1030, 0xff));
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    let told = wal.report().to_string();
+    let mut wal = open(&disk, &mut model).unwrap();
+    let report = wal.report().to_string();
     assert_eq!(
-        told,
+        report,
         "1 records in 1 segments; discarded 2560 bytes of un-synced writes in wal-0000000000000001 at 952, from record 2 on"
     );
 
     // None of the discarded records follows a new one, whatever its length.
-    append(&mut wal, &mut ledger, 1, 600);
-    sync(&mut wal, &mut ledger);
+    append(&mut wal, &mut model, 1, 600);
+    sync(&mut wal, &mut model);
     drop(wal);
-    let wal = open(&disk, &mut ledger).unwrap();
+    let wal = open(&disk, &mut model).unwrap();
     assert_eq!((wal.last_lsn(), &wal.report().torn), (Lsn(2), &None));
 }
 
 #[test]
 fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 1, 400);
-    append(&mut wal, &mut ledger, 1, 600);
-    sync(&mut wal, &mut ledger);
-    append(&mut wal, &mut ledger, 1, 600);
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 1, 400);
+    append(&mut wal, &mut model, 1, 600);
+    sync(&mut wal, &mut model);
+    append(&mut wal, &mut model, 1, 600);
     assert!(disk.rot("wal-0000000000000001", 1030, 0xff));
     let error = refused(&disk).to_string();
     assert_eq!(
@@ -217,31 +216,31 @@ fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
 #[test]
 fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
     for _ in 0..4 {
-        append(&mut wal, &mut ledger, 10, 500);
-        sync(&mut wal, &mut ledger);
-        wal.store_snapshot(&ledger.snapshot(ledger.last() - 1)).unwrap();
+        append(&mut wal, &mut model, 10, 500);
+        sync(&mut wal, &mut model);
+        wal.store_snapshot(&model.snapshot(model.last() - 1)).unwrap();
     }
     let names: Vec<String> = image(&disk).into_keys().filter(|name| name.starts_with("snapshot-")).collect();
     assert_eq!(names, ["snapshot-000000000000001d", "snapshot-0000000000000027"]);
 
     for rotten in [0, 13, 40, 70, 100] {
-        let (disk, mut ledger) = (disk.copy(), ledger.clone());
+        let (disk, mut model) = (disk.copy(), model.clone());
         assert!(disk.rot(&names[1], rotten, 2));
-        let mut wal = open(&disk, &mut ledger).unwrap();
+        let mut wal = open(&disk, &mut model).unwrap();
         assert_eq!(wal.report().unreadable[0].file, names[1]);
         assert_eq!(wal.report().records, 11);
         // The next snapshot takes the place of the unreadable one. The readable one is kept beside
         // it.
-        append(&mut wal, &mut ledger, 10, 500);
-        wal.store_snapshot(&ledger.snapshot(ledger.last())).unwrap();
+        append(&mut wal, &mut model, 10, 500);
+        wal.store_snapshot(&model.snapshot(model.last())).unwrap();
         let left: Vec<String> =
             image(&disk).into_keys().filter(|name| name.starts_with("snapshot-")).collect();
         assert_eq!(left, ["snapshot-000000000000001d", "snapshot-0000000000000032"]);
-        ledger.durable = ledger.last();
-        assert_eq!(open(&disk, &mut ledger).unwrap().report().unreadable, []);
+        model.durable = model.last();
+        assert_eq!(open(&disk, &mut model).unwrap().report().unreadable, []);
     }
 
     assert!(disk.rot(&names[0], 70, 2) && disk.rot(&names[1], 70, 2));
@@ -253,11 +252,11 @@ fn an_unreadable_snapshot_is_replaced_by_the_one_before_and_the_records_after_it
 #[test]
 fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 3, 100);
-    wal.store_snapshot(&ledger.snapshot(3)).unwrap();
-    assert_eq!(wal.durable_lsn(), Lsn(3), "the records came first");
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 3, 100);
+    wal.store_snapshot(&model.snapshot(3)).unwrap();
+    assert_eq!(wal.durable_lsn(), Lsn(3), "the records are synced before the snapshot");
     // This is the last record. After its sync, nothing more was written to the log itself.
     assert!(disk.rot("wal-0000000000000001", 512 + 2 * 136 + 100, 1));
     let error = refused(&disk).to_string();
@@ -265,17 +264,17 @@ fn a_snapshot_proves_that_the_records_it_covers_were_synced() {
 }
 
 #[test]
-fn a_snapshot_that_is_begun_anew_leaves_nothing_of_the_one_before() {
+fn a_restarted_snapshot_leaves_nothing_of_the_abandoned_one() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 3, 100);
-    sync(&mut wal, &mut ledger);
-    drop(wal.begin_snapshot(ledger.snapshot(2)).unwrap());
-    wal.store_snapshot(&ledger.snapshot(3)).unwrap();
-    drop(wal.begin_snapshot(ledger.snapshot(3)).unwrap());
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 3, 100);
+    sync(&mut wal, &mut model);
+    drop(wal.begin_snapshot(model.snapshot(2)).unwrap());
+    wal.store_snapshot(&model.snapshot(3)).unwrap();
+    drop(wal.begin_snapshot(model.snapshot(3)).unwrap());
     drop(wal);
-    open(&disk, &mut ledger).unwrap();
+    open(&disk, &mut model).unwrap();
     assert_eq!(
         Vec::from_iter(image(&disk).into_keys()),
         ["snapshot-0000000000000003", "wal-0000000000000001"]
@@ -284,13 +283,13 @@ fn a_snapshot_that_is_begun_anew_leaves_nothing_of_the_one_before() {
 
 #[test]
 #[should_panic(expected = "this snapshot job was superseded by a later one")]
-fn an_abandoned_snapshot_does_not_go_on() {
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk(), &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 3, 100);
-    sync(&mut wal, &mut ledger);
-    let mut abandoned = wal.begin_snapshot(ledger.snapshot(2)).unwrap();
-    drop(wal.begin_snapshot(ledger.snapshot(3)).unwrap());
+fn an_abandoned_snapshot_cannot_continue() {
+    let mut model = Model::default();
+    let mut wal = open(&disk(), &mut model).unwrap();
+    append(&mut wal, &mut model, 3, 100);
+    sync(&mut wal, &mut model);
+    let mut abandoned = wal.begin_snapshot(model.snapshot(2)).unwrap();
+    drop(wal.begin_snapshot(model.snapshot(3)).unwrap());
     drop(wal.step_snapshot(&mut abandoned));
 }
 
@@ -307,10 +306,10 @@ fn a_spare_may_hold_another_logs_records() {
 }
 
 #[test]
-fn what_is_missing_or_not_ours_is_told_by_name() {
+fn errors_name_the_missing_or_foreign_file() {
     let origin = disk();
-    let mut ledger = three_segments(&origin);
-    assert_eq!(open(&origin.copy(), &mut ledger).unwrap().report().segments, 3);
+    let mut model = three_segments(&origin);
+    assert_eq!(open(&origin.copy(), &mut model).unwrap().report().segments, 3);
 
     let disk = origin.copy();
     disk.clone().remove("wal-0000000000000002").unwrap();
@@ -363,11 +362,11 @@ fn what_is_missing_or_not_ours_is_told_by_name() {
 }
 
 #[test]
-fn files_of_two_folders_are_not_mixed() {
+fn files_of_two_data_directories_are_not_mixed() {
     let (one, other) = (disk(), disk());
     three_segments(&one);
     let (mut wal, _) = Wal::open(other.clone(), WalOptions { data_id: DataId(2), ..OPTIONS }).unwrap();
-    append(&mut wal, &mut Ledger::default(), 30, 300);
+    append(&mut wal, &mut Model::default(), 30, 300);
     put(&one, "wal-0000000000000003", &image(&other)["wal-0000000000000003"]);
     let error = refused(&one).to_string();
     let expected = "wal-0000000000000003 belongs to data directory 0000000000000002, but the other files belong to 000000000000da7a";
@@ -377,9 +376,9 @@ fn files_of_two_folders_are_not_mixed() {
 #[test]
 fn a_newer_format_is_refused_even_where_an_older_snapshot_could_take_its_place() {
     let disk = disk();
-    let mut ledger = three_segments(&disk);
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    wal.store_snapshot(&ledger.snapshot(10)).unwrap();
+    let mut model = three_segments(&disk);
+    let mut wal = open(&disk, &mut model).unwrap();
+    wal.store_snapshot(&model.snapshot(10)).unwrap();
     let mut content = image(&disk)["snapshot-000000000000000a"].clone();
     content[8] = 2;
     content[12..16].fill(0);
@@ -393,8 +392,8 @@ fn a_newer_format_is_refused_even_where_an_older_snapshot_could_take_its_place()
 #[test]
 fn snapshots_without_a_log_are_refused() {
     let disk = disk();
-    let mut ledger = three_segments(&disk);
-    open(&disk, &mut ledger).unwrap().store_snapshot(&ledger.snapshot(20)).unwrap();
+    let mut model = three_segments(&disk);
+    open(&disk, &mut model).unwrap().store_snapshot(&model.snapshot(20)).unwrap();
     for name in image(&disk).into_keys().filter(|name| name.starts_with("wal-")) {
         disk.clone().remove(&name).unwrap();
     }
@@ -405,50 +404,51 @@ fn snapshots_without_a_log_are_refused() {
 #[test]
 fn a_full_disk_stops_the_log_and_loses_nothing() {
     let disk = disk();
-    let mut ledger = Ledger::default();
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 10, 300);
-    sync(&mut wal, &mut ledger);
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 10, 300);
+    sync(&mut wal, &mut model);
     disk.set_capacity(Some(disk.used_bytes() + 1000));
-    let error = wal.append(&[ledger.record(300), ledger.record(300), ledger.record(300)]).unwrap_err();
+    let error = wal.append(&[model.record(300), model.record(300), model.record(300)]).unwrap_err();
     let WalError::Disk(full) = &error else { panic!("{error}") };
     assert_eq!(full.kind, DiskErrorKind::Full);
     assert!(error.to_string().ends_with("free some space and start the node again"), "{error}");
     assert_eq!(wal.sync().unwrap_err(), error, "after a failed call nothing works");
     drop(wal);
 
-    // The log opens while the disk is still full. It accepts writes again once the disk has room.
-    drop(open(&disk, &mut ledger).unwrap());
+    // The WAL opens while the disk is still full. It accepts writes again once the disk has free
+    // space.
+    drop(open(&disk, &mut model).unwrap());
     disk.set_capacity(None);
-    let mut wal = open(&disk, &mut ledger).unwrap();
-    append(&mut wal, &mut ledger, 10, 300);
-    sync(&mut wal, &mut ledger);
+    let mut wal = open(&disk, &mut model).unwrap();
+    append(&mut wal, &mut model, 10, 300);
+    sync(&mut wal, &mut model);
     drop(wal);
-    open(&disk, &mut ledger).unwrap();
+    open(&disk, &mut model).unwrap();
 }
 
 #[test]
-fn what_is_found_after_a_failed_sync_is_durable_from_then_on() {
+fn records_recovered_after_a_failed_sync_are_durable() {
     let mut forgotten = 0;
     for seed in 0..300 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut ledger = Ledger::default();
-        let mut wal = open(&disk, &mut ledger).unwrap();
-        live(&mut wal, &mut ledger, &mut rng, 10).unwrap();
+        let mut model = Model::default();
+        let mut wal = open(&disk, &mut model).unwrap();
+        run_workload(&mut wal, &mut model, &mut rng, 10).unwrap();
         disk.set_syncs_fail(true);
-        let error = live(&mut wal, &mut ledger, &mut rng, 10).unwrap_err();
+        let error = run_workload(&mut wal, &mut model, &mut rng, 10).unwrap_err();
         assert!(error.to_string().contains("input/output error"), "{error}");
         drop(wal);
         disk.set_syncs_fail(false);
         disk.process_crash();
-        // The system still shows data that it will never write. Once the log has handed out such
-        // data, the data must stay.
-        let wal = open(&disk, &mut ledger).unwrap();
+        // The page cache still holds data that the operating system will never write. Once recovery
+        // has returned such data, the data must be durable.
+        let wal = open(&disk, &mut model).unwrap();
         forgotten += u64::from(wal.report().records > 0);
         drop(wal);
         disk.power_loss(&mut rng);
-        open(&disk, &mut ledger).unwrap();
+        open(&disk, &mut model).unwrap();
     }
     assert!(forgotten > 100);
 }
@@ -458,22 +458,22 @@ fn failing_syncs_during_recovery_do_no_harm() {
     for seed in 0..300 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut ledger = Ledger::default();
-        let mut wal = open(&disk, &mut ledger).unwrap();
-        live(&mut wal, &mut ledger, &mut rng, 10).unwrap();
-        wal.append(&[ledger.record(800), ledger.record(700)]).unwrap();
+        let mut model = Model::default();
+        let mut wal = open(&disk, &mut model).unwrap();
+        run_workload(&mut wal, &mut model, &mut rng, 10).unwrap();
+        wal.append(&[model.record(800), model.record(700)]).unwrap();
         drop(wal);
         disk.power_loss(&mut rng);
         disk.set_syncs_fail(true);
         Wal::open(disk.clone(), OPTIONS).unwrap_err();
         disk.set_syncs_fail(false);
         disk.process_crash();
-        let mut wal = open(&disk, &mut ledger).unwrap();
-        append(&mut wal, &mut ledger, 1, 800);
-        sync(&mut wal, &mut ledger);
+        let mut wal = open(&disk, &mut model).unwrap();
+        append(&mut wal, &mut model, 1, 800);
+        sync(&mut wal, &mut model);
         drop(wal);
         disk.power_loss(&mut rng);
-        open(&disk, &mut ledger).unwrap();
+        open(&disk, &mut model).unwrap();
     }
 }
 
@@ -482,19 +482,19 @@ fn segments_are_recycled_and_their_old_records_never_return() {
     for seed in 0..100 {
         let mut rng = Rng::from_seed(seed);
         let disk = SimDisk::new(rng.fork("disk"));
-        let mut ledger = Ledger::default();
+        let mut model = Model::default();
         for _ in 0..4 {
-            let mut wal = open(&disk, &mut ledger).unwrap();
+            let mut wal = open(&disk, &mut model).unwrap();
             for _ in 0..6 {
-                append(&mut wal, &mut ledger, 12, 300);
-                sync(&mut wal, &mut ledger);
-                wal.store_snapshot(&ledger.snapshot(ledger.last())).unwrap();
+                append(&mut wal, &mut model, 12, 300);
+                sync(&mut wal, &mut model);
+                wal.store_snapshot(&model.snapshot(model.last())).unwrap();
             }
-            append(&mut wal, &mut ledger, usize::try_from(rng.below(30)).unwrap(), 300);
-            assert!(disk.used_bytes() < 12 * 4096, "the folder grows: {} bytes", disk.used_bytes());
+            append(&mut wal, &mut model, usize::try_from(rng.below(30)).unwrap(), 300);
+            assert!(disk.used_bytes() < 12 * 4096, "the directory grows: {} bytes", disk.used_bytes());
             drop(wal);
             disk.power_loss(&mut rng);
         }
-        open(&disk, &mut ledger).unwrap();
+        open(&disk, &mut model).unwrap();
     }
 }

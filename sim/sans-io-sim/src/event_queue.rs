@@ -1,20 +1,20 @@
-//! The time of a world, and the events that are to come.
+//! The simulated clock and the queue of future events.
 
 use crate::time::{Duration, Instant};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
 
-/// How many of the next events are kept in a plain list.
+/// The maximum number of imminent events that are kept in a sorted list instead of the heap.
 const SOON_MAX: usize = 32;
 
 /// Future events, in the order of their times. Events for the same time happen in the order in
 /// which they were scheduled.
 #[derive(Debug)]
 pub struct EventQueue<E> {
-    /// The time of the world.
+    /// The current simulated time.
     pub now: Instant,
-    /// Events that come before all of `later`, the first one last. Most events are for the next
-    /// moments. In the heap each would travel past all the timers, up and down.
+    /// The events that precede all of `later`, sorted with the earliest last. Most events are
+    /// imminent, and in the heap each would have to be sifted past all the timers twice.
     soon: Vec<Entry<E>>,
     later: BinaryHeap<Reverse<Entry<E>>>,
     scheduled: u64,

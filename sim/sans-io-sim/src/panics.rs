@@ -1,4 +1,4 @@
-//! Catches panics of the code under test. They are findings, and must not end the simulator.
+//! Catches panics of the code under test. They fail the run, and must not abort the simulator.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, set_hook, take_hook};
@@ -7,24 +7,24 @@ use std::sync::Once;
 thread_local! {
     /// Whether this thread is running code under test.
     static GUARDED: Cell<bool> = const { Cell::new(false) };
-    /// Where the code under test last panicked.
-    static PLACE: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// The source location of the latest panic of the code under test.
+    static LOCATION: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// From now on, a panic of the code under test is reported with its place, and not printed. Other
-/// panics are printed as before.
+/// Installs a panic hook that records the location of a panic in the code under test, and does not
+/// print that panic. Other panics are printed as before.
 pub fn listen() {
-    static LISTENS: Once = Once::new();
-    LISTENS.call_once(|| {
-        let usual = take_hook();
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let previous_hook = take_hook();
         set_hook(Box::new(move |panic| match GUARDED.get() {
-            true => PLACE.set(panic.location().map(ToString::to_string)),
-            false => usual(panic),
+            true => LOCATION.set(panic.location().map(ToString::to_string)),
+            false => previous_hook(panic),
         }));
     });
 }
 
-/// Runs code under test.
+/// Runs code under test, and catches its panics.
 ///
 /// # Errors
 /// The panic message, if it panics.
@@ -33,9 +33,9 @@ pub fn guarded<T>(code: impl FnOnce() -> T) -> Result<T, String> {
     let result = catch_unwind(AssertUnwindSafe(code));
     GUARDED.set(false);
     result.map_err(|payload| {
-        let words = payload.downcast_ref::<String>().cloned();
-        let words = words.or_else(|| payload.downcast_ref::<&str>().map(|words| (*words).to_owned()));
-        let words = words.unwrap_or_else(|| "a panic without words".to_owned());
-        PLACE.take().map_or_else(|| words.clone(), |place| format!("{words}, at {place}"))
+        let message = payload.downcast_ref::<String>().cloned();
+        let message = message.or_else(|| payload.downcast_ref::<&str>().map(|message| (*message).to_owned()));
+        let message = message.unwrap_or_else(|| "a panic without words".to_owned());
+        LOCATION.take().map_or_else(|| message.clone(), |location| format!("{message}, at {location}"))
     })
 }

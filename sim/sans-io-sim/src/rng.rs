@@ -1,5 +1,5 @@
-//! Named streams of randomness. One seed gives many independent ChaCha8 streams, each found by its
-//! name. So a new draw in one place does not shift the draws of all others.
+//! Named random streams. One seed yields many independent ChaCha8 streams, each derived from its
+//! name, so a new draw in one stream does not shift the draws of the others.
 
 mod stream;
 
@@ -21,8 +21,8 @@ impl Rng {
         Rng { seed, stream: ChaCha8Rng::seed_from_u64(seed) }
     }
 
-    /// An independent stream. It depends on this stream's seed and on `name`, and not on what was
-    /// drawn before.
+    /// An independent stream. It depends on this stream's seed and on `name`, but not on earlier
+    /// draws.
     pub fn fork(&self, name: &str) -> Rng {
         // FNV-1a over the name, folded with the seed.
         let mut hash = 0xcbf2_9ce4_8422_2325_u64;

@@ -1,39 +1,39 @@
-//! Time as an argument. The standard library's `Instant` can't be constructed, so a run that uses
-//! it can't be repeated.
+//! Simulated time, which is passed as an argument. The standard library's `Instant` can only be
+//! read from the system clock, so a run that uses it is not reproducible.
 
 use serde::{Deserialize, Serialize};
 use std::ops::Add;
 pub use std::time::Duration;
 
-/// A moment, in nanoseconds since the run began, or since a node's process began.
+/// A point in time, in nanoseconds since the start of the run, or of a node's process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instant(u64);
 
 impl Instant {
-    /// The beginning.
+    /// The origin.
     pub const ZERO: Instant = Instant(0);
 
-    /// `nanos` nanoseconds after the beginning.
+    /// `nanos` nanoseconds after the origin.
     pub const fn from_nanos(nanos: u64) -> Self {
         Instant(nanos)
     }
 
-    /// `millis` milliseconds after the beginning.
+    /// `millis` milliseconds after the origin.
     pub const fn from_millis(millis: u64) -> Self {
         Instant(millis * 1_000_000)
     }
 
-    /// Nanoseconds since the beginning.
+    /// Nanoseconds since the origin.
     pub const fn as_nanos(self) -> u64 {
         self.0
     }
 
-    /// Whole microseconds since the beginning.
+    /// Whole microseconds since the origin.
     pub const fn as_micros(self) -> u64 {
         self.0 / 1_000
     }
 
-    /// Whole milliseconds since the beginning.
+    /// Whole milliseconds since the origin.
     pub const fn as_millis(self) -> u64 {
         self.0 / 1_000_000
     }
@@ -47,14 +47,14 @@ impl Instant {
 impl Add<Duration> for Instant {
     type Output = Instant;
 
-    /// Saturates at the end of time (584 years).
+    /// Saturates at `u64::MAX` nanoseconds (584 years).
     fn add(self, rhs: Duration) -> Instant {
         Instant(self.0.saturating_add(u64::try_from(rhs.as_nanos()).unwrap_or(u64::MAX)))
     }
 }
 
-/// For machines that take the standard library's `Instant`. Only the time between two of them means
-/// something: their origin is another one in each process.
+/// Conversions for state machines that take the standard library's `Instant`. Only differences
+/// between converted values are meaningful, because each process has a different origin.
 #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it is read once, as an origin")]
 mod std_instant {
     use super::{Duration, Instant};
@@ -76,7 +76,7 @@ mod std_instant {
     }
 
     #[test]
-    fn a_moment_comes_back_as_it_went() {
+    fn an_instant_round_trips_through_the_std_type() {
         let at = Instant::from_millis(1_234);
         let std: std::time::Instant = at.into();
         assert_eq!(Instant::from(std + Duration::from_millis(6)), Instant::from_millis(1_240));

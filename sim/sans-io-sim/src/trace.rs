@@ -1,6 +1,6 @@
-//! The trace of a run. It folds every event into one number, so that two runs can be compared. On
-//! demand, it also keeps the events. They are needed to show the first difference, and to draw the
-//! run.
+//! The trace of a run. It hashes every event into one number, so that two runs can be compared. On
+//! request, it also keeps the events, which are needed to show the first divergence and to draw a
+//! timeline.
 
 use crate::rng::mix;
 use crate::time::Instant;
@@ -20,11 +20,12 @@ impl fmt::Display for TraceHash {
 /// An event of the trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceEvent {
-    /// When it happened.
+    /// The time of the event.
     pub at: Instant,
     /// The kind of event.
     pub kind: &'static str,
-    /// Whom the event concerns, and how much. A node is identified by its position in the topology.
+    /// The identifiers and quantities of the event. A node is identified by its index in the
+    /// topology.
     pub numbers: Vec<u64>,
     /// The bytes that were sent or written.
     pub bytes: Vec<u8>,
@@ -40,7 +41,7 @@ impl fmt::Display for TraceEvent {
     }
 }
 
-/// Folds events as they happen.
+/// Hashes events as they happen.
 #[derive(Debug)]
 pub(crate) struct Trace {
     hash: u64,
@@ -54,7 +55,7 @@ impl Trace {
         Trace { hash: 0, count: 0, events: keeps_events.then(Vec::new) }
     }
 
-    /// Folds one event: its time, its kind, its `numbers` (identifiers and draw counts) and its
+    /// Hashes one event: its time, its kind, its `numbers` (identifiers and draw counts) and its
     /// bytes.
     #[inline]
     pub(crate) fn event(&mut self, at: Instant, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
@@ -71,7 +72,7 @@ impl Trace {
         }
     }
 
-    /// How many events were folded.
+    /// The number of events so far.
     pub(crate) fn count(&self) -> u64 {
         self.count
     }
@@ -111,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_an_event_counts() {
+    fn every_field_of_an_event_affects_the_hash() {
         let base = hash_of(&[(1, "a", &[1, 2], b"xyz")]);
         assert_eq!(base, hash_of(&[(1, "a", &[1, 2], b"xyz")]));
         for other in [

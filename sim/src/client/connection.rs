@@ -10,42 +10,46 @@ use std::collections::BTreeMap;
 
 use super::request::Request;
 
-/// One connection.
+/// The client's state of one network connection.
 #[derive(Debug)]
 pub(super) struct OpenConnection {
     pub(super) conn: ConnId,
     pub(super) reader: Reader,
-    /// CONNACK was received.
+    /// Whether CONNACK was received.
     pub(super) open: bool,
     /// The step that opened the connection.
     pub(super) step: Option<StepId>,
     /// The broker's Receive Maximum: how many QoS 1 and 2 publishes it accepts at once.
     pub(super) receive_max: u16,
-    /// The longest packet that the broker accepts.
+    /// The broker's Maximum Packet Size.
     pub(super) packet_bytes_max: Option<u32>,
-    /// SUBSCRIBEs and UNSUBSCRIBEs without an answer.
+    /// Unacknowledged SUBSCRIBE and UNSUBSCRIBE requests, by packet identifier.
     pub(super) requests: BTreeMap<u16, Request>,
-    /// When the client gives up the connection, unless an answer arrives.
-    pub(super) patience: Option<Instant>,
-    /// When the client gives up the connection, whatever arrives. The client sent garbage, and the
-    /// broker may mistake it for the start of a packet and wait for the rest.
-    pub(super) garbled_until: Option<Instant>,
+    /// The client closes the connection at this time unless CONNACK or PINGRESP arrives first.
+    pub(super) response_deadline: Option<Instant>,
+    /// The client closes the connection at this time unconditionally. It has sent garbage, which
+    /// the broker may parse as the start of a packet and then wait for the rest.
+    pub(super) garbage_deadline: Option<Instant>,
     ping_every: Option<Duration>,
     last_sent: Instant,
     last_received: Instant,
-    /// The client does not ping: either a ping is not answered yet, or the broker will end the
-    /// connection anyway.
+    /// Suppresses pings: a PINGREQ is outstanding, or the broker will close the connection anyway.
     pub(super) no_ping: bool,
     aliases_in: BTreeMap<u16, ByteString>,
     aliases_out: BTreeMap<ByteString, u16>,
     aliases_out_max: u16,
-    answers: BTreeMap<(Instant, u64), Packet>,
-    answered: u64,
-    last_answer: Instant,
+    acks: BTreeMap<(Instant, u64), Packet>,
+    acks_queued: u64,
+    last_ack_at: Instant,
 }
 
 impl OpenConnection {
-    pub(super) fn new(conn: ConnId, version: Version, step: Option<StepId>, patience: Instant) -> Self {
+    pub(super) fn new(
+        conn: ConnId,
+        version: Version,
+        step: Option<StepId>,
+        response_deadline: Instant,
+    ) -> Self {
         OpenConnection {
             conn,
             reader: Reader::new(version),
@@ -54,8 +58,8 @@ impl OpenConnection {
             receive_max: u16::MAX,
             packet_bytes_max: None,
             requests: BTreeMap::new(),
-            patience: Some(patience),
-            garbled_until: None,
+            response_deadline: Some(response_deadline),
+            garbage_deadline: None,
             ping_every: None,
             last_sent: Instant::ZERO,
             last_received: Instant::ZERO,
@@ -63,18 +67,18 @@ impl OpenConnection {
             aliases_in: BTreeMap::new(),
             aliases_out: BTreeMap::new(),
             aliases_out_max: 0,
-            answers: BTreeMap::new(),
-            answered: 0,
-            last_answer: Instant::ZERO,
+            acks: BTreeMap::new(),
+            acks_queued: 0,
+            last_ack_at: Instant::ZERO,
         }
     }
 
-    /// When the client gives up the connection, unless something changes.
-    pub(super) fn gives_up_at(&self) -> Option<Instant> {
-        self.patience.into_iter().chain(self.garbled_until).min()
+    /// The earliest deadline at which the client closes the connection.
+    pub(super) fn timeout_at(&self) -> Option<Instant> {
+        self.response_deadline.into_iter().chain(self.garbage_deadline).min()
     }
 
-    /// The broker accepted the connection.
+    /// Applies the limits of a successful CONNACK.
     pub(super) fn accepted(
         &mut self,
         now: Instant,
@@ -83,7 +87,7 @@ impl OpenConnection {
         uses_aliases: bool,
     ) {
         self.open = true;
-        self.patience = None;
+        self.response_deadline = None;
         self.receive_max = connack.receive_max;
         self.packet_bytes_max = connack.packet_bytes_max;
         self.aliases_out_max = if uses_aliases { connack.topic_alias_max } else { 0 };
@@ -92,18 +96,19 @@ impl OpenConnection {
         self.received(now);
     }
 
-    /// The client sent something.
+    /// Records outgoing traffic for the keep-alive timer.
     pub(super) fn sent(&mut self, now: Instant) {
         self.last_sent = now;
     }
 
-    /// The client received something.
+    /// Records incoming traffic for the keep-alive timer.
     pub(super) fn received(&mut self, now: Instant) {
         self.last_received = now;
     }
 
-    /// When the client pings: when one direction has been silent for long. The client's own packets
-    /// satisfy the broker, but they do not tell the client whether anybody listens.
+    /// The time of the next PINGREQ, which is due when either direction has been idle for the ping
+    /// interval. Outgoing packets satisfy the broker's keep-alive, but do not prove to the client
+    /// that the broker is alive.
     pub(super) fn ping_at(&self) -> Option<Instant> {
         let every = self.ping_every.filter(|_| self.open && !self.no_ping)?;
         Some(self.last_sent.min(self.last_received) + every)
@@ -141,27 +146,28 @@ impl OpenConnection {
         }
     }
 
-    /// Queues an answer. With `in_order`, the answer stays behind those already queued.
-    pub(super) fn answer(&mut self, due: Instant, in_order: bool, packet: Packet) {
-        let due = if in_order { due.max(self.last_answer) } else { due };
-        self.last_answer = self.last_answer.max(due);
-        self.answered += 1;
-        self.answers.insert((due, self.answered), packet);
+    /// Queues an acknowledgement. With `in_order`, it does not overtake the queued
+    /// acknowledgements.
+    pub(super) fn queue_ack(&mut self, due: Instant, in_order: bool, packet: Packet) {
+        let due = if in_order { due.max(self.last_ack_at) } else { due };
+        self.last_ack_at = self.last_ack_at.max(due);
+        self.acks_queued += 1;
+        self.acks.insert((due, self.acks_queued), packet);
     }
 
-    /// When the next answer is due.
-    pub(super) fn answer_due(&self) -> Option<Instant> {
-        self.answers.first_key_value().map(|((due, _), _)| *due)
+    /// The time at which the next acknowledgement is due.
+    pub(super) fn ack_due(&self) -> Option<Instant> {
+        self.acks.first_key_value().map(|((due, _), _)| *due)
     }
 
-    /// The next answer that is due at `now`.
-    pub(super) fn take_answer(&mut self, now: Instant) -> Option<Packet> {
-        let entry = self.answers.first_entry().filter(|entry| entry.key().0 <= now)?;
+    /// Takes the next acknowledgement that is due at `now`.
+    pub(super) fn take_ack(&mut self, now: Instant) -> Option<Packet> {
+        let entry = self.acks.first_entry().filter(|entry| entry.key().0 <= now)?;
         Some(entry.remove())
     }
 
-    /// Whether there is nothing left to send or to wait for on this connection.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.open && self.answers.is_empty() && self.requests.is_empty()
+    /// Whether the connection is open and has no queued acknowledgement and no outstanding request.
+    pub(super) fn is_idle(&self) -> bool {
+        self.open && self.acks.is_empty() && self.requests.is_empty()
     }
 }

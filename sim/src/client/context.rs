@@ -13,7 +13,7 @@ use bytes::Bytes;
 pub(crate) enum Command {
     Open(ConnId),
     Write(ConnId, Bytes),
-    /// The flag tells whether the close is orderly.
+    /// Closes a connection: gracefully if the flag is true, otherwise with a reset.
     Close(ConnId, bool),
     /// A step has reached a milestone.
     Reached(StepId, Milestone),
@@ -27,9 +27,9 @@ pub(crate) struct ClientFaults {
     /// The client is suspended.
     pub(super) stalled: bool,
     /// The extra delay of its acknowledgements.
-    pub(super) late: Duration,
+    pub(super) ack_delay: Duration,
     /// The client sends no acknowledgements.
-    pub(super) mute: bool,
+    pub(super) withholds_acks: bool,
 }
 
 impl ClientFaults {
@@ -38,8 +38,8 @@ impl ClientFaults {
         for kind in active {
             match kind {
                 FaultKind::ClientStall { .. } => faults.stalled = true,
-                FaultKind::LateAck { extra_ms, .. } => faults.late += Duration::from_millis(*extra_ms),
-                FaultKind::NoAck { .. } => faults.mute = true,
+                FaultKind::LateAck { extra_ms, .. } => faults.ack_delay += Duration::from_millis(*extra_ms),
+                FaultKind::NoAck { .. } => faults.withholds_acks = true,
                 _ => {}
             }
         }
@@ -56,7 +56,7 @@ pub(crate) struct Traffic {
     pub(crate) last_packet_at: Instant,
 }
 
-/// Everything that a client uses besides its own state.
+/// The resources that a client borrows while it handles an event.
 pub(crate) struct ClientContext<'a> {
     pub(crate) context: &'a mut SimContext,
     pub(crate) traffic: &'a mut Traffic,

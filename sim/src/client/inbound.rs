@@ -9,18 +9,18 @@ use broker_core::time::Duration;
 
 /// Implementation specific error: the reason with which a client refuses a message.
 const REFUSED: u8 = 0x83;
-/// Server busy, server shutting down, use another server, server moved. After these reasons, the
-/// client goes to another node.
-const ELSEWHERE: [u8; 4] = [0x89, 0x8b, 0x9c, 0x9d];
+/// Server busy, Server shutting down, Use another server, Server moved. These reason codes make the
+/// client fail over to another node.
+const REDIRECT_REASONS: [u8; 4] = [0x89, 0x8b, 0x9c, 0x9d];
 /// Packet Identifier not found.
 const UNKNOWN_ID: u8 = 0x92;
 
 impl Client {
-    /// Bytes arrived on one of the client's connections.
+    /// Handles bytes that arrived on one of the client's connections.
     pub(crate) fn on_bytes(&mut self, cx: &mut ClientContext<'_>, conn: ConnId, bytes: &[u8]) {
-        if let Some(old) = self.old.get_mut(&conn) {
+        if let Some(old) = self.superseded.get_mut(&conn) {
             old.reader.push(bytes);
-            return self.read_old(cx, conn);
+            return self.read_superseded(cx, conn);
         }
         match &mut self.connection {
             Some(connection) if connection.conn == conn => connection.reader.push(bytes),
@@ -33,16 +33,15 @@ impl Client {
                 Ok(None) => return,
                 Err(why) => {
                     cx.record(What::Undecodable { client: self.number, conn, why });
-                    return self.lose(cx, false, Closer::Client);
+                    return self.close(cx, false, Closer::Client);
                 }
             }
         }
     }
 
-    /// Reads a connection that a newer one has replaced. Only the broker's DISCONNECT matters
-    /// there.
-    fn read_old(&mut self, cx: &mut ClientContext<'_>, conn: ConnId) {
-        while let Some(old) = self.old.get_mut(&conn) {
+    /// Reads from a superseded connection. Only the broker's DISCONNECT is recorded.
+    fn read_superseded(&mut self, cx: &mut ClientContext<'_>, conn: ConnId) {
+        while let Some(old) = self.superseded.get_mut(&conn) {
             match old.reader.next() {
                 Ok(Some(packet @ Packet::Disconnect(_))) => {
                     cx.record(What::Received { client: self.number, conn, packet });
@@ -51,7 +50,7 @@ impl Client {
                 Ok(None) => return,
                 Err(why) => {
                     cx.record(What::Undecodable { client: self.number, conn, why });
-                    self.old.remove(&conn);
+                    self.superseded.remove(&conn);
                     cx.commands.push(Command::Close(conn, false));
                     cx.record(What::Closed { client: self.number, conn, by: Closer::Client });
                 }
@@ -85,18 +84,18 @@ impl Client {
                 if let Some(done) = cx.store.completed(ack.id) {
                     cx.reached(done.step, Milestone::Done);
                 }
-                self.pump(cx);
+                self.flush(cx);
             }
-            Packet::SubAck(granted) | Packet::UnsubAck(granted) => self.on_granted(cx, granted.id),
+            Packet::SubAck(granted) | Packet::UnsubAck(granted) => self.on_request_acked(cx, granted.id),
             Packet::PingResp => {
                 if let Some(connection) = &mut self.connection {
-                    connection.patience = None;
+                    connection.response_deadline = None;
                     connection.no_ping = false;
                 }
             }
             Packet::Disconnect(disconnect) => {
-                self.turned_away |= ELSEWHERE.contains(&disconnect.reason);
-                self.lose(cx, true, Closer::Broker);
+                self.rejected |= REDIRECT_REASONS.contains(&disconnect.reason);
+                self.close(cx, true, Closer::Broker);
             }
             // A broker may not send any other packet. The checkers see it in the history.
             _ => {}
@@ -105,7 +104,7 @@ impl Client {
 
     fn on_connack(&mut self, cx: &mut ClientContext<'_>, connack: &ConnAck) {
         if connack.reason != 0 {
-            return self.lose(cx, true, Closer::Broker);
+            return self.close(cx, true, Closer::Broker);
         }
         let Some(connection) = &mut self.connection else {
             return;
@@ -114,10 +113,10 @@ impl Client {
         let step = connection.step;
         if connack.session_present && cx.store.has_ended() {
             cx.store.must_start_clean = true;
-            return self.lose(cx, false, Closer::Client);
+            return self.close(cx, false, Closer::Client);
         }
         self.attempts = 0;
-        if self.is_hasty() {
+        if self.pipelines_connect() {
             return cx.reached(step, Milestone::Done);
         }
         cx.store.connected();
@@ -130,10 +129,10 @@ impl Client {
             }
         } else {
             cx.store.discard();
-            self.subscribe_again();
+            self.resubscribe();
         }
         cx.reached(step, Milestone::Done);
-        self.pump(cx);
+        self.flush(cx);
     }
 
     fn on_publish(&mut self, cx: &mut ClientContext<'_>, publish: &Publish) {
@@ -147,21 +146,21 @@ impl Client {
         let reason = if refuses { REFUSED } else { 0 };
         let ack = Ack { id: publish.id, reason };
         if publish.qos == Qos::AtLeastOnce {
-            return self.answer(cx, Packet::PubAck(ack));
+            return self.queue_ack(cx, Packet::PubAck(ack));
         }
         let new = cx.store.arrived(publish.id);
         if new && refuses {
             cx.store.released(publish.id);
-            return self.answer(cx, Packet::PubRec(ack));
+            return self.queue_ack(cx, Packet::PubRec(ack));
         }
-        self.answer(cx, Packet::PubRec(Ack::ok(publish.id)));
+        self.queue_ack(cx, Packet::PubRec(Ack::ok(publish.id)));
     }
 
     fn on_end_of_publish(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
         if let Some(done) = cx.store.ended(ack.id) {
             cx.reached(done.step, Milestone::Done);
         }
-        self.pump(cx);
+        self.flush(cx);
     }
 
     fn on_pubrec(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
@@ -172,28 +171,28 @@ impl Client {
         let step = cx.store.received(ack.id).map(|outgoing| outgoing.step);
         let reason = if step.is_none() && v5 { UNKNOWN_ID } else { 0 };
         cx.reached(step.flatten(), Milestone::Received);
-        self.answer(cx, Packet::PubRel(Ack { id: ack.id, reason }));
+        self.queue_ack(cx, Packet::PubRel(Ack { id: ack.id, reason }));
     }
 
     fn on_pubrel(&mut self, cx: &mut ClientContext<'_>, ack: Ack) {
         let known = cx.store.released(ack.id);
         let reason = if known || self.spec.version == Version::V311 { 0 } else { UNKNOWN_ID };
-        self.answer(cx, Packet::PubComp(Ack { id: ack.id, reason }));
+        self.queue_ack(cx, Packet::PubComp(Ack { id: ack.id, reason }));
     }
 
-    fn on_granted(&mut self, cx: &mut ClientContext<'_>, id: u16) {
+    fn on_request_acked(&mut self, cx: &mut ClientContext<'_>, id: u16) {
         let request = self.connection.as_mut().and_then(|connection| connection.requests.remove(&id));
         cx.store.answered(id);
         cx.reached(request.and_then(|request| request.step), Milestone::Done);
-        self.pump(cx);
+        self.flush(cx);
     }
 
-    fn answer(&mut self, cx: &mut ClientContext<'_>, packet: Packet) {
-        let delay: Duration = self.rng.millis(self.spec.conduct.ack_ms) + self.faults.late;
+    fn queue_ack(&mut self, cx: &mut ClientContext<'_>, packet: Packet) {
+        let delay: Duration = self.rng.millis(self.spec.conduct.ack_ms) + self.faults.ack_delay;
         let in_order = self.spec.conduct.answers_in_order;
         if let Some(connection) = &mut self.connection {
-            connection.answer(cx.now() + delay, in_order, packet);
+            connection.queue_ack(cx.now() + delay, in_order, packet);
         }
-        self.send_answers(cx);
+        self.send_acks(cx);
     }
 }

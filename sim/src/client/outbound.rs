@@ -1,4 +1,4 @@
-//! What a client sends.
+//! How a client sends packets.
 
 use super::request::{Kind, Request};
 use super::wire::Login;
@@ -8,12 +8,12 @@ use crate::scenario::{Milestone, Misdeed, PublishSpec, StepId};
 use broker_core::time::Duration;
 use bytes::Bytes;
 
-/// How many publishes a client holds back while it cannot send. At this limit, its workload adds no
-/// more.
+/// The number of publishes that a client queues while it cannot send. At this limit, its workload
+/// skips further publishes.
 pub(super) const PENDING_MAX: usize = 64;
 
 impl Client {
-    /// Queues a publish. It is sent when there is a connection and quota.
+    /// Queues a publish until a connection and send quota are available.
     pub(super) fn publish(&mut self, cx: &mut ClientContext<'_>, spec: &PublishSpec, step: Option<StepId>) {
         let payload = match spec.payload_bytes {
             Some(bytes) => self.next_tag().payload(bytes as usize),
@@ -34,10 +34,10 @@ impl Client {
             ..Publish::default()
         };
         self.pending.push_back((publish, step));
-        self.pump(cx);
+        self.flush(cx);
     }
 
-    /// Queues a request. It is sent when there is a connection.
+    /// Queues a SUBSCRIBE or UNSUBSCRIBE until a connection is available.
     pub(super) fn request(&mut self, cx: &mut ClientContext<'_>, request: Request) {
         match &request.kind {
             Kind::Subscribe { filters, subscription_id } => {
@@ -54,12 +54,12 @@ impl Client {
             }
         }
         self.requests.push_back(request);
-        self.pump(cx);
+        self.flush(cx);
     }
 
-    /// The broker has no session, so the client asks for its subscriptions again. These requests
-    /// replace all waiting ones except those of the script.
-    pub(super) fn subscribe_again(&mut self) {
+    /// Renews all subscriptions after the broker reported no session. The new requests replace all
+    /// queued requests except the scripted ones.
+    pub(super) fn resubscribe(&mut self) {
         if !self.spec.conduct.resubscribes {
             return;
         }
@@ -69,8 +69,8 @@ impl Client {
         self.requests.extend(scripted);
     }
 
-    /// Sends what is waiting, as far as the connection and the quota allow.
-    pub(super) fn pump(&mut self, cx: &mut ClientContext<'_>) {
+    /// Sends queued requests and publishes, as far as the connection and the send quota allow.
+    pub(super) fn flush(&mut self, cx: &mut ClientContext<'_>) {
         let Some(conn) = self.usable(cx) else {
             return;
         };
@@ -93,12 +93,12 @@ impl Client {
         }
     }
 
-    /// Sends the answers that are due.
-    pub(super) fn send_answers(&mut self, cx: &mut ClientContext<'_>) {
-        if self.faults.mute || self.faults.stalled {
+    /// Sends the acknowledgements that are due.
+    pub(super) fn send_acks(&mut self, cx: &mut ClientContext<'_>) {
+        if self.faults.withholds_acks || self.faults.stalled {
             return;
         }
-        while let Some(packet) = self.connection.as_mut().and_then(|one| one.take_answer(cx.now())) {
+        while let Some(packet) = self.connection.as_mut().and_then(|one| one.take_ack(cx.now())) {
             if self.usable(cx).is_none() {
                 return;
             }
@@ -111,28 +111,28 @@ impl Client {
         }
     }
 
-    /// Sends a PINGREQ, and expects an answer in time.
+    /// Sends a PINGREQ and starts the response timeout.
     pub(super) fn ping(&mut self, cx: &mut ClientContext<'_>) {
         let Some(connection) = self.connection.as_mut().filter(|connection| connection.open) else {
             return;
         };
         connection.no_ping = true;
         if self.usable(cx).is_none() {
-            // The session now belongs to another client. The broker will say so.
+            // Another client has taken the session over, so the broker will disconnect this client.
             return;
         }
         self.send(cx, Packet::PingReq);
-        let patience = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
+        let response_deadline = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
         if let Some(connection) = &mut self.connection {
-            connection.patience.get_or_insert(patience);
+            connection.response_deadline.get_or_insert(response_deadline);
         }
     }
 
     /// Sends a PUBLISH, with an alias where possible.
     pub(super) fn send_publish(&mut self, cx: &mut ClientContext<'_>, mut publish: Publish) {
         if self.spec.version == Version::V311 {
-            // This may be a resend. A client of 5.0 with the same session may have published the
-            // message.
+            // This may be a retransmission of a message that an MQTT 5.0 client published in the
+            // same session.
             publish.expiry_s = None;
             publish.user_properties.clear();
         }
@@ -142,16 +142,16 @@ impl Client {
         self.send(cx, Packet::Publish(publish));
     }
 
-    /// Hands a packet to the network.
+    /// Encodes and sends a packet.
     pub(super) fn send(&mut self, cx: &mut ClientContext<'_>, packet: Packet) {
         let number = self.number.to_string();
-        // Clients that share an identifier are one user, unless the scenario says otherwise.
-        let user = if self.stranger { &number } else { &self.spec.client_id };
+        // Clients that share an identifier log in as one user, unless the scenario overrides that.
+        let user = if self.other_user { &number } else { &self.spec.client_id };
         let bytes = wire::encode(self.spec.version, &packet, Login { user, password: &number });
         self.send_raw(cx, packet, bytes);
     }
 
-    /// Does something that no client may do.
+    /// Commits a protocol violation.
     pub(super) fn misbehave(&mut self, cx: &mut ClientContext<'_>, misdeed: &Misdeed) {
         if self.usable(cx).is_none() {
             return;
@@ -163,14 +163,14 @@ impl Client {
                 self.send_garbage(cx, bytes);
                 let until = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
                 if let Some(connection) = &mut self.connection {
-                    connection.garbled_until.get_or_insert(until);
+                    connection.garbage_deadline.get_or_insert(until);
                 }
             }
             Misdeed::HalfPacket => {
                 let publish = Publish { topic: "half".into(), topic_on_wire: true, ..Publish::default() };
                 let bytes = wire::encode(self.spec.version, &Packet::Publish(publish), Login::default());
                 self.send_garbage(cx, bytes.slice(..bytes.len() / 2));
-                self.lose(cx, true, Closer::Client);
+                self.close(cx, true, Closer::Client);
             }
             Misdeed::SecondConnect => {
                 let connect = Connect { will: None, ..self.connect_packet(false) };
@@ -203,8 +203,8 @@ impl Client {
         let limit = self.connection.as_ref().and_then(|connection| connection.packet_bytes_max);
         let len = wire::encode(self.spec.version, &Packet::Publish(publish.clone()), Login::default()).len();
         if limit.is_some_and(|limit| len > limit as usize) {
-            // [MQTT-3.2.2-15]: the client must not send this packet. A real client would tell its
-            // application.
+            // [MQTT-3.2.2-15]: the client must not send this packet. A real client would return an
+            // error to its application.
             return;
         }
         if in_exchange {
@@ -220,12 +220,12 @@ impl Client {
     /// Sends one more QoS 1 publish than allowed, with identifiers that no session uses.
     fn send_too_many(&mut self, cx: &mut ClientContext<'_>) {
         let max = self.connection.as_ref().map_or(0, |connection| connection.receive_max);
-        for place in 0..=max.min(2_000) {
+        for index in 0..=max.min(2_000) {
             let payload = self.next_tag().payload(0);
             let publish = Publish {
                 qos: Qos::AtLeastOnce,
                 topic: "too/many".into(),
-                id: 60_000 + place,
+                id: 60_000 + index,
                 payload,
                 topic_on_wire: true,
                 ..Publish::default()

@@ -4,14 +4,14 @@ use crate::history::{Packet, Subscribe, Subscription, Unsubscribe, Version};
 use crate::scenario::StepId;
 use bytestring::ByteString;
 
-/// A request that is repeated until it is answered.
+/// A request that is retried until it is acknowledged.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) kind: Kind,
     pub(super) step: Option<StepId>,
 }
 
-/// What the client asks for.
+/// The packet type and contents of a request.
 #[derive(Clone, Debug)]
 pub(super) enum Kind {
     /// SUBSCRIBE.
@@ -21,8 +21,8 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// A SUBSCRIBE with only what `version` supports: 3.1.1 has no options and no subscription
-    /// identifiers.
+    /// A SUBSCRIBE limited to the features of `version`: 3.1.1 has no subscription options and no
+    /// subscription identifiers.
     pub(super) fn subscribe(
         version: Version,
         filters: &[Subscription],

@@ -1,4 +1,4 @@
-//! A client's view of its session: the unfinished exchanges, and the packet identifiers in use.
+//! A client's session state: the in-flight exchanges, and the packet identifiers in use.
 //!
 //! ```text
 //! outgoing QoS 1:   Published ──PUBACK──► (gone)
@@ -17,24 +17,24 @@ use std::collections::BTreeSet;
 /// A session store.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    /// The connection that uses the store: the last one on which a CONNECT was sent.
+    /// The connection that uses the store: the connection of the latest CONNECT.
     pub(crate) owner: Option<ConnId>,
     /// The client discarded the state, and the broker has not confirmed that yet. The next CONNECT
     /// must ask for a clean start.
     pub(crate) must_start_clean: bool,
     /// How long the session outlives its connection, as requested by the last CONNECT.
-    asked: Lifetime,
-    /// The same, as requested by the last CONNECT that got a CONNACK.
+    requested: Lifetime,
+    /// The session lifetime of the last CONNECT that got a CONNACK.
     agreed: Lifetime,
     /// The shortest of the agreed lifetime and the lifetimes that CONNECTs without a CONNACK have
     /// requested since.
     shortest: Lifetime,
-    /// The last CONNECT got its CONNACK.
+    /// Whether the last CONNECT got its CONNACK.
     confirmed: bool,
     /// When the last confirmed connection was lost.
     lost_at: Option<Instant>,
-    /// The session may have expired, and a CONNECT asked to resume it. Until its CONNACK arrives,
-    /// nobody knows whether the broker still has this session or has begun another.
+    /// A CONNECT asked to resume a session that may have expired. Until the CONNACK arrives, the
+    /// client cannot know whether the broker still has this session or has created a new one.
     in_doubt: bool,
     /// The session was to end with its connection, and the client has discarded its state.
     has_ended: bool,
@@ -83,7 +83,7 @@ enum Progress {
     Released { order: u64 },
 }
 
-/// A packet that must be sent again after a resume.
+/// A packet to retransmit after the session is resumed.
 #[derive(Debug)]
 pub(crate) enum Resend {
     /// A PUBLISH, with DUP set.
@@ -106,12 +106,12 @@ impl Store {
         }
     }
 
-    /// A SUBSCRIBE or UNSUBSCRIBE uses an identifier.
+    /// Reserves `id` for a SUBSCRIBE or UNSUBSCRIBE.
     pub(crate) fn request(&mut self, id: u16) {
         self.requests.insert(id);
     }
 
-    /// A SUBSCRIBE or UNSUBSCRIBE was answered.
+    /// Frees `id` after its SUBACK or UNSUBACK.
     pub(crate) fn answered(&mut self, id: u16) {
         self.requests.remove(&id);
     }
@@ -121,22 +121,22 @@ impl Store {
         self.outgoing.len()
     }
 
-    /// A publish is sent for the first time.
+    /// Records the first transmission of a publish.
     pub(crate) fn published(&mut self, publish: Publish, step: Option<StepId>) {
         self.outgoing.push(Outgoing { publish, step, progress: Progress::Published });
     }
 
-    /// A PUBACK arrived, or a PUBREC that refuses the message. The exchange ends.
+    /// Ends the exchange after a PUBACK, or after a PUBREC with an error reason.
     pub(crate) fn ended(&mut self, id: u16) -> Option<Outgoing> {
-        let place = self.place(id, |progress| progress == Progress::Published)?;
-        Some(self.outgoing.remove(place))
+        let index = self.position(id, |progress| progress == Progress::Published)?;
+        Some(self.outgoing.remove(index))
     }
 
-    /// A PUBREC arrived, so the publish is not sent again. Returns `None` if the identifier is
-    /// unknown.
+    /// Handles a PUBREC: the PUBLISH is no longer retransmitted. Returns `None` if the identifier
+    /// is unknown.
     pub(crate) fn received(&mut self, id: u16) -> Option<&Outgoing> {
-        let place = self.place(id, |_| true)?;
-        let outgoing = &mut self.outgoing[place];
+        let index = self.position(id, |_| true)?;
+        let outgoing = &mut self.outgoing[index];
         if outgoing.progress == Progress::Published {
             self.releases += 1;
             outgoing.progress = Progress::Released { order: self.releases };
@@ -144,26 +144,26 @@ impl Store {
         Some(outgoing)
     }
 
-    /// A PUBCOMP arrived. The exchange ends if its PUBREC had arrived before.
+    /// Handles a PUBCOMP, which ends the exchange only if its PUBREC has arrived.
     pub(crate) fn completed(&mut self, id: u16) -> Option<Outgoing> {
-        let place = self.place(id, |progress| progress != Progress::Published)?;
-        Some(self.outgoing.remove(place))
+        let index = self.position(id, |progress| progress != Progress::Published)?;
+        Some(self.outgoing.remove(index))
     }
 
-    /// A QoS 2 PUBLISH arrived. Returns whether it is new.
+    /// Records an incoming QoS 2 PUBLISH. Returns false for a duplicate.
     pub(crate) fn arrived(&mut self, id: u16) -> bool {
         self.incoming.insert(id)
     }
 
-    /// A PUBREL arrived, or the client refused the message. Returns whether the identifier was
-    /// known.
+    /// Forgets an incoming QoS 2 identifier after PUBREL, or after the client refused the message.
+    /// Returns whether the identifier was known.
     pub(crate) fn released(&mut self, id: u16) -> bool {
         self.incoming.remove(&id)
     }
 
-    /// What the client must send after the broker confirmed that it has the session. First come
-    /// PUBRELs, in the order of their PUBRECs. Then come PUBLISHes, in the order of first sending.
-    /// \[MQTT-4.4.0-1, 4.6.0-1, 4.6.0-4\]
+    /// The packets to retransmit after a CONNACK with Session Present: first the PUBRELs in the
+    /// order of their PUBRECs, then the PUBLISHes in their original order. \[MQTT-4.4.0-1, 4.6.0-1,
+    /// 4.6.0-4\]
     pub(crate) fn resend(&self) -> Vec<Resend> {
         let mut releases: Vec<(u64, u16)> = Vec::new();
         let mut publishes = Vec::new();
@@ -178,20 +178,20 @@ impl Store {
         releases.chain(publishes.into_iter().map(Resend::Publish)).collect()
     }
 
-    /// Gives up all unfinished exchanges, because the broker has no session or must not have one.
-    /// Nobody will ever know whether these messages arrived. Returns their names.
+    /// Abandons all in-flight exchanges, because the broker has no session or must not have one.
+    /// Returns the tags of the outgoing messages, whose delivery stays indeterminate.
     pub(crate) fn discard(&mut self) -> Vec<Tag> {
         self.incoming.clear();
         std::mem::take(&mut self.outgoing).iter().filter_map(|out| out.publish.tag()).collect()
     }
 
-    /// A CONNECT is sent. `session_expiry_s` is as in MQTT 5.0.
+    /// Records that a CONNECT is sent. `session_expiry_s` is as in MQTT 5.0.
     pub(crate) fn connects(&mut self, now: Instant, conn: ConnId, clean_start: bool, session_expiry_s: u32) {
         self.requests.clear();
         self.owner = Some(conn);
         if clean_start {
-            // From here on, the broker may have forgotten the session. The client must not rely on
-            // it any more, and must not use a session that may have survived.
+            // From here on, the broker may have discarded the session. The client must neither rely
+            // on the session nor resume it if it has survived.
             self.discard();
             self.must_start_clean = true;
         } else if self.confirmed && self.agreed == Lifetime::NONE {
@@ -203,27 +203,26 @@ impl Store {
             self.in_doubt |= now >= lost_at + self.shortest.0 / 2;
         }
         self.confirmed = false;
-        self.asked = Lifetime::of(session_expiry_s);
-        self.shortest = self.shortest.min(self.asked);
+        self.requested = Lifetime::of(session_expiry_s);
+        self.shortest = self.shortest.min(self.requested);
     }
 
-    /// A CONNACK arrived: the broker and the client agree on the session.
+    /// Handles a successful CONNACK: the broker and the client agree on the session.
     pub(crate) fn connected(&mut self) {
         self.must_start_clean = false;
         self.in_doubt = false;
         self.has_ended = false;
         self.lost_at = None;
         self.confirmed = true;
-        self.agreed = self.asked;
-        self.shortest = self.asked;
+        self.agreed = self.requested;
+        self.shortest = self.requested;
     }
 
-    /// A DISCONNECT changes how long the session outlives its connection. `session_expiry_s` is as
-    /// in MQTT 5.0.
-    pub(crate) fn lives_for(&mut self, session_expiry_s: u32) {
-        self.asked = Lifetime::of(session_expiry_s);
-        self.agreed = self.asked;
-        self.shortest = self.asked;
+    /// Applies the Session Expiry Interval of a DISCONNECT, in the MQTT 5.0 encoding.
+    pub(crate) fn set_session_expiry(&mut self, session_expiry_s: u32) {
+        self.requested = Lifetime::of(session_expiry_s);
+        self.agreed = self.requested;
+        self.shortest = self.requested;
     }
 
     /// Whether the next CONNECT must ask for a clean start.
@@ -231,8 +230,8 @@ impl Store {
         self.must_start_clean || self.in_doubt
     }
 
-    /// The connection that owned the store is lost. Requests without an answer will be sent anew. A
-    /// session that was to end with its connection has ended.
+    /// Handles the loss of the owning connection. Unacknowledged requests will be retried. A
+    /// session with a zero lifetime ends.
     pub(crate) fn disconnected(&mut self, now: Instant) {
         self.requests.clear();
         self.lost_at.get_or_insert(now);
@@ -243,18 +242,18 @@ impl Store {
         }
     }
 
-    /// Whether the client has no session. Then it must not continue a session that the broker has.
-    /// \[MQTT-3.2.2-4\]
+    /// Whether the client has no session state. It then must not resume a session that the broker
+    /// has. \[MQTT-3.2.2-4\]
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended
     }
 
-    /// Whether no exchange is unfinished in either direction.
-    pub(crate) fn is_settled(&self) -> bool {
+    /// Whether no exchange is in flight in either direction.
+    pub(crate) fn is_idle(&self) -> bool {
         self.outgoing.is_empty() && self.incoming.is_empty() && self.requests.is_empty()
     }
 
-    fn place(&self, id: u16, wanted: impl Fn(Progress) -> bool) -> Option<usize> {
+    fn position(&self, id: u16, wanted: impl Fn(Progress) -> bool) -> Option<usize> {
         self.outgoing.iter().position(|out| out.publish.id == id && wanted(out.progress))
     }
 }
@@ -268,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_owed_is_resent_in_order() {
+    fn resends_pubrels_then_publishes_in_order() {
         let mut store = Store::default();
         for id in 1..=4 {
             store.published(publish(id), None);

@@ -1,10 +1,10 @@
 //! The codec of simulated clients.
 //!
-//! Clients do not use the broker's codec, so that the two ends of a link do not share a mistake.
-//! They use mqttbytes for 3.1.1 and mqtt-proto for 5.0. This module cuts the stream into frames, so
-//! that neither crate sees a length before its bytes. mqtt-proto refuses a PUBLISH with several
-//! subscription identifiers, which the standard allows. This module therefore removes them before
-//! mqtt-proto reads the rest.
+//! Clients do not use the broker's codec, so that the two ends of a connection cannot share a bug.
+//! They use mqttbytes for 3.1.1 and mqtt-proto for 5.0. This module splits the stream into frames,
+//! so that neither crate sees an incomplete packet. mqtt-proto rejects a PUBLISH with several
+//! subscription identifiers, which the standard allows. This module therefore removes the
+//! identifiers before mqtt-proto decodes the rest.
 
 mod subscription_ids;
 mod v3;
@@ -13,8 +13,7 @@ mod v5;
 use crate::history::{Packet, Version};
 use bytes::{Buf, Bytes, BytesMut};
 
-/// How a client identifies itself in CONNECT. The simulated broker recognizes the client by its
-/// password.
+/// The credentials in CONNECT. The simulated node identifies the client by its password.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Login<'a> {
     pub(crate) user: &'a str,
@@ -33,7 +32,7 @@ pub(crate) fn encode(version: Version, packet: &Packet, login: Login<'_>) -> Byt
     }
 }
 
-/// Cuts a stream into packets.
+/// Decodes packets from a byte stream.
 #[derive(Debug)]
 pub(crate) struct Reader {
     version: Version,
@@ -45,7 +44,7 @@ impl Reader {
         Reader { version, buffer: BytesMut::new() }
     }
 
-    /// Adds bytes that arrived.
+    /// Appends received bytes to the buffer.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
@@ -74,14 +73,14 @@ impl Reader {
 fn frame_len(bytes: &[u8]) -> Result<Option<usize>, String> {
     let mut rest = bytes.get(1..).unwrap_or_default();
     let mut remaining = 0_usize;
-    for place in 0..4 {
+    for index in 0..4 {
         if !rest.has_remaining() {
             return Ok(None);
         }
         let byte = rest.get_u8();
-        remaining |= usize::from(byte & 0x7f) << (7 * place);
+        remaining |= usize::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            return Ok(Some(2 + place + remaining));
+            return Ok(Some(2 + index + remaining));
         }
     }
     Err("a remaining length of more than four bytes".to_owned())
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back_byte_by_byte() {
+    fn packets_round_trip_when_read_byte_by_byte() {
         for version in [Version::V311, Version::V5] {
             let mut reader = Reader::new(version);
             for packet in samples(version) {
@@ -179,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_length_is_an_error() {
+    fn an_overlong_remaining_length_is_an_error() {
         let mut reader = Reader::new(Version::V5);
         reader.push(&[0x30, 0xff, 0xff, 0xff, 0xff, 1]);
         assert!(reader.next().is_err());

@@ -1,4 +1,4 @@
-//! What a client does on its own: random operations at random intervals, drawn by weight.
+//! A client's random workload: operations drawn by weight, at random intervals.
 
 use super::outbound::PENDING_MAX;
 use super::request::{Kind, Request};
@@ -42,7 +42,7 @@ impl Work {
 }
 
 impl Client {
-    /// Does the operation that is due, if one is.
+    /// Performs the next operation if it is due.
     pub(super) fn work(&mut self, cx: &mut ClientContext<'_>) {
         let Some(mut work) = self.work.take() else {
             return;
@@ -54,12 +54,12 @@ impl Client {
                 }
             } else {
                 work.begun = true;
-                for place in 0..usize::from(work.load.initial).min(work.load.subscriptions.len()) {
-                    self.subscribe_to(cx, &work.load, place);
+                for index in 0..usize::from(work.load.initial).min(work.load.subscriptions.len()) {
+                    self.subscribe_to(cx, &work.load, index);
                 }
             }
             let next = cx.now() + self.rng.millis(work.load.pause_ms);
-            // Without any pause, simulated time would stand still.
+            // A zero pause would keep simulated time from advancing.
             let next = next.max(Instant::from_nanos(cx.now().as_nanos() + 100_000));
             work.next = (next < work.load.until).then_some(next);
         }
@@ -83,16 +83,16 @@ impl Client {
             (weights.ping, Operation::Ping),
             (weights.misdeed, Operation::Misdeed),
         ];
-        let place = self.rng.weighted(&table.map(|(weight, _)| weight))?;
-        Some(table[place].1)
+        let index = self.rng.weighted(&table.map(|(weight, _)| weight))?;
+        Some(table[index].1)
     }
 
     fn operate(&mut self, cx: &mut ClientContext<'_>, load: &Workload, operation: Operation) {
         match operation {
-            Operation::Publish(qos) => self.publish_something(cx, load, qos, false),
+            Operation::Publish(qos) => self.publish_random(cx, load, qos, false),
             Operation::Retain => {
                 let qos = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce][self.rng.index(3)];
-                self.publish_something(cx, load, qos, true);
+                self.publish_random(cx, load, qos, true);
             }
             Operation::Clear => {
                 if let Some(topic) = self.pick_topic(load) {
@@ -102,47 +102,47 @@ impl Client {
             }
             Operation::Subscribe => {
                 if !load.subscriptions.is_empty() {
-                    let place = self.rng.index(load.subscriptions.len());
-                    self.subscribe_to(cx, load, place);
+                    let index = self.rng.index(load.subscriptions.len());
+                    self.subscribe_to(cx, load, index);
                 }
             }
             Operation::Unsubscribe => {
                 if !load.subscriptions.is_empty() {
-                    let place = self.rng.index(load.subscriptions.len());
-                    let filters = vec![load.subscriptions[place].filter.clone()];
+                    let index = self.rng.index(load.subscriptions.len());
+                    let filters = vec![load.subscriptions[index].filter.clone()];
                     self.request(cx, Request { kind: Kind::Unsubscribe { filters }, step: None });
                 }
             }
             Operation::Disconnect => {
                 let session_expiry_s = self.pick_expiry();
-                self.leave_and_return(cx, Some(Disconnect { reason: 0, session_expiry_s }));
+                self.disconnect_and_reconnect(cx, Some(Disconnect { reason: 0, session_expiry_s }));
             }
             Operation::DisconnectWithWill => {
                 let reason = if self.spec.version == Version::V5 { 0x04 } else { 0 };
-                self.leave_and_return(cx, Some(Disconnect { reason, session_expiry_s: None }));
+                self.disconnect_and_reconnect(cx, Some(Disconnect { reason, session_expiry_s: None }));
             }
-            Operation::Drop => self.leave_and_return(cx, None),
+            Operation::Drop => self.disconnect_and_reconnect(cx, None),
             Operation::Takeover => {
-                self.wanted = true;
+                self.wants_connection = true;
                 self.connect(cx, None, None, None);
             }
             Operation::Forget => {
                 if self.connection.is_some() {
-                    self.lose(cx, false, Closer::Client);
+                    self.close(cx, false, Closer::Client);
                 }
                 cx.store.must_start_clean = true;
-                self.wanted = true;
+                self.wants_connection = true;
                 self.reconnect_at.get_or_insert(cx.now());
             }
             Operation::Ping => self.ping(cx),
             Operation::Misdeed => {
-                let misdeed = self.pick_misdeed();
+                let misdeed = self.pick_violation();
                 self.misbehave(cx, &misdeed);
             }
         }
     }
 
-    fn publish_something(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
+    fn publish_random(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
         if self.pending.len() >= PENDING_MAX {
             return;
         }
@@ -157,37 +157,37 @@ impl Client {
         self.publish(cx, &spec, None);
     }
 
-    fn subscribe_to(&mut self, cx: &mut ClientContext<'_>, load: &Workload, place: usize) {
-        let id = u32::try_from(place + 1).ok().filter(|_| load.subscription_ids);
-        let kind = Kind::subscribe(self.spec.version, &load.subscriptions[place..=place], id);
+    fn subscribe_to(&mut self, cx: &mut ClientContext<'_>, load: &Workload, index: usize) {
+        let id = u32::try_from(index + 1).ok().filter(|_| load.subscription_ids);
+        let kind = Kind::subscribe(self.spec.version, &load.subscriptions[index..=index], id);
         self.request(cx, Request { kind, step: None });
     }
 
-    fn leave_and_return(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
+    fn disconnect_and_reconnect(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
         if self.connection.is_none() {
             return;
         }
-        self.leave(cx, disconnect);
-        self.wanted = true;
+        self.disconnect(cx, disconnect);
+        self.wants_connection = true;
         self.reconnect_at = Some(cx.now() + self.backoff());
     }
 
-    /// How long the broker is to keep the session, if DISCONNECT says so. Only a session that
-    /// already outlives its connection may get a new lifetime. \[MQTT-3.14.2-2\]
+    /// Draws the optional Session Expiry Interval of a DISCONNECT. Only a session that already
+    /// outlives its connection may get a new lifetime. \[MQTT-3.14.2-2\]
     fn pick_expiry(&mut self) -> Option<u32> {
-        let may_tell = self.spec.version == Version::V5 && self.spec.keeps_session();
-        (may_tell && self.rng.percent(20)).then(|| [0, 2, 3_600, u32::MAX][self.rng.index(4)])
+        let may_change = self.spec.version == Version::V5 && self.spec.keeps_session();
+        (may_change && self.rng.percent(20)).then(|| [0, 2, 3_600, u32::MAX][self.rng.index(4)])
     }
 
     fn pick_topic(&mut self, load: &Workload) -> Option<String> {
         if load.topics.is_empty() {
             return None;
         }
-        let place = self.rng.index(load.topics.len());
-        Some(load.topics[place].clone())
+        let index = self.rng.index(load.topics.len());
+        Some(load.topics[index].clone())
     }
 
-    fn pick_misdeed(&mut self) -> Misdeed {
+    fn pick_violation(&mut self) -> Misdeed {
         match self.rng.below(6) {
             0 => Misdeed::RandomBytes { count: 1 + self.rng.below(40) as u16 },
             1 => Misdeed::HalfPacket,

@@ -21,7 +21,7 @@ pub struct Connection<'a> {
     pub client: ClientNo,
     /// The node.
     pub node: NodeId,
-    /// When it was opened.
+    /// When the connection was opened.
     pub opened_at: Instant,
     /// The CONNECT that was sent on the connection, if the client got that far.
     pub connect: Option<&'a Connect>,
@@ -31,9 +31,9 @@ pub struct Connection<'a> {
     pub connack: Option<&'a ConnAck>,
     /// When CONNACK was received.
     pub connack_at: Option<Instant>,
-    /// When the connection was closed, and by whom. `None` if it was open at the end.
+    /// When the connection was closed, and by which party. `None` if it was open at the end.
     pub closed: Option<(Instant, Closer)>,
-    /// The positions in `History::records` of all records of this connection, rising.
+    /// The indices in `History::records` of all records of this connection, in ascending order.
     pub records: Vec<usize>,
 }
 
@@ -51,12 +51,12 @@ pub struct Session<'a> {
 impl<'a> Index<'a> {
     pub(super) fn new(history: &'a History) -> Self {
         let mut connections: BTreeMap<ConnId, Connection<'a>> = BTreeMap::new();
-        for (place, record) in history.records.iter().enumerate() {
+        for (index, record) in history.records.iter().enumerate() {
             if let What::Opened { client, conn, node } = &record.what {
                 connections.insert(*conn, Connection::opened(*client, *conn, *node, record.at));
             }
             if let Some(connection) = record.what.conn().and_then(|conn| connections.get_mut(&conn)) {
-                connection.note(place, record);
+                connection.note(index, record);
             }
         }
         Index { history, connections }
@@ -67,15 +67,15 @@ impl<'a> Index<'a> {
         self.connections.values()
     }
 
-    /// One connection.
+    /// Looks up a connection by its number.
     pub fn connection(&self, conn: ConnId) -> Option<&Connection<'a>> {
         self.connections.get(&conn)
     }
 
     /// The records of one connection with their positions in the history, in order.
     pub fn records(&self, conn: ConnId) -> impl Iterator<Item = (usize, &'a Record)> + '_ {
-        let places = self.connections.get(&conn).map_or(&[][..], |connection| &connection.records);
-        places.iter().map(|place| (*place, &self.history.records[*place]))
+        let indices = self.connections.get(&conn).map_or(&[][..], |connection| &connection.records);
+        indices.iter().map(|index| (*index, &self.history.records[*index]))
     }
 
     /// The sessions by MQTT client identifier, in the order of the identifiers.
@@ -115,8 +115,8 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn note(&mut self, place: usize, record: &'a Record) {
-        self.records.push(place);
+    fn note(&mut self, index: usize, record: &'a Record) {
+        self.records.push(index);
         match &record.what {
             What::Sent { packet: Packet::Connect(connect), .. } if self.connect.is_none() => {
                 self.connect = Some(connect);

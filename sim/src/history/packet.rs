@@ -8,7 +8,7 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The version of the protocol a client speaks.
+/// The MQTT protocol version.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Version {
     /// MQTT 3.1.1 (protocol level 4).
@@ -100,13 +100,13 @@ pub struct Connect {
 /// The will in CONNECT.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Will {
-    /// Where it is published.
+    /// Will Topic.
     pub topic: ByteString,
     /// Unique, like every payload: see [`Tag`].
     pub payload: Bytes,
-    /// Its quality of service.
+    /// Will QoS.
     pub qos: Qos,
-    /// Whether it is to be retained.
+    /// Will Retain.
     pub retain: bool,
     /// Will Delay Interval in seconds.
     pub delay_s: u32,
@@ -220,7 +220,7 @@ pub struct Subscribe {
 pub struct Subscription {
     /// The filter, `$share/NAME/` included.
     pub filter: ByteString,
-    /// The highest quality of service wanted.
+    /// The maximum QoS requested.
     pub qos: Qos,
     /// No Local.
     pub no_local: bool,
@@ -243,7 +243,8 @@ impl Subscription {
     }
 }
 
-/// SUBACK or UNSUBACK.
+/// The reason codes of a SUBACK or UNSUBACK.
+#[doc(alias("SubAck", "UnsubAck"))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Granted {
     /// The packet identifier.
@@ -270,23 +271,23 @@ pub struct Disconnect {
     pub session_expiry_s: Option<u32>,
 }
 
-/// The name of one message in a run. It stands at the start of the message's payload, so that a
-/// checker can follow the message.
+/// The unique identifier of a message in a run. It is the prefix of the payload, so that a checker
+/// can track the message.
 ///
-/// On the wire, the name is `p`, the publisher's number, `.` and the message's number. If the
-/// payload is to be longer, `|` and padding follow. Numbers are never used again within a run.
-/// Resends carry the same payload.
+/// On the wire, the tag is `p`, the publisher's number, `.` and the message's number. A longer
+/// payload continues with `|` and padding. Numbers are never reused within a run. Retransmissions
+/// carry the same payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tag {
     /// The client of the scenario that published the message.
     pub publisher: super::ClientNo,
-    /// The publisher's number for the message. Numbers start at 0 and rise in the order of first
-    /// sending. Wills are part of the same sequence.
+    /// The publisher's sequence number for the message. Numbers start at 0 and increase in the
+    /// order of first transmission. Wills are part of the same sequence.
     pub number: u32,
 }
 
 impl Tag {
-    /// The payload with this name, padded to at least `bytes` bytes.
+    /// The payload with this tag, padded to at least `bytes` bytes.
     pub fn payload(self, bytes: usize) -> Bytes {
         let mut text = self.to_string();
         if text.len() < bytes {
@@ -297,7 +298,7 @@ impl Tag {
         Bytes::from(payload)
     }
 
-    /// The name in `payload`; `None` for an empty or foreign payload.
+    /// Parses the tag of `payload`; `None` for an empty or untagged payload.
     pub fn parse(payload: &[u8]) -> Option<Tag> {
         let (publisher, rest) = leading_number(payload.strip_prefix(b"p")?)?;
         let (number, rest) = leading_number(rest.strip_prefix(b".")?)?;
@@ -306,11 +307,11 @@ impl Tag {
     }
 }
 
-/// The decimal number that `bytes` begin with, and what follows it.
+/// Splits `bytes` into its leading decimal number and the remainder.
 fn leading_number(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let (mut number, mut rest) = (0_u32, bytes);
-    while let [digit @ b'0'..=b'9', behind @ ..] = rest {
-        (number, rest) = (number.checked_mul(10)?.checked_add((digit - b'0').into())?, behind);
+    while let [digit @ b'0'..=b'9', tail @ ..] = rest {
+        (number, rest) = (number.checked_mul(10)?.checked_add((digit - b'0').into())?, tail);
     }
     (rest.len() < bytes.len()).then_some((number, rest))
 }
@@ -322,13 +323,13 @@ impl fmt::Display for Tag {
 }
 
 impl Publish {
-    /// The message's name; `None` for an empty payload.
+    /// The message's tag; `None` for an empty payload.
     pub fn tag(&self) -> Option<Tag> {
         Tag::parse(&self.payload)
     }
 
-    /// Whether the message is a node's report on itself. No client publishes such reports, and they
-    /// never end.
+    /// Whether the message is a node's `$SYS` statistics report. No client publishes such reports,
+    /// and nodes publish them indefinitely.
     pub fn is_report(&self) -> bool {
         self.topic.starts_with("$SYS/")
     }
@@ -339,7 +340,7 @@ mod tests {
     use super::{super::ClientNo, Tag};
 
     #[test]
-    fn a_tag_survives_its_payload_whatever_the_padding() {
+    fn a_tag_round_trips_with_any_padding() {
         let tag = Tag { publisher: ClientNo(3), number: 41 };
         for bytes in [0, 5, 6, 7, 300] {
             let payload = tag.payload(bytes);

@@ -7,70 +7,70 @@ use broker_core::time::{Duration, Instant};
 #[derive(Debug, Default)]
 pub(super) struct GroupCommit {
     /// The last write that was appended, and that no sync covers yet.
-    waiting: Option<WriteId>,
-    /// Whether somebody waits for one of the waiting writes.
+    unsynced: Option<WriteId>,
+    /// Whether one of the unsynced writes is urgent.
     urgent: bool,
-    /// When the waiting writes are synced, even if nobody waits for them.
+    /// The deadline for syncing the unsynced writes if none is urgent.
     due: Option<Instant>,
     /// The last write that the running sync covers.
-    under_way: Option<WriteId>,
+    in_progress: Option<WriteId>,
 }
 
-/// What to do next.
+/// The next action of the group commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Next {
     /// Start a sync now.
     Sync,
-    /// Look again at this time.
+    /// Poll again at this time.
     Later(Instant),
 }
 
 impl GroupCommit {
-    /// A write was appended.
-    pub(super) fn appended(&mut self, now: Instant, write: WriteId, urgent: bool, patience: Duration) {
-        self.waiting = Some(write);
+    /// Records an appended write. A non-urgent write may wait `lazy_delay` for its sync.
+    pub(super) fn appended(&mut self, now: Instant, write: WriteId, urgent: bool, lazy_delay: Duration) {
+        self.unsynced = Some(write);
         self.urgent |= urgent;
         if !urgent && self.due.is_none() {
-            self.due = Some(now + patience);
+            self.due = Some(now + lazy_delay);
         }
     }
 
-    /// A write comes while a sync runs. It is appended after that, and keeps its urgency.
+    /// Records the urgency of a write that arrives during a sync, and is appended after that sync.
     pub(super) fn held_back(&mut self, urgent: bool) {
         self.urgent |= urgent;
     }
 
-    /// Whether a sync runs.
+    /// Whether a sync is in progress.
     pub(super) fn is_syncing(&self) -> bool {
-        self.under_way.is_some()
+        self.in_progress.is_some()
     }
 
-    /// Whether a sync must start. If so, it counts as running from now on.
+    /// Decides whether a sync must start. If so, the sync counts as in progress from now on.
     pub(super) fn next(&mut self, now: Instant) -> Option<Next> {
         if self.is_syncing() {
             return None;
         }
-        let write = self.waiting?;
+        let write = self.unsynced?;
         match self.due {
             Some(due) if !self.urgent && due > now => Some(Next::Later(due)),
             _ => {
-                *self = GroupCommit { under_way: Some(write), ..GroupCommit::default() };
+                *self = GroupCommit { in_progress: Some(write), ..GroupCommit::default() };
                 Some(Next::Sync)
             }
         }
     }
 
-    /// The running sync ended. Returns the last write that it covers.
+    /// Completes the sync in progress. Returns the last write that it covers.
     ///
     /// # Panics
     /// If no sync was running.
     pub(super) fn done(&mut self) -> WriteId {
-        self.under_way.take().expect("a sync that ends was under way")
+        self.in_progress.take().expect("a sync must be in progress")
     }
 
     /// Whether every appended write is on disk.
     pub(super) fn is_idle(&self) -> bool {
-        self.waiting.is_none() && self.under_way.is_none()
+        self.unsynced.is_none() && self.in_progress.is_none()
     }
 }
 
@@ -78,34 +78,34 @@ impl GroupCommit {
 mod tests {
     use super::{Duration, GroupCommit, Instant, Next, WriteId};
 
-    const PATIENCE: Duration = Duration::from_millis(50);
+    const LAZY_DELAY: Duration = Duration::from_millis(50);
 
     #[test]
     fn writes_that_arrive_during_a_sync_share_the_next_one() {
         let mut commit = GroupCommit::default();
         let now = Instant::ZERO;
-        commit.appended(now, WriteId(1), true, PATIENCE);
+        commit.appended(now, WriteId(1), true, LAZY_DELAY);
         assert_eq!(commit.next(now), Some(Next::Sync));
-        commit.appended(now, WriteId(2), false, PATIENCE);
+        commit.appended(now, WriteId(2), false, LAZY_DELAY);
         commit.held_back(true);
         assert_eq!(commit.next(now), None);
         assert_eq!(commit.done(), WriteId(1));
-        commit.appended(now, WriteId(3), false, PATIENCE);
+        commit.appended(now, WriteId(3), false, LAZY_DELAY);
         assert_eq!(commit.next(now), Some(Next::Sync));
         assert_eq!(commit.done(), WriteId(3));
         assert!(commit.is_idle());
     }
 
     #[test]
-    fn a_lazy_write_waits_for_company_but_not_for_ever() {
+    fn a_lazy_write_is_synced_at_its_deadline_or_with_an_urgent_write() {
         let mut commit = GroupCommit::default();
-        commit.appended(Instant::ZERO, WriteId(1), false, PATIENCE);
+        commit.appended(Instant::ZERO, WriteId(1), false, LAZY_DELAY);
         let due = Instant::from_millis(50);
         assert_eq!(commit.next(Instant::ZERO), Some(Next::Later(due)));
         assert_eq!(commit.next(due), Some(Next::Sync));
         assert_eq!(commit.done(), WriteId(1));
-        commit.appended(due, WriteId(2), false, PATIENCE);
-        commit.appended(due, WriteId(3), true, PATIENCE);
+        commit.appended(due, WriteId(2), false, LAZY_DELAY);
+        commit.appended(due, WriteId(3), true, LAZY_DELAY);
         assert_eq!(commit.next(due), Some(Next::Sync));
         assert_eq!(commit.done(), WriteId(3));
     }

@@ -1,4 +1,5 @@
-//! Records the health that a member reports, so that a checker can compare it with the truth.
+//! Records the health that a member reports, so that a checker can compare it with the actual state
+//! of the cluster.
 //!
 //! Sampling schedules nothing and draws no random numbers, so it does not change a run.
 

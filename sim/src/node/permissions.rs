@@ -1,5 +1,4 @@
-//! Access lists: the rights that a client gets when it connects, and those that it gets when a list
-//! takes effect later.
+//! Applies access lists: when a client connects, and when a later list takes effect.
 
 use crate::history::ClientNo;
 use crate::scenario::Scenario;
@@ -10,16 +9,16 @@ use broker_core::{Broker, Input};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-/// Who is connected to a node, and by which access list.
+/// The clients that are connected to a node, and the access list that applies to them.
 #[derive(Debug, Default)]
 pub(super) struct Permissions {
     clients: BTreeMap<ConnId, ClientNo>,
-    /// How many access lists had taken effect when the rights were given.
+    /// The number of access lists that had taken effect at the last update of the permissions.
     lists: usize,
 }
 
 impl Permissions {
-    /// Answers who a client is. Simulated clients identify themselves by their password: `c` and
+    /// Authenticates a client. Simulated clients identify themselves by their password: `c` and
     /// their number.
     pub(super) fn decide(
         &mut self,
@@ -40,8 +39,8 @@ impl Permissions {
         }
     }
 
-    /// Gives connected clients their new rights if a list has taken effect since the last call. An
-    /// operator does the same by changing the rules of a running node.
+    /// Updates the permissions of connected clients if a list has taken effect since the last call.
+    /// This models an operator who reloads the rules of a running node.
     pub(super) fn review(
         &mut self,
         broker: &mut dyn Broker,
@@ -53,7 +52,7 @@ impl Permissions {
         if std::mem::replace(&mut self.lists, lists) == lists {
             return;
         }
-        // The broker does not know yet that these are let in.
+        // Accepted connections whose decision is still in the broker's inbox.
         let mut arriving = Vec::new();
         for input in inbox {
             if let Input::Authenticated { conn, decision: decision @ Decision::Allowed(_) } = input {

@@ -1,4 +1,4 @@
-//! Clients as data: who they are, how they behave, what they do.
+//! Client specifications: identity, connection options, behaviour and workload.
 
 use crate::history::{Qos, Subscription, Version};
 use broker_core::ids::NodeId;
@@ -6,7 +6,7 @@ use broker_core::time::Instant;
 pub use sans_io_sim::rng::Span;
 use serde::{Deserialize, Serialize};
 
-/// One client.
+/// The configuration of one client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientSpec {
     /// The MQTT client identifier. Two clients with the same identifier take over each other's
@@ -36,11 +36,11 @@ pub struct ClientSpec {
     pub topic_alias_max: u16,
     /// Whether the client uses topic aliases of its own when the broker allows them (5.0).
     pub uses_aliases: bool,
-    /// The will that the client leaves.
+    /// The will that the client sends in CONNECT.
     pub will: Option<WillSpec>,
-    /// How the client behaves.
+    /// The client's protocol behaviour: delays, timeouts and backoff.
     pub conduct: Conduct,
-    /// What the client does on its own, in addition to the scenario's steps.
+    /// Random operations that the client performs in addition to the scenario's steps.
     pub workload: Option<Workload>,
 }
 
@@ -67,7 +67,7 @@ impl ClientSpec {
         }
     }
 
-    /// Whether its session is meant to outlive a connection.
+    /// Whether the client's session is meant to outlive a connection.
     pub fn keeps_session(&self) -> bool {
         let outlives = match self.version {
             Version::V311 => self.clean_start != CleanStart::Always,
@@ -86,46 +86,46 @@ impl ClientSpec {
     }
 }
 
-/// Which of its nodes a client connects to next.
+/// The failover policy of a client: the node that it reconnects to.
 ///
-/// A node turns a client away by one of these: no connection, no CONNACK, a refusal, or a
-/// DISCONNECT that sends the client elsewhere (0x89, 0x8B, 0x9C, 0x9D). After that, even a client
-/// with [`Roams::Stay`] goes on to the next node.
+/// Even with [`Roams::Stay`], a client moves to the next node after a failed connection attempt, a
+/// missing CONNACK, a refusal, or a DISCONNECT that redirects it (0x89, 0x8B, 0x9C, 0x9D).
+#[doc(alias = "FailoverPolicy")]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Roams {
     /// The same node.
     #[default]
     Stay,
-    /// The next node in the list. The first follows the last.
+    /// The next node in the list, round robin.
     Next,
     /// A random node.
     Random,
 }
 
-/// When a client wants a clean start.
+/// When a client sets Clean Start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CleanStart {
     /// With each connection.
     Always,
     /// With its first connection only.
     First,
-    /// Never, unless a step says so.
+    /// Never, unless a step requests it.
     Never,
-    /// With this share of its connections.
+    /// With a random share of its connections.
     Sometimes {
-        /// Percent.
+        /// The probability in percent.
         percent: u8,
     },
 }
 
-/// A will. Its payload is unique to the connection that leaves it.
+/// A will. Its payload is unique for each connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WillSpec {
     /// The topic that the will is published to.
     pub topic: String,
-    /// Its quality of service.
+    /// Will QoS.
     pub qos: Qos,
-    /// Whether it is to be retained.
+    /// Will Retain.
     pub retain: bool,
     /// Will Delay Interval in seconds (5.0).
     pub delay_s: u32,
@@ -133,29 +133,30 @@ pub struct WillSpec {
     pub expiry_s: Option<u32>,
 }
 
-/// How a client behaves. The default is a polite client: it answers at once, and it comes back when
-/// it is cut off.
+/// The protocol behaviour of a client. By default, a client acknowledges at once, and reconnects
+/// after a connection loss.
+#[doc(alias("Behaviour", "Behavior"))]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conduct {
-    /// How long the client takes to answer a PUBLISH, PUBREC or PUBREL, in milliseconds. The delay
-    /// is drawn for each packet. Answers to different packets may therefore overtake each other,
-    /// unless `answers_in_order` is set.
+    /// The delay before the client acknowledges a PUBLISH, PUBREC or PUBREL, in milliseconds. It is
+    /// drawn for each packet, so acknowledgements may be reordered unless `answers_in_order` is
+    /// set.
     pub ack_ms: Span,
-    /// Whether the client answers in the order of arrival, whatever the delays.
+    /// Whether the client acknowledges in the order of arrival, regardless of the delays.
     pub answers_in_order: bool,
     /// Percent of PUBRELs that the client sends twice. MQTT allows this only after a reconnect, so
     /// the broker may not expect it.
     pub double_pubrel_percent: u8,
     /// Percent of QoS 1 and 2 deliveries that the client refuses with reason 0x83 (5.0).
     pub refuse_percent: u8,
-    /// How the client comes back after it lost its connection.
+    /// The reconnect backoff.
     pub backoff: Backoff,
-    /// How long the client waits for CONNACK and PINGRESP before it gives up a connection, in
-    /// milliseconds. With 0, the client waits for nothing: it always starts clean, and sends its
+    /// The timeout for CONNACK and PINGRESP, in milliseconds. The client closes the connection when
+    /// it expires. With 0, the client does not wait: it always starts clean, and pipelines its
     /// packets right after CONNECT.
     pub patience_ms: u64,
-    /// Whether the client uses packet identifiers in rising order. Otherwise it always takes the
-    /// lowest free identifier, so that identifiers are soon used again.
+    /// Whether packet identifiers increase. Otherwise the client always takes the lowest free
+    /// identifier, so that identifiers are soon reused.
     pub rising_ids: bool,
     /// Whether the client renews all its subscriptions when the broker has no session for it.
     pub resubscribes: bool,
@@ -180,13 +181,13 @@ impl Default for Conduct {
     }
 }
 
-/// How long a client waits before it reconnects. The first pause is `first_ms`. Each further pause
-/// is twice as long, up to `max_ms`. The actual pause is drawn between half and all of that time.
+/// Exponential reconnect backoff with jitter. The delay starts at `first_ms` and doubles up to
+/// `max_ms`. The actual delay is drawn between half and all of that time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backoff {
-    /// The first pause in milliseconds.
+    /// The initial delay in milliseconds.
     pub first_ms: u64,
-    /// The longest pause in milliseconds.
+    /// The maximum delay in milliseconds.
     pub max_ms: u64,
 }
 
@@ -196,8 +197,8 @@ impl Default for Backoff {
     }
 }
 
-/// What a client does on its own: random operations at random intervals. Operations are drawn by
-/// weight from the client's own random stream.
+/// A client's random operations at random intervals. Operations are drawn by weight from the
+/// client's own random stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Workload {
     /// When the workload begins.
@@ -251,10 +252,10 @@ pub struct Weights {
     pub drop: u16,
     /// A second connection while the first is open. The client takes over its own session.
     pub takeover: u16,
-    /// The client drops the connection, forgets its session and comes back with a clean start.
+    /// The client drops the connection, discards its session and reconnects with a clean start.
     pub forget: u16,
     /// PINGREQ.
     pub ping: u16,
-    /// Something that no client may do, drawn from the misdeeds of the workload.
+    /// A random protocol violation: see [`Misdeed`](super::Misdeed).
     pub misdeed: u16,
 }

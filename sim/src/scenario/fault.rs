@@ -2,7 +2,7 @@
 //! timeline and removed.
 
 mod engine;
-mod reach;
+mod targets;
 
 use crate::history::{ClientNo, FaultId};
 use broker_core::FeatureLevel;
@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
 /// One fault.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
-    /// The fault's name in the history.
+    /// The fault's id in the history.
     pub id: FaultId,
     /// When the fault begins.
     pub from: Instant,
     /// When the fault ends. The heal ends it in any case.
     pub until: Instant,
-    /// What the fault does.
+    /// The kind of the fault, with its parameters.
     pub kind: FaultKind,
 }
 
@@ -43,8 +43,8 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The machine of a node loses power at the start and is started again at the end. Unsynced
-    /// writes are lost, torn, or survive out of order.
+    /// The host of a node loses power at the start and is restarted at the end. Unsynced writes are
+    /// lost, torn or reordered.
     PowerLoss {
         /// The node.
         node: NodeId,
@@ -56,17 +56,16 @@ pub enum FaultKind {
         shard: ShardId,
         /// The node that goes down if the shard has no known leader.
         otherwise: NodeId,
-        /// Whether the machine loses power. If not, only the process dies.
+        /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
-    /// A node is told to stop at the start (SIGTERM) and shuts down cleanly. It is started again at
-    /// the end.
+    /// A node receives SIGTERM at the start and shuts down gracefully. It is restarted at the end.
     Stop {
         /// The node.
         node: NodeId,
     },
-    /// The process of a node is suspended (SIGSTOP). Its connections stay open, but it answers
-    /// nothing.
+    /// The process of a node is suspended (SIGSTOP). Its connections stay open, but it does not
+    /// respond.
     Pause {
         /// The node.
         node: NodeId,
@@ -78,7 +77,7 @@ pub enum FaultKind {
         node: NodeId,
         /// The number of the disk call, counted from the start of the fault. 1 is the next call.
         ops: u32,
-        /// Whether the machine loses power. If not, only the process dies.
+        /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
     /// The node loses power at the start, and its supervisor starts it again. The next `times`
@@ -117,8 +116,8 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The node is killed at the start, and bits of its synced data flip. It is started again at
-    /// the end. It must notice the damage: a node that finds damage in the middle of its log
+    /// The node is killed at the start, and bits of its synced data flip. It is restarted at the
+    /// end, and must detect the corruption: a node that finds corruption in the middle of its log
     /// refuses to start.
     BitRot {
         /// The node.
@@ -126,8 +125,8 @@ pub enum FaultKind {
         /// The number of bits that flip.
         bits: u32,
     },
-    /// The node is killed at the start, and an empty disk replaces its disk. At the end, the node
-    /// is started again under its old number.
+    /// The node is killed at the start, and its disk is erased. At the end, the node is restarted
+    /// with the same node id.
     Wipe {
         /// The node.
         node: NodeId,
@@ -144,18 +143,18 @@ pub enum FaultKind {
         /// The client.
         client: ClientNo,
     },
-    /// Bytes vanish in both directions, and neither end sees a close. A connection that is open at
-    /// the start never works again, as if a router had forgotten it. New connections are not
-    /// answered until the end.
+    /// Bytes are dropped in both directions, and neither end sees a close. A connection that is
+    /// open at the start never recovers, as if a router had dropped its state. New connections get
+    /// no response until the end.
     HalfOpen {
         /// The client.
         client: ClientNo,
     },
-    /// Nothing arrives until the end. Then everything does.
+    /// The client's traffic is held back until the end, and then delivered.
     Stall {
         /// The client.
         client: ClientNo,
-        /// The direction that is held up.
+        /// The direction that is held back.
         direction: Direction,
     },
     /// The client reads slowly, so the broker regains little credit for sending.
@@ -172,8 +171,8 @@ pub enum FaultKind {
         /// The longest chunk in bytes, at least 1.
         bytes_max: u32,
     },
-    /// The wall clock of a node jumps at the start, and stays that way. The node reads its wall
-    /// clock when it starts and in every turn.
+    /// The wall clock of a node jumps at the start, and keeps the offset. The node reads its wall
+    /// clock when it starts and in every turn of its event loop.
     WallJump {
         /// The node.
         node: NodeId,
@@ -198,7 +197,7 @@ pub enum FaultKind {
         /// The client.
         client: ClientNo,
     },
-    /// A client answers late.
+    /// A client delays its acknowledgements.
     LateAck {
         /// The client.
         client: ClientNo,
@@ -230,49 +229,51 @@ pub enum FaultKind {
         /// The other node.
         b: NodeId,
     },
-    /// Nothing gets from one node to another, but the opposite direction works.
+    /// A one-way partition: all traffic from one node to another is blocked, but the opposite
+    /// direction works.
     ///
-    /// All faults that cut nodes off from each other treat frames in transit alike. If silence ends
-    /// the link during the fault, the frames are lost. If a router forgets the link, they never
-    /// arrive, and the link stays dead until silence ends it. Otherwise they arrive at the end.
+    /// All partition faults treat frames in transit alike. If the link times out during the fault,
+    /// the frames are lost. If a router drops the connection's state, they never arrive, and the
+    /// link stays dead until it times out. Otherwise they arrive at the end.
     PeerBlock {
         /// The sending node.
         from: NodeId,
         /// The receiving node.
         to: NodeId,
     },
-    /// The nodes are split into groups, and nothing gets from one group to another. A node in no
-    /// group is alone.
+    /// The nodes are partitioned into groups that cannot reach each other. A node in no group is
+    /// isolated.
     Partition {
         /// The groups.
         groups: Vec<Vec<NodeId>>,
     },
-    /// A node is cut off from all others.
+    /// A node is partitioned from all other nodes.
     Isolate {
         /// The node.
         node: NodeId,
     },
-    /// The node that leads a shard at the start is cut off from all others.
+    /// The node that leads a shard at the start is partitioned from all other nodes.
     IsolateLeader {
         /// The shard.
         shard: ShardId,
-        /// The node that is cut off if the shard has no known leader.
+        /// The node that is isolated if the shard has no known leader.
         otherwise: NodeId,
     },
-    /// The nodes form two halves that hear nothing of each other, but one node hears both.
+    /// The nodes form two halves that cannot reach each other, but one node reaches both.
     Bridge {
         /// The node between the halves.
         bridge: NodeId,
         /// One of the halves. The remaining nodes form the other half.
         half: Vec<NodeId>,
     },
-    /// Every node hears a majority, but no two nodes hear the same one. Each node hears only its
-    /// neighbours on a ring. With three nodes, the ring is open between the first and the last.
+    /// Every node reaches a majority, but no two nodes reach the same majority: each node reaches
+    /// only its neighbours on a ring. With three nodes, the ring is open between the first and the
+    /// last.
     MajoritiesRing {
         /// The nodes in the order of the ring.
         order: Vec<NodeId>,
     },
-    /// The link between two nodes is cut and restored in turns, each for half a period. Each cut
+    /// The link between two nodes is alternately cut and restored, each for half a period. Each cut
     /// resets the link.
     Flap {
         /// One of the two nodes.
@@ -282,8 +283,8 @@ pub enum FaultKind {
         /// The period in milliseconds, at least 2.
         period_ms: u64,
     },
-    /// All frames to and from a node are held up until the end. Then they arrive, except on links
-    /// that silence has ended.
+    /// All frames to and from a node are held back until the end. Then they arrive, except on links
+    /// that have timed out.
     Clog {
         /// The node.
         node: NodeId,
@@ -293,13 +294,13 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
-    /// The operator removes a member. The member is emptied first. It is switched off when it is no
+    /// The operator removes a member. The member is drained first, and is shut down when it is no
     /// longer a member.
     Leave {
         /// The node.
         node: NodeId,
     },
-    /// The operator drains a member until the end: it is to hold nothing and serve no client.
+    /// The operator drains a member until the end: it hands off all replicas and serves no client.
     Drain {
         /// The node.
         node: NodeId,
@@ -310,39 +311,38 @@ pub enum FaultKind {
         old: NodeId,
         /// The node that takes its place.
         new: NodeId,
-        /// Whether the old member's machine and disk are lost at the start. If not, the old member
-        /// stays until it has left.
+        /// Whether the old member's host and disk are lost at the start. If not, the old member
+        /// runs until it has left the cluster.
         lost: bool,
     },
-    /// A client does not answer PUBLISH, PUBREC and PUBREL while the fault lasts. At the end, it
-    /// sends all outstanding answers.
+    /// A client does not acknowledge PUBLISH, PUBREC and PUBREL while the fault lasts. At the end,
+    /// it sends all outstanding acknowledgements.
     NoAck {
         /// The client.
         client: ClientNo,
     },
-    /// The node is upgraded. From the beginning of the run, it runs an old program that knows only
-    /// the first level. The old program is ended at the start of the fault. At the end, the node is
-    /// started with the current program and keeps it. Any start before the end starts the old
-    /// program.
+    /// The node is upgraded. From the beginning of the run, it runs an old binary that supports
+    /// only the first feature level. The old binary is stopped at the start of the fault. From the
+    /// end on, the node runs the current binary. Any restart before the end uses the old binary.
     Upgrade {
         /// The node.
         node: NodeId,
-        /// Whether the old program is told to stop and shuts down cleanly. If not, it is killed.
+        /// Whether the old binary shuts down gracefully. If not, it is killed.
         orderly: bool,
     },
-    /// The client belongs to another user than the other clients with its identifier. This holds
-    /// for the whole run. The client must not get their session.
+    /// The client logs in as a different user than the other clients with its identifier, for the
+    /// whole run. The broker must not give it their session.
     Stranger {
         /// The client.
         client: ClientNo,
     },
-    /// Like [`FaultKind::Upgrade`], but the old program knows the levels up to `level`.
+    /// Like [`FaultKind::Upgrade`], but the old binary supports the feature levels up to `level`.
     UpgradeFrom {
         /// The node.
         node: NodeId,
-        /// Whether the old program is told to stop and shuts down cleanly. If not, it is killed.
+        /// Whether the old binary shuts down gracefully. If not, it is killed.
         orderly: bool,
-        /// The newest level of the old program.
+        /// The newest feature level of the old binary.
         level: FeatureLevel,
     },
     /// A share of the packets from one node to another is lost. TCP retransmits them, so the
@@ -360,7 +360,7 @@ pub enum FaultKind {
         /// The new replica count.
         replicas: u8,
     },
-    /// The node loses power at the start and never comes back. It stays a member.
+    /// The node loses power at the start and never restarts. It stays a member.
     PermanentFailure {
         /// The node.
         node: NodeId,

@@ -1,4 +1,4 @@
-//! The steps of a script as data: which client does what, and when.
+//! The steps of a script as data: a client, an action and a trigger.
 
 use crate::history::{ClientNo, Disconnect, Qos, Subscription};
 use broker_core::ids::NodeId;
@@ -6,24 +6,25 @@ use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The name of a step.
+/// The id of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct StepId(pub u32);
 
 /// One step of a script.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Step {
-    /// Its name.
+    /// The step's id.
     pub id: StepId,
-    /// When the client does it.
+    /// The trigger of the step.
     pub when: When,
-    /// The client that does it.
+    /// The client that performs the action.
     pub client: ClientNo,
-    /// What the client does.
+    /// The action.
     pub action: Action,
 }
 
-/// When a step is done.
+/// The trigger of the step.
+#[doc(alias = "Trigger")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum When {
     /// At this time.
@@ -48,20 +49,20 @@ pub enum When {
     },
 }
 
-/// How far a step got.
+/// The progress of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Milestone {
-    /// Its packet was sent.
+    /// The step's packet was sent.
     Sent,
-    /// Its PUBREC was received.
+    /// The step's PUBREC was received.
     Received,
-    /// Its last acknowledgement was received: CONNACK, PUBACK, PUBCOMP, SUBACK or UNSUBACK. A QoS 0
-    /// publish, or any other step without an acknowledgement, is done when it was sent.
+    /// The step's final acknowledgement was received: CONNACK, PUBACK, PUBCOMP, SUBACK or UNSUBACK.
+    /// A QoS 0 publish, or any other step without an acknowledgement, is done when it was sent.
     Done,
 }
 
-/// What a client can be told to do. Without a connection, PUBLISH, SUBSCRIBE and UNSUBSCRIBE wait
-/// for the next one.
+/// A scripted operation of a client. PUBLISH, SUBSCRIBE and UNSUBSCRIBE are queued while the client
+/// has no connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
     /// Connects. A client that is already connected opens a second connection and takes over its
@@ -86,13 +87,13 @@ pub enum Action {
         /// The filters.
         filters: Vec<String>,
     },
-    /// Sends DISCONNECT, closes, and stays away until it is told to connect.
+    /// Sends DISCONNECT and closes the socket. The client stays offline until a step connects it.
     Disconnect(Disconnect),
-    /// Closes the socket without DISCONNECT, and stays away until it is told to connect.
+    /// Closes the socket without DISCONNECT. The client stays offline until a step connects it.
     Drop,
     /// Sends PINGREQ.
     Ping,
-    /// Does something that no client may do.
+    /// Commits a protocol violation.
     Misdeed(Misdeed),
 }
 
@@ -132,7 +133,7 @@ impl fmt::Display for Action {
 pub struct PublishSpec {
     /// The topic.
     pub topic: String,
-    /// Its quality of service.
+    /// The quality of service.
     pub qos: Qos,
     /// RETAIN.
     pub retain: bool,
@@ -146,7 +147,7 @@ pub struct PublishSpec {
 }
 
 impl PublishSpec {
-    /// A short message.
+    /// A publish whose payload is only its tag.
     pub fn new(topic: &str, qos: Qos) -> Self {
         PublishSpec {
             topic: topic.to_owned(),
@@ -158,14 +159,15 @@ impl PublishSpec {
         }
     }
 
-    /// The same, retained.
+    /// Sets RETAIN.
     #[must_use]
     pub fn retained(self) -> Self {
         PublishSpec { retain: true, ..self }
     }
 }
 
-/// Something that no client may do. The broker must close only that client.
+/// A protocol violation by a client. The broker must disconnect only that client.
+#[doc(alias = "ProtocolViolation")]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Misdeed {
     /// Sends these bytes.
@@ -181,7 +183,7 @@ pub enum Misdeed {
     SecondConnect,
     /// Sends one more QoS 1 publish than the broker's Receive Maximum allows. \[MQTT-3.3.4-9\]
     TooManyInFlight,
-    /// Acknowledges packets that were never sent to it.
+    /// Acknowledges packets that the client never received.
     StrayAcks,
     /// Publishes to a topic with a wildcard. \[MQTT-3.3.2-2\]
     WildcardTopic,

@@ -1,5 +1,5 @@
 //! Fixtures that several tests share.
 
 pub(crate) mod peers;
-pub(crate) mod storm;
+pub(crate) mod random_scenario;
 pub(crate) mod wal;

@@ -1,7 +1,7 @@
-//! A stand-in for the core. It only talks to its peers, and writes down what it heard.
+//! A stub core. It only exchanges frames with its peers, and logs the link events that it receives.
 //!
-//! Every frame names the life of its sender, the link in that life, and the number of the frame on
-//! that link.
+//! Every frame carries the boot epoch of its sender, the connection number in that epoch, and the
+//! sequence number on that connection.
 
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -13,70 +13,76 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-/// How often the stand-in sends a frame to each peer.
-const EVERY: Duration = Duration::from_millis(20);
+/// The interval at which the stub sends a frame to each peer.
+const SEND_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A frame: the sender's life, its link in that life, the number of the frame on it.
+/// The contents of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Words {
-    /// How often the sender had started.
-    pub(crate) life: u32,
-    /// How often it had had a link to this peer in that life.
+pub(crate) struct Frame {
+    /// The number of times that the sender has started.
+    pub(crate) epoch: u32,
+    /// The number of connections that the sender has had to this peer in that epoch.
     pub(crate) link: u32,
-    /// How many frames it had sent before over it.
+    /// The number of frames sent earlier on this connection.
     pub(crate) number: u32,
 }
 
-/// What one process heard.
+/// A link event that a process received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
-    /// A link.
+pub(crate) enum LinkEvent {
+    /// The link came up.
     Up,
-    /// The link is gone.
+    /// The link went down.
     Down,
     /// A frame.
-    Frame(Words),
+    Frame(Frame),
 }
 
-/// One thing that was heard: the node that heard it, the node's life, the time by its clock, the
-/// peer, and what was heard.
-pub(crate) type Entry = (NodeId, u32, Instant, NodeId, Heard);
+/// A received event: the receiving node, its boot epoch, its local time, the peer, and the event.
+pub(crate) type Entry = (NodeId, u32, Instant, NodeId, LinkEvent);
 
-/// What all processes heard, and how often each node started.
+/// The events that all processes received, and the number of starts of each node.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
-    /// In the order of hearing.
-    pub(crate) heard: Vec<Entry>,
+    /// The events, in the order of arrival.
+    pub(crate) received: Vec<Entry>,
     /// Starts by node.
-    pub(crate) lives: BTreeMap<NodeId, u32>,
-    /// What each node was told about its cluster.
+    pub(crate) starts: BTreeMap<NodeId, u32>,
+    /// The cluster configuration that each process started with.
     pub(crate) setups: Vec<ClusterSetup>,
 }
 
-/// An opener of stand-ins, and the log that they write.
-pub(crate) fn talkers() -> (impl Opener, Rc<RefCell<Log>>) {
+/// An opener of stub cores, and the log that they write.
+pub(crate) fn stub_cores() -> (impl Opener, Rc<RefCell<Log>>) {
     let log = Rc::new(RefCell::new(Log::default()));
     let shared = Rc::clone(&log);
     let open = move |setup: Setup, _recovered, now| {
-        let life = {
+        let epoch = {
             let mut log = shared.borrow_mut();
             log.setups.push(setup.cluster.ok_or("no cluster")?);
-            let life = log.lives.entry(setup.node).or_default();
-            *life += 1;
-            *life
+            let epoch = log.starts.entry(setup.node).or_default();
+            *epoch += 1;
+            *epoch
         };
         let peers = BTreeMap::new();
-        let talker =
-            Talker { node: setup.node, life, leads: false, now, next: now, peers, log: Rc::clone(&shared) };
-        Ok(Box::new(talker) as Box<dyn Broker>)
+        let stub = StubCore {
+            node: setup.node,
+            epoch,
+            leads: false,
+            now,
+            next: now,
+            peers,
+            log: Rc::clone(&shared),
+        };
+        Ok(Box::new(stub) as Box<dyn Broker>)
     };
     (open, log)
 }
 
-struct Talker {
+struct StubCore {
     node: NodeId,
-    life: u32,
-    /// Whether the stand-in has reported that it leads the shard with its own number.
+    epoch: u32,
+    /// Whether the stub has reported that it leads the shard with its own number.
     leads: bool,
     now: Instant,
     next: Instant,
@@ -86,51 +92,51 @@ struct Talker {
     log: Rc<RefCell<Log>>,
 }
 
-impl Talker {
-    fn hear(&self, now: Instant, peer: NodeId, heard: Heard) {
-        self.log.borrow_mut().heard.push((self.node, self.life, now, peer, heard));
+impl StubCore {
+    fn record(&self, now: Instant, peer: NodeId, received: LinkEvent) {
+        self.log.borrow_mut().received.push((self.node, self.epoch, now, peer, received));
     }
 }
 
-impl Broker for Talker {
+impl Broker for StubCore {
     fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::PeerUp { peer } => {
-                self.hear(now, peer, Heard::Up);
+                self.record(now, peer, LinkEvent::Up);
                 let (links, sent) = self.peers.entry(peer).or_default();
                 *links += 1;
                 *sent = Some(0);
                 self.next = now;
             }
             Input::PeerDown { peer } => {
-                self.hear(now, peer, Heard::Down);
+                self.record(now, peer, LinkEvent::Down);
                 if let Some((_, sent)) = self.peers.get_mut(&peer) {
                     *sent = None;
                 }
             }
-            Input::PeerFrame { peer, frame } => self.hear(now, peer, Heard::Frame(read(&frame))),
+            Input::PeerFrame { peer, frame } => self.record(now, peer, LinkEvent::Frame(read(&frame))),
             _ => {}
         }
         self.now = now;
     }
 
     fn drain(&mut self, out: &mut Vec<Output>) {
-        let life = self.life;
+        let epoch = self.epoch;
         if !std::mem::replace(&mut self.leads, true) {
             let shard = ShardId(u16::try_from(self.node.0).expect("few nodes"));
-            out.push(Output::Event(Event::Leading { shard, term: life.into() }));
+            out.push(Output::Event(Event::Leading { shard, term: epoch.into() }));
         }
         if self.now < self.next {
             return;
         }
         for (peer, (link, sent)) in &mut self.peers {
             if let Some(number) = sent {
-                let frame = write(Words { life, link: *link, number: *number });
+                let frame = write(Frame { epoch, link: *link, number: *number });
                 *number += 1;
                 out.push(Output::SendPeer { peer: *peer, frame });
             }
         }
-        self.next = self.now + EVERY;
+        self.next = self.now + SEND_INTERVAL;
     }
 
     fn deadline(&self) -> Option<(Instant, TimerKind)> {
@@ -139,14 +145,14 @@ impl Broker for Talker {
 }
 
 /// The frame is so long that a low bandwidth delays it noticeably.
-fn write(words: Words) -> Bytes {
-    let numbers = [words.life, words.link, words.number];
+fn write(frame: Frame) -> Bytes {
+    let numbers = [frame.epoch, frame.link, frame.number];
     numbers.iter().flat_map(|number| number.to_be_bytes()).chain([0; 48]).collect()
 }
 
-fn read(frame: &[u8]) -> Words {
+fn read(frame: &[u8]) -> Frame {
     let mut numbers =
         frame.chunks_exact(4).map(|part| u32::from_be_bytes(part.try_into().expect("four bytes")));
     let mut next = || numbers.next().expect("a frame begins with three numbers");
-    Words { life: next(), link: next(), number: next() }
+    Frame { epoch: next(), link: next(), number: next() }
 }

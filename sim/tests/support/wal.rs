@@ -1,4 +1,4 @@
-//! A scripted life of a log, and what the log must hold when it opens again.
+//! A random WAL workload, and a model of the contents that the WAL must recover.
 
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
@@ -11,31 +11,31 @@ use std::collections::BTreeMap;
 pub(crate) const OPTIONS: WalOptions =
     WalOptions { node: NodeId(1), data_id: DataId(0xda7a), segment_bytes: 4096 };
 
-/// What was written to the log, and what the log promised about it.
+/// A model of the WAL: the appended records, and the prefix that the WAL reported durable.
 #[derive(Clone, Default)]
-pub(crate) struct Ledger {
-    /// Raised at each opening, and part of each body that is not empty. This exposes a record of an
-    /// earlier life that comes back under a reused number.
-    pub(crate) life: u8,
+pub(crate) struct Model {
+    /// Incremented at each open, and part of each non-empty body. This exposes a record of an
+    /// earlier epoch that reappears under a reused LSN.
+    pub(crate) epoch: u8,
     /// The body of record 1, 2, ...
     pub(crate) bodies: Vec<Bytes>,
-    /// The log said that everything up to here is on disk.
+    /// The WAL reported all records up to this LSN as durable.
     pub(crate) durable: u64,
 }
 
-impl Ledger {
-    /// The length of a body without its bulk.
+impl Model {
+    /// The length of a body without its filler.
     pub(crate) const MARK_BYTES: usize = 9;
 
     pub(crate) fn last(&self) -> u64 {
         self.bodies.len() as u64
     }
 
-    /// The next record. Its body has a mark, which only this record of this life has, and `len`
-    /// bytes of bulk. If `len` is 0, the body is empty.
+    /// The next record. Its body has a marker that is unique to this LSN and epoch, and `len` bytes
+    /// of filler. If `len` is 0, the body is empty.
     pub(crate) fn record(&mut self, len: usize) -> Record {
         let lsn = self.last() + 1;
-        let mut body = vec![self.life];
+        let mut body = vec![self.epoch];
         body.extend_from_slice(&lsn.to_le_bytes());
         body.extend((0..len).map(|i| u8::try_from((lsn + i as u64) % 251).unwrap()));
         let body = if len == 0 { Bytes::new() } else { Bytes::from(body) };
@@ -43,37 +43,37 @@ impl Ledger {
         Record { lsn: Lsn(lsn), body }
     }
 
-    /// A snapshot that can be checked: the checksum of all bodies it covers, and some bulk.
+    /// A verifiable snapshot: the checksum of all bodies that it covers, and some filler.
     pub(crate) fn snapshot(&self, upto: u64) -> Snapshot {
         let covered = &self.bodies[..usize::try_from(upto).unwrap()];
         let sum = covered
             .iter()
             .fold(0_u64, |sum, body| broker_core::internal::base::rng::mix(sum ^ fingerprint(body)));
-        let bulk = Bytes::from(vec![0xb5; 1500]);
+        let filler = Bytes::from(vec![0xb5; 1500]);
         Snapshot {
             upto: Lsn(upto),
-            chunks: vec![Bytes::from(sum.to_le_bytes().to_vec()), Bytes::new(), bulk],
+            chunks: vec![Bytes::from(sum.to_le_bytes().to_vec()), Bytes::new(), filler],
         }
     }
 
-    /// Checks that everything synced is there, in order, and that nothing is there that was not
-    /// written. Unsynced records may be missing at the end. Then they are forgotten here too.
+    /// Checks that all synced records were recovered in order, and that every recovered record was
+    /// written. Unsynced records may be missing at the end. The model then drops them too.
     pub(crate) fn check(&mut self, recovered: &Recovered, last: Lsn) {
         let upto = recovered.snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
         if let Some(snapshot) = &recovered.snapshot {
-            assert_eq!(*snapshot, self.snapshot(upto), "the snapshot is another one");
+            assert_eq!(*snapshot, self.snapshot(upto), "the recovered snapshot differs");
         }
         for (lsn, record) in (upto + 1..).zip(&recovered.records) {
             assert_eq!(record.lsn.0, lsn, "records are not in order");
             let expected = self.bodies.get(usize::try_from(lsn - 1).unwrap());
-            assert_eq!(Some(&record.body), expected, "record {lsn} was never written so");
+            assert_eq!(Some(&record.body), expected, "record {lsn} differs from the written record");
         }
         let end = upto.max(recovered.records.last().map_or(0, |record| record.lsn.0));
-        assert_eq!(last.0, end, "the log ends elsewhere than its records");
+        assert_eq!(last.0, end, "the last LSN does not match the recovered records");
         assert!(end >= self.durable, "durable up to {}, found up to {end}", self.durable);
         self.bodies.truncate(usize::try_from(end).unwrap());
         self.durable = end;
-        self.life += 1;
+        self.epoch += 1;
     }
 }
 
@@ -82,19 +82,19 @@ fn fingerprint(body: &[u8]) -> u64 {
         .fold(body.len() as u64, |sum, byte| broker_core::internal::base::rng::mix(sum ^ u64::from(*byte)))
 }
 
-/// Opens the log in `disk` and checks what it finds.
-pub(crate) fn open(disk: &SimDisk, ledger: &mut Ledger) -> Result<Wal<SimDisk>, WalError> {
+/// Opens the WAL on `disk`, and checks the recovered data against the model.
+pub(crate) fn open(disk: &SimDisk, model: &mut Model) -> Result<Wal<SimDisk>, WalError> {
     let (wal, recovered) = Wal::open(disk.clone(), OPTIONS)?;
-    ledger.check(&recovered, wal.last_lsn());
-    assert_eq!(wal.durable_lsn(), wal.last_lsn(), "what was handed out is durable");
+    model.check(&recovered, wal.last_lsn());
+    assert_eq!(wal.durable_lsn(), wal.last_lsn(), "recovered records must be durable");
     Ok(wal)
 }
 
-/// A life with everything in it: batches, records of all sizes, one record longer than a segment,
-/// syncs, snapshots at once and in steps, and idle times.
-pub(crate) fn live(
+/// Runs a workload that covers all WAL operations: batches, records of all sizes up to more than a
+/// segment, syncs, blocking and incremental snapshots, and idle-time maintenance.
+pub(crate) fn run_workload(
     wal: &mut Wal<SimDisk>,
-    ledger: &mut Ledger,
+    model: &mut Model,
     rng: &mut Rng,
     rounds: u64,
 ) -> Result<(), WalError> {
@@ -108,30 +108,30 @@ pub(crate) fn live(
                     18 => rng.below(1800),
                     _ => rng.between(3500, 6000),
                 };
-                ledger.record(usize::try_from(len).unwrap())
+                model.record(usize::try_from(len).unwrap())
             })
             .collect();
         wal.append(&batch)?;
         if rng.chance(2, 3) {
             wal.sync()?;
-            ledger.durable = ledger.last();
+            model.durable = model.last();
         }
         match rng.below(12) {
             0 => {
-                let upto = rng.between(ledger.last().saturating_sub(2), ledger.last());
-                wal.store_snapshot(&ledger.snapshot(upto))?;
+                let upto = rng.between(model.last().saturating_sub(2), model.last());
+                wal.store_snapshot(&model.snapshot(upto))?;
             }
             1 => {
-                let mut job = wal.begin_snapshot(ledger.snapshot(ledger.last()))?;
-                wal.append(&[ledger.record(50)])?;
+                let mut job = wal.begin_snapshot(model.snapshot(model.last()))?;
+                wal.append(&[model.record(50)])?;
                 while !wal.step_snapshot(&mut job)? {}
             }
             2 => wal.attest()?,
             3 => wal.prepare()?,
             _ => {}
         }
-        assert_eq!(wal.last_lsn().0, ledger.last());
-        ledger.durable = ledger.durable.max(wal.durable_lsn().0);
+        assert_eq!(wal.last_lsn().0, model.last());
+        model.durable = model.durable.max(wal.durable_lsn().0);
     }
     Ok(())
 }
@@ -161,16 +161,16 @@ pub(crate) fn put(disk: &SimDisk, name: &str, content: &[u8]) {
 }
 
 /// Appends `count` records with bodies of about `len` bytes, without a sync.
-pub(crate) fn append(wal: &mut Wal<SimDisk>, ledger: &mut Ledger, count: usize, len: usize) {
+pub(crate) fn append(wal: &mut Wal<SimDisk>, model: &mut Model, count: usize, len: usize) {
     for _ in 0..count {
-        wal.append(&[ledger.record(len)]).unwrap();
+        wal.append(&[model.record(len)]).unwrap();
     }
 }
 
-/// Syncs.
-pub(crate) fn sync(wal: &mut Wal<SimDisk>, ledger: &mut Ledger) {
+/// Syncs the WAL, and marks all records durable in the model.
+pub(crate) fn sync(wal: &mut Wal<SimDisk>, model: &mut Model) {
     wal.sync().unwrap();
-    ledger.durable = ledger.last();
+    model.durable = model.last();
 }
 
 /// Opens a log that must be refused, and checks that the refusal changes nothing.

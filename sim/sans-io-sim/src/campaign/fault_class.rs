@@ -4,18 +4,18 @@ use crate::fault::Fault;
 use crate::host::Node;
 use crate::rng::Rng;
 
-/// A family of faults. Each seed leaves some of them out: a little of everything would hide the
-/// extremes.
+/// A class of faults. Each seed disables some classes (swarm testing), because a uniform mix of all
+/// faults would rarely reach extreme states.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FaultClass {
-    /// Processes are killed. What they had written stays.
+    /// Processes are killed. Their completed writes survive.
     Kills,
-    /// Machines lose power. What was not synced is lost, torn, or survives out of order.
+    /// Hosts lose power. Unsynced writes are lost, torn or reordered.
     PowerLoss,
     /// Nodes go down in the middle of a disk call, also while they recover.
     CrashesAtDisk,
-    /// Nodes stand still for a while.
+    /// Processes are suspended for a while.
     Pauses,
     /// Disks are slow.
     SlowDisks,
@@ -25,21 +25,21 @@ pub enum FaultClass {
     FullDisks,
     /// Clocks run fast or slow, and wall clocks jump.
     Clocks,
-    /// Nodes are cut off from each other: in groups, alone, or one way.
+    /// Network partitions: into groups, around one node, or in one direction.
     Partitions,
-    /// Links are reset, or cut and restored in turns.
+    /// Links are reset, or flap.
     LostLinks,
-    /// Links are slow or narrow, or hold everything up for a while.
+    /// Links have high latency or low bandwidth, or hold all traffic back for a while.
     SlowLinks,
-    /// Bits of what was on disk flip. A machine must notice.
+    /// Bits of synced data flip. The system under test must detect the corruption.
     BitRot,
-    /// Nodes come back with an empty disk.
+    /// Nodes restart with an empty disk.
     WipedDisks,
 }
 
 impl FaultClass {
-    /// What every machine should stand that keeps things on disk. [`FaultClass::BitRot`] and
-    /// [`FaultClass::WipedDisks`] are missing: they take away what was promised to be kept.
+    /// The classes that every system with durable state should tolerate. [`FaultClass::BitRot`] and
+    /// [`FaultClass::WipedDisks`] are excluded, because they destroy synced data.
     pub const USUAL: [FaultClass; 11] = [
         FaultClass::Kills,
         FaultClass::PowerLoss,
@@ -54,11 +54,11 @@ impl FaultClass {
         FaultClass::SlowLinks,
     ];
 
-    /// What concerns the network only.
+    /// The classes that affect only the network.
     pub const NETWORK: [FaultClass; 3] =
         [FaultClass::Partitions, FaultClass::LostLinks, FaultClass::SlowLinks];
 
-    /// Whether it needs two nodes.
+    /// Whether the class needs at least two nodes.
     pub(super) const fn needs_peers(self) -> bool {
         matches!(self, FaultClass::Partitions | FaultClass::LostLinks | FaultClass::SlowLinks)
     }

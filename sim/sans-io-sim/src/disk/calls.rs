@@ -1,9 +1,9 @@
 //! The file system calls that a simulated process makes.
 
 use super::Disk;
+use super::directory::FileId;
 use super::error::{DiskError, DiskErrorKind};
 use super::file::{SimFile, Writeback};
-use super::names::FileId;
 use super::state::{Operation, error, to_usize};
 
 /// An asynchronous sync that has started.
@@ -18,7 +18,7 @@ impl Disk {
     /// The names of all files, sorted.
     ///
     /// # Errors
-    /// If the machine is down.
+    /// If the host is down.
     pub fn list(&self) -> Result<Vec<String>, DiskError> {
         let state = self.state.borrow();
         state.alive("list", ".")?;
@@ -65,8 +65,8 @@ impl Disk {
         Ok(read)
     }
 
-    /// Writes `data` at `offset`, and makes the file longer if it must. The data can be read at once. It is
-    /// durable after [`Disk::sync`].
+    /// Writes `data` at `offset`, and extends the file if necessary. The data is readable at once,
+    /// and durable after [`Disk::sync`].
     ///
     /// # Errors
     /// If there is no such file, or the disk is full or fails.
@@ -129,12 +129,12 @@ impl Disk {
     /// Makes the contents of `name` durable.
     ///
     /// # Errors
-    /// If the disk fails. What is on it is then unknown.
+    /// If the disk fails. The file's durable contents are then unknown.
     pub fn sync(&self, name: &str) -> Result<(), DiskError> {
         self.state.borrow_mut().sync(name, None, SimFile::sync)
     }
 
-    /// Renames `from` to `to`, replacing that. Durable after [`Disk::sync_dir`].
+    /// Renames `from` to `to`, replacing any file called `to`. Durable after [`Disk::sync_dir`].
     ///
     /// # Errors
     /// If there is no such file.
@@ -170,14 +170,14 @@ impl Disk {
             return Err(state.io_error(Operation::Sync, "sync_dir", "."));
         }
         if !state.names.is_synced() {
-            for nameless in state.names.sync() {
-                state.files.remove(&nameless);
+            for unlinked in state.names.sync() {
+                state.files.remove(&unlinked);
             }
         }
         Ok(())
     }
 
-    /// How many bytes new files can have together. `None` if there is no limit.
+    /// The free space in bytes. `None` if the capacity is unlimited.
     pub fn free_bytes(&self) -> Option<u64> {
         let state = self.state.borrow();
         state.capacity_bytes.map(|capacity| capacity.saturating_sub(state.used_bytes()))

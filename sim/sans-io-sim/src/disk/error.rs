@@ -1,4 +1,4 @@
-//! Why a call to a disk failed.
+//! The errors of disk calls.
 
 use std::fmt;
 
@@ -7,11 +7,11 @@ use std::fmt;
 pub struct DiskError {
     /// The call that failed, e.g. `write_at`.
     pub call: &'static str,
-    /// The file that it was for.
+    /// The file that the call accessed.
     pub file: String,
     /// The kind of failure.
     pub kind: DiskErrorKind,
-    /// The operating system's words.
+    /// The operating system's error message.
     pub reason: String,
 }
 
@@ -22,7 +22,7 @@ pub enum DiskErrorKind {
     Full,
     /// There is no such file.
     NotFound,
-    /// The process or the machine went down during the call.
+    /// The process or the host went down during the call.
     Crashed,
     /// The file exists already.
     Exists,

@@ -1,4 +1,4 @@
-//! One file: what a read sees, and what is really on the medium, sector by sector.
+//! A simulated file: its contents in the page cache and on the medium, sector by sector.
 
 use crate::rng::Rng;
 use std::collections::BTreeMap;
@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 /// The unit in which writes reach the medium.
 pub(super) const SECTOR: usize = 512;
 
-/// What became of unsynced sectors at a power loss.
+/// The outcome of a power loss for the unsynced sectors of one file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fate {
+pub(super) struct SectorOutcomes {
     pub(super) survived: u64,
     pub(super) lost: u64,
     pub(super) torn: u64,
@@ -16,16 +16,16 @@ pub(super) struct Fate {
     pub(super) len: (usize, usize),
 }
 
-/// A file. For each unsynced sector, it remembers what the medium holds.
+/// A file. For each unsynced sector, it also stores the old contents on the medium.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimFile {
-    /// What a read sees.
+    /// The page cache, which serves all reads.
     cache: Vec<u8>,
     /// The length on the medium.
     synced_len: usize,
     /// The sectors that differ from the medium. All others are the same on both.
     unsynced: BTreeMap<usize, Unsynced>,
-    /// The old contents of un-synced sectors, 512 bytes each; empty when nothing is un-synced.
+    /// The old contents of unsynced sectors, 512 bytes each; empty when all sectors are synced.
     old: Vec<u8>,
     /// The number of completed blocking syncs.
     syncs: u64,
@@ -42,7 +42,7 @@ pub(super) struct Writeback {
 #[derive(Clone, Copy, Debug)]
 struct Unsynced {
     medium: Medium,
-    /// False if a failed sync made the system forget that it must write the sector.
+    /// False if a failed sync marked the sector clean without writing it.
     dirty: bool,
 }
 
@@ -79,7 +79,7 @@ impl SimFile {
         }
     }
 
-    /// All dirty sectors reach the medium.
+    /// Writes all dirty sectors to the medium.
     pub(super) fn sync(&mut self) {
         self.unsynced.retain(|_, sector| !sector.dirty);
         if self.unsynced.is_empty() {
@@ -126,9 +126,8 @@ impl SimFile {
         self.synced_len = writeback.len;
     }
 
-    /// A sync that fails. Each dirty sector reaches the medium, stays dirty, or is forgotten. A
-    /// forgotten sector is readable and counts as clean, but it is never written again
-    /// ("fsyncgate").
+    /// A sync that fails. Each dirty sector reaches the medium, stays dirty, or is marked clean
+    /// without being written. Such a sector stays readable, but later syncs skip it ("fsyncgate").
     pub(super) fn sync_failing(&mut self, rng: &mut Rng) {
         self.unsynced.retain(|_, sector| match rng.below(3) {
             0 => !sector.dirty,
@@ -143,8 +142,8 @@ impl SimFile {
     /// Each unsynced sector survives, is lost or is torn, independently of the others. The chance
     /// of survival is drawn once for the whole file, so that there are also cases where everything
     /// or nothing survives.
-    pub(super) fn power_loss(&mut self, rng: &mut Rng) -> Fate {
-        let mut fate = Fate::default();
+    pub(super) fn power_loss(&mut self, rng: &mut Rng) -> SectorOutcomes {
+        let mut outcomes = SectorOutcomes::default();
         let len_before = self.cache.len();
         if len_before < self.synced_len && rng.chance(1, 2) {
             // The truncation had not reached the medium.
@@ -157,15 +156,15 @@ impl SimFile {
                 continue;
             }
             if dirty && rng.below(100) < survival_percent {
-                fate.survived += 1;
+                outcomes.survived += 1;
                 continue;
             }
-            // The bytes before the tear are new. The bytes behind it are old.
+            // The bytes before the tear are new. The bytes after the tear are old.
             let tear = if dirty && rng.chance(1, 4) {
-                fate.torn += 1;
+                outcomes.torn += 1;
                 usize::try_from(rng.between(1, SECTOR as u64 - 1)).expect("within a sector")
             } else {
-                fate.lost += 1;
+                outcomes.lost += 1;
                 0
             };
             let begin = (sector * SECTOR + tear).min(self.cache.len());
@@ -185,8 +184,8 @@ impl SimFile {
             self.cache.truncate(usize::try_from(kept).expect("at most the old length"));
         }
         self.synced_len = self.cache.len();
-        fate.len = (len_before, self.cache.len());
-        fate
+        outcomes.len = (len_before, self.cache.len());
+        outcomes
     }
 
     /// Flips the bits of `mask` in the byte at `offset`, on the medium and in the cache.
@@ -200,8 +199,8 @@ impl SimFile {
         }
     }
 
-    /// Finds a byte on the medium that is not zero. The search starts at a random position, and
-    /// continues at the beginning after the end.
+    /// Finds a non-zero byte on the medium. The search starts at a random position and wraps
+    /// around.
     pub(super) fn random_written(&self, rng: &mut Rng) -> Option<usize> {
         let len = self.cache.len().min(self.synced_len);
         let from = usize::try_from(rng.below(len.max(1) as u64)).expect("below a length");

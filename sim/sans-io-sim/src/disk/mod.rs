@@ -1,26 +1,26 @@
-//! A disk that forgets unsynced data, tears writes, rots, fills up and fails. All of this is
-//! deterministic.
+//! A deterministic simulated disk with lost writes, torn writes, bit rot, limited capacity and I/O
+//! errors.
 //!
-//! Every write lands in a cache, as in an operating system. [`Disk::process_crash`] leaves the
-//! cache as it is. [`Disk::power_loss`] decides for each unsynced sector of 512 bytes, and for
-//! each unsynced name, whether it survived.
+//! Every write goes to a page cache, as in an operating system. [`Disk::process_crash`] preserves
+//! the cache. [`Disk::power_loss`] decides for each unsynced sector of 512 bytes, and for each
+//! unsynced directory entry, whether it survived.
 //!
-//! Real drives can do worse. They may acknowledge a sync that they did not carry out. They may also
-//! destroy the synced bytes of a sector while they write new ones behind them. This is not
-//! simulated, because no log can survive it alone.
+//! Real drives can do worse. They may acknowledge a sync that they did not perform. They may also
+//! destroy the synced bytes of a sector while they append to it. Neither is simulated, because no
+//! log can survive these failures without replication.
 
 mod calls;
+mod directory;
 mod error;
 mod file;
 mod loss;
-mod names;
 mod state;
 
 use crate::rng::Rng;
 pub use calls::PendingSync;
+use directory::{Directory, FileId};
 pub use error::{DiskError, DiskErrorKind};
 pub use loss::DataLoss;
-use names::{FileId, Names};
 pub use state::DiskCounters;
 pub(crate) use state::Operation;
 use state::{Observer, State};
@@ -35,7 +35,7 @@ pub struct Disk {
     state: Rc<RefCell<State>>,
 }
 
-/// What a power loss did.
+/// The statistics of one power loss.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PowerLoss {
     /// Unsynced sectors that had reached the medium.
@@ -49,10 +49,11 @@ pub struct PowerLoss {
 }
 
 impl Disk {
-    /// An empty disk. `rng` decides where a crash cuts a write, and what a failing sync leaves.
+    /// An empty disk. `rng` decides where a crash cuts a write, and which sectors a failing sync
+    /// persists.
     pub fn new(rng: Rng) -> Disk {
         let state = State {
-            names: Names::default(),
+            names: Directory::default(),
             files: BTreeMap::new(),
             file_next: 1,
             rng,
@@ -77,26 +78,26 @@ impl Disk {
         Disk { state: Rc::new(RefCell::new(State { observer: None, ..self.state.borrow().clone() })) }
     }
 
-    /// The power goes and comes back. Each unsynced sector survives, is lost or is torn. Each
-    /// unsynced name survives or is undone. Then the disk answers again.
+    /// Simulates a power cycle. Each unsynced sector survives, is lost or is torn. Each unsynced
+    /// directory change survives or is undone. Afterwards the disk accepts calls again.
     pub fn power_loss(&self, rng: &mut Rng) -> PowerLoss {
         let state = &mut *self.state.borrow_mut();
         state.losses = state.names.power_loss(rng);
         let mut loss = PowerLoss { names_undone: state.losses.len() as u64, ..PowerLoss::default() };
         state.drop_unreachable();
         for (id, file) in &mut state.files {
-            let fate = file.power_loss(rng);
-            loss.sectors_survived += fate.survived;
-            loss.sectors_lost += fate.lost;
-            loss.sectors_torn += fate.torn;
-            let is_damaged = fate.lost + fate.torn > 0 || fate.len.0 != fate.len.1;
+            let outcomes = file.power_loss(rng);
+            loss.sectors_survived += outcomes.survived;
+            loss.sectors_lost += outcomes.lost;
+            loss.sectors_torn += outcomes.torn;
+            let is_damaged = outcomes.lost + outcomes.torn > 0 || outcomes.len.0 != outcomes.len.1;
             if is_damaged && let Some((name, _)) = state.names.list().find(|(_, named)| named == id) {
                 state.losses.push(DataLoss::Write {
                     file: name.clone(),
-                    sectors_lost: fate.lost,
-                    sectors_torn: fate.torn,
-                    len_before: fate.len.0 as u64,
-                    len_after: fate.len.1 as u64,
+                    sectors_lost: outcomes.lost,
+                    sectors_torn: outcomes.torn,
+                    len_before: outcomes.len.0 as u64,
+                    len_after: outcomes.len.1 as u64,
                 });
             }
         }
@@ -104,14 +105,14 @@ impl Disk {
         loss
     }
 
-    /// The process is killed, but the operating system lives on. All writes stay readable, and stay
-    /// unsynced. Then the disk answers again.
+    /// Simulates a process crash that the operating system survives. All writes stay readable, and
+    /// unsynced writes stay unsynced. Afterwards the disk accepts calls again.
     pub fn process_crash(&self) {
         self.state.borrow_mut().restart();
     }
 
-    /// Sets a crash. `ops` more calls that change something succeed, and the next one fails with
-    /// [`DiskErrorKind::Crashed`]. If that call is a write, it leaves a part of its bytes. Every
+    /// Arms a crash. `ops` more mutating calls succeed, and the next fails with
+    /// [`DiskErrorKind::Crashed`]. If that call is a write, a prefix of its bytes is written. Every
     /// later call fails too, until [`Disk::power_loss`] or [`Disk::process_crash`].
     pub fn crash_after_ops(&self, ops: u64) {
         self.state.borrow_mut().crash_after = Some(ops);
@@ -128,9 +129,9 @@ impl Disk {
         self.state.borrow_mut().writes_fail = fail;
     }
 
-    /// Makes every sync of a file or of the folder fail, or work again. A failing sync of a file
-    /// writes some of its sectors, leaves some dirty, and forgets some. A forgotten sector stays
-    /// readable until the power goes, but later syncs do not write it.
+    /// Makes every sync of a file or of the directory fail, or work again. A failing sync of a file
+    /// writes some sectors, leaves some dirty, and marks the others clean without writing them.
+    /// Those stay readable until a power loss, but later syncs skip them.
     pub fn set_syncs_fail(&self, fail: bool) {
         self.state.borrow_mut().syncs_fail = fail;
     }
@@ -151,7 +152,7 @@ impl Disk {
     /// Removes all files, as if the disk had been replaced.
     pub fn wipe(&self) {
         let state = &mut *self.state.borrow_mut();
-        state.names = Names::default();
+        state.names = Directory::default();
         state.files.clear();
     }
 
@@ -176,7 +177,7 @@ impl Disk {
         Some((name, offset as u64))
     }
 
-    /// How often each call was made.
+    /// The counters of disk calls.
     pub fn counters(&self) -> DiskCounters {
         self.state.borrow().counters
     }
@@ -196,8 +197,8 @@ impl Disk {
         std::mem::take(&mut self.state.borrow_mut().losses)
     }
 
-    /// Calls `observer` before each call that changes something. If it returns true, the host crashes in
-    /// that call.
+    /// Calls `observer` before each mutating call. If it returns true, the host crashes in that
+    /// call.
     pub(crate) fn observe(&self, observer: impl Fn(Operation, &str) -> bool + 'static) {
         self.state.borrow_mut().observer = Some(Observer(Rc::new(observer)));
     }

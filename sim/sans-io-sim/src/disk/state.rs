@@ -1,18 +1,18 @@
 //! The state that all handles of a disk share.
 
+use super::directory::{Directory, FileId};
 use super::error::{DiskError, DiskErrorKind};
 use super::file::SimFile;
 use super::loss::DataLoss;
-use super::names::{FileId, Names};
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
 
-/// How often each call was made.
+/// The counters of disk calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounters {
-    /// Calls that change something. [`Disk::crash_after_ops`] counts these.
+    /// Mutating calls. [`Disk::crash_after_ops`] counts these.
     pub changes: u64,
     /// Calls of `write_at`.
     pub writes: u64,
@@ -26,7 +26,7 @@ pub struct DiskCounters {
     pub read_bytes: u64,
 }
 
-/// The kind of a disk call that changes something.
+/// The kind of a mutating disk call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Write,
@@ -48,7 +48,7 @@ impl fmt::Debug for Observer {
 
 #[derive(Clone, Debug)]
 pub(super) struct State {
-    pub(super) names: Names,
+    pub(super) names: Directory,
     pub(super) files: BTreeMap<FileId, SimFile>,
     pub(super) file_next: FileId,
     pub(super) rng: Rng,
@@ -57,10 +57,11 @@ pub(super) struct State {
     pub(super) syncs_fail: bool,
     pub(super) crash_after: Option<u64>,
     pub(super) crashed: bool,
-    /// Set by the call that the crash interrupts. It tells a write to leave a part of its bytes.
+    /// Set by the call that the crash interrupts. An interrupted write stores a prefix of its
+    /// bytes.
     pub(super) just_cut: bool,
     pub(super) counters: DiskCounters,
-    /// The files that were synced since somebody asked, if anybody does.
+    /// The files synced since the last `Disk::take_synced`. `None` until its first call.
     pub(super) synced: Option<Vec<String>>,
     /// The calls that a fault made fail, with their files. They are recorded together with `synced`.
     pub(super) failures: Vec<(Operation, String)>,
@@ -78,7 +79,7 @@ impl State {
         }
     }
 
-    /// Counts a call that changes something. The call fails if the crash is due.
+    /// Counts a mutating call. The call fails if the armed crash is due.
     pub(super) fn change(
         &mut self,
         operation: Operation,
@@ -176,7 +177,7 @@ impl State {
 
     pub(super) fn drop_unreachable(&mut self) {
         let names = &self.names;
-        self.files.retain(|id, _| names.mentions(*id));
+        self.files.retain(|id, _| names.references(*id));
     }
 
     pub(super) fn restart(&mut self) {

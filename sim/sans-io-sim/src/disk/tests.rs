@@ -1,12 +1,11 @@
-//! Tests what the simulated disk forgets, tears and rots, and when.
+//! Tests the fault model of the simulated disk: lost writes, torn writes, bit rot and errors.
 
 use super::*;
 fn disk() -> Disk {
     Disk::new(Rng::from_seed(1))
 }
 
-/// What is left of `disk` after the power losses of many seeds. Each outcome appears once, in
-/// sorted order.
+/// The distinct states of `disk` after power losses with many seeds, in sorted order.
 fn outcomes<T: Ord>(disk: &Disk, look: impl Fn(&Disk) -> T) -> Vec<T> {
     let left = (0..300).map(|seed| {
         let disk = disk.copy();
@@ -17,7 +16,7 @@ fn outcomes<T: Ord>(disk: &Disk, look: impl Fn(&Disk) -> T) -> Vec<T> {
 }
 
 #[test]
-fn what_is_synced_survives_every_power_loss() {
+fn synced_data_survives_every_power_loss() {
     let disk = disk();
     disk.create("a", 2000).unwrap();
     disk.write_at("a", 100, &[7; 1500]).unwrap();
@@ -48,7 +47,7 @@ fn sectors_that_are_not_synced_survive_in_any_combination_and_tear() {
 }
 
 #[test]
-fn names_that_are_not_synced_survive_independently_but_in_order() {
+fn unsynced_directory_changes_survive_independently_but_in_order() {
     let disk = disk();
     for name in ["a", "x"] {
         disk.create(name, 0).unwrap();
@@ -90,7 +89,7 @@ fn a_crash_comes_after_the_counted_calls_and_cuts_a_write() {
 }
 
 #[test]
-fn a_failed_sync_may_forget_what_it_was_to_write() {
+fn a_failed_sync_may_mark_unwritten_sectors_clean() {
     let disk = disk();
     disk.create("a", 512 * 64).unwrap();
     disk.sync("a").unwrap();
@@ -108,7 +107,7 @@ fn a_failed_sync_may_forget_what_it_was_to_write() {
 }
 
 #[test]
-fn a_write_makes_forgotten_sectors_durable_again() {
+fn a_rewrite_makes_sectors_durable_after_a_failed_sync() {
     let disk = disk();
     disk.create("a", 512 * 64).unwrap();
     disk.write_at("a", 0, &[1; 512 * 64]).unwrap();
@@ -136,14 +135,14 @@ fn a_full_disk_refuses_growth_and_nothing_else() {
 }
 
 #[test]
-fn rot_flips_what_was_asked_for_and_outlives_a_restart() {
+fn bit_rot_flips_the_given_bits_and_survives_a_restart() {
     let disk = disk();
     disk.create("a", 100).unwrap();
     disk.write_at("a", 0, &[0xf0; 100]).unwrap();
     disk.sync("a").unwrap();
     disk.sync_dir().unwrap();
     assert!(disk.rot("a", 10, 0x01));
-    assert!(!disk.rot("a", 100, 0x01), "behind the end");
+    assert!(!disk.rot("a", 100, 0x01), "past the end");
     assert!(!disk.rot("b", 0, 0x01), "no such file");
     disk.power_loss(&mut Rng::from_seed(1));
     assert_eq!(disk.read_at("a", 9, 3).unwrap(), [0xf0, 0xf1, 0xf0]);

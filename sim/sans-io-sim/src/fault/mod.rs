@@ -17,7 +17,7 @@ pub use schedule::{PointTrigger, ScheduledFault, Trigger};
 use crate::host::Node;
 use serde::{Deserialize, Serialize};
 
-/// The name of a fault in a run.
+/// The id of a fault in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct FaultId(pub u32);
 
@@ -28,10 +28,10 @@ pub enum Fault {
     /// The process of a node is killed, and started again at the end. Writes that the operating
     /// system had accepted survive.
     Kill(Node),
-    /// The machine of a node loses power, and is started again at the end. Unsynced writes are
-    /// lost, torn, or survive out of order.
+    /// The host of a node loses power, and is restarted at the end. Unsynced writes are lost, torn
+    /// or reordered.
     PowerLoss(Node),
-    /// The process of a node is suspended. It answers nothing.
+    /// The process of a node is suspended, and does not respond.
     Pause(Node),
     /// The node goes down in the middle of a later disk call, and is started again at the end.
     CrashAtDiskOp {
@@ -39,7 +39,7 @@ pub enum Fault {
         node: Node,
         /// The number of the disk call. 1 is the next one.
         ops: u32,
-        /// Whether the machine loses power. If not, only the process dies.
+        /// Whether the host loses power. If not, only the process dies.
         power: bool,
     },
     /// The node loses power, and its supervisor starts it again. The next recoveries lose power
@@ -74,7 +74,7 @@ pub enum Fault {
     },
     /// A node is killed, and started again with an empty disk at the end.
     Wipe(Node),
-    /// The wall clock of a node jumps, and stays that way.
+    /// The wall clock of a node jumps, and keeps the offset.
     WallJump {
         /// The node.
         node: Node,
@@ -88,7 +88,7 @@ pub enum Fault {
         /// The deviation in parts per million, above -500,000.
         ppm: i32,
     },
-    /// What one node sends to another takes longer.
+    /// Adds latency to the messages from one node to another.
     Latency {
         /// The sending node.
         from: Node,
@@ -108,23 +108,25 @@ pub enum Fault {
     },
     /// The link between two nodes is reset.
     Reset(Node, Node),
-    /// Nothing gets from the first node to the second. The opposite direction works.
+    /// A one-way partition: all traffic from the first node to the second is blocked. The opposite
+    /// direction works.
     Block(Node, Node),
-    /// Nothing gets from one group of nodes to another. A node in no group is alone.
+    /// The nodes are partitioned into groups that cannot reach each other. A node in no group is
+    /// isolated.
     Partition(Vec<Vec<Node>>),
-    /// A node is cut off from all others.
+    /// A node is partitioned from all other nodes.
     Isolate(Node),
-    /// The nodes form two halves that hear nothing of each other, but one node hears both.
+    /// The nodes form two halves that cannot reach each other, but one node reaches both.
     Bridge {
         /// The node between the halves.
         bridge: Node,
         /// One of the halves. The remaining nodes form the other one.
         half: Vec<Node>,
     },
-    /// Each node hears only its neighbours on a ring. With three nodes, the ring is open between
+    /// Each node reaches only its neighbours on a ring. With three nodes, the ring is open between
     /// the first and the last.
     Ring(Vec<Node>),
-    /// The link between two nodes is cut and restored in turns, each for half a period.
+    /// The link between two nodes is alternately cut and restored, each for half a period.
     Flap {
         /// One of the two nodes.
         a: Node,
@@ -133,7 +135,7 @@ pub enum Fault {
         /// The period in milliseconds, at least 2.
         period_ms: u64,
     },
-    /// What a node sends and is sent is held up until the end.
+    /// All traffic to and from a node is held back until the end.
     Clog(Node),
     /// Packets from one node to another are lost. A link stalls until TCP retransmits them; datagrams
     /// are dropped.
@@ -209,31 +211,32 @@ pub enum ClientFault {
     },
 }
 
-/// How a process comes back that a fault has brought down.
+/// The restart policy for a process that a fault has brought down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Restart {
-    /// The fault brings nothing down.
+    /// The fault does not stop the process.
     Never,
-    /// It is started when the fault ends.
+    /// The process is restarted when the fault ends.
     AtTheEnd,
-    /// Its supervisor starts it, and the end of the fault does if it is still down.
+    /// The supervisor restarts the process. If it is still down when the fault ends, it is
+    /// restarted then.
     BySupervisor,
 }
 
-/// What happens to a node at the beginning and at the end of a fault.
+/// The effects of a fault on a node when the fault starts and ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effects {
-    /// Whether the process goes down first. `Some(true)` means that its machine loses power.
+    /// Whether the process goes down first. `Some(true)` means that its host loses power.
     pub down: Option<bool>,
-    /// What then happens to the machine.
+    /// The action that is then applied to the host.
     pub blow: FaultAction,
-    /// How the process comes back.
+    /// The restart policy of the process.
     pub back: Restart,
 }
 
 impl Fault {
-    /// What happens to the fault's node at its beginning and its end. What lasts in between is in
-    /// [`Active`].
+    /// The effects on the fault's node when the fault starts and ends. [`Active`] has the effects
+    /// that last in between.
     pub const fn effects(&self) -> Effects {
         match *self {
             Fault::Kill(_) | Fault::Upgrade { graceful: false, .. } => {
@@ -251,8 +254,8 @@ impl Fault {
                 Restart::AtTheEnd,
             ),
             Fault::CrashInRecovery { ops, times, .. } => {
-                let ambush = CrashPoint::Recovering { ops: before(ops), times };
-                effects(Some(true), FaultAction::Crash(ambush, before(ops)), Restart::BySupervisor)
+                let crash_point = CrashPoint::Recovering { ops: before(ops), times };
+                effects(Some(true), FaultAction::Crash(crash_point, before(ops)), Restart::BySupervisor)
             }
             Fault::FailSync(_) => effects(None, FaultAction::FailSyncs, Restart::Never),
             Fault::FailWrite(_) => effects(None, FaultAction::FailWrites, Restart::Never),
@@ -279,7 +282,7 @@ impl Fault {
         }
     }
 
-    /// The node whose machine or process the fault strikes. `None` for a fault of the network.
+    /// The node whose host or process the fault targets. `None` for a network fault.
     pub const fn node(&self) -> Option<Node> {
         match *self {
             Fault::Kill(node)
@@ -324,7 +327,7 @@ impl Fault {
         }
     }
 
-    /// Whether the fault lets nothing get from `from` to `to`. For [`Fault::Flap`], this holds
+    /// Whether the fault blocks all traffic from `from` to `to`. For [`Fault::Flap`], this holds
     /// while the link is cut.
     pub fn cuts(&self, from: Node, to: Node) -> bool {
         let either = |node: &Node| from == *node || to == *node;
@@ -337,10 +340,10 @@ impl Fault {
             Fault::Isolate(node) => either(node),
             Fault::Bridge { bridge, half } => !either(bridge) && half.contains(&from) != half.contains(&to),
             Fault::Ring(order) => {
-                let place = |node: Node| order.iter().position(|one| *one == node);
-                let (Some(one), Some(other)) = (place(from), place(to)) else { return true };
-                let apart = one.abs_diff(other);
-                apart != 1 && (order.len() <= 3 || apart + 1 != order.len())
+                let position = |node: Node| order.iter().position(|one| *one == node);
+                let (Some(one), Some(other)) = (position(from), position(to)) else { return true };
+                let distance = one.abs_diff(other);
+                distance != 1 && (order.len() <= 3 || distance + 1 != order.len())
             }
             Fault::Flap { a, b, .. } => either(a) && either(b),
             _ => false,
@@ -400,7 +403,7 @@ const fn effects(down: Option<bool>, blow: FaultAction, back: Restart) -> Effect
     Effects { down, blow, back }
 }
 
-/// How many disk calls succeed before the one with this number.
+/// The number of disk calls that succeed before call number `ops`.
 const fn before(ops: u32) -> u64 {
     ops.saturating_sub(1) as u64
 }
@@ -409,14 +412,14 @@ const fn before(ops: u32) -> u64 {
 mod tests {
     use super::{Fault, Node};
 
-    /// Which nodes hear which others, among nodes from 1 to `count`. Each string holds the names of
-    /// the nodes that one node hears.
-    fn hears(fault: &Fault, count: usize) -> Vec<String> {
-        let heard = |to: usize| {
+    /// For each of the nodes 1 to `count`, the numbers of the nodes that can reach it, as one
+    /// string.
+    fn reachable_from(fault: &Fault, count: usize) -> Vec<String> {
+        let senders = |to: usize| {
             let others = (1..=count).filter(move |from| *from != to);
             others.filter(move |from| !fault.cuts(Node(*from), Node(to))).map(|from| from.to_string())
         };
-        (1..=count).map(|to| heard(to).collect()).collect()
+        (1..=count).map(|to| senders(to).collect()).collect()
     }
 
     fn nodes(names: &[usize]) -> Vec<Node> {
@@ -424,26 +427,26 @@ mod tests {
     }
 
     #[test]
-    fn a_node_in_no_group_of_a_partition_is_alone() {
+    fn a_node_in_no_group_of_a_partition_is_isolated() {
         let fault = Fault::Partition(vec![nodes(&[1, 2]), nodes(&[3, 4])]);
-        assert_eq!(hears(&fault, 6), ["2", "1", "4", "3", "", ""]);
+        assert_eq!(reachable_from(&fault, 6), ["2", "1", "4", "3", "", ""]);
     }
 
     #[test]
-    fn a_bridge_hears_both_halves() {
+    fn a_bridge_reaches_both_halves() {
         let fault = Fault::Bridge { bridge: Node(3), half: nodes(&[1, 2]) };
-        assert_eq!(hears(&fault, 5), ["23", "13", "1245", "35", "34"]);
+        assert_eq!(reachable_from(&fault, 5), ["23", "13", "1245", "35", "34"]);
     }
 
     #[test]
-    fn on_a_ring_everybody_hears_a_majority_and_no_two_the_same() {
-        assert_eq!(hears(&Fault::Ring(nodes(&[1, 2, 3, 4, 5])), 5), ["25", "13", "24", "35", "14"]);
-        assert_eq!(hears(&Fault::Ring(nodes(&[2, 3, 1])), 3), ["3", "3", "12"]);
+    fn a_ring_gives_each_node_a_different_majority() {
+        assert_eq!(reachable_from(&Fault::Ring(nodes(&[1, 2, 3, 4, 5])), 5), ["25", "13", "24", "35", "14"]);
+        assert_eq!(reachable_from(&Fault::Ring(nodes(&[2, 3, 1])), 3), ["3", "3", "12"]);
     }
 
     #[test]
     fn a_block_has_one_direction_and_isolation_both() {
-        assert_eq!(hears(&Fault::Block(Node(1), Node(2)), 3), ["23", "3", "12"]);
-        assert_eq!(hears(&Fault::Isolate(Node(2)), 3), ["3", "", "1"]);
+        assert_eq!(reachable_from(&Fault::Block(Node(1), Node(2)), 3), ["23", "3", "12"]);
+        assert_eq!(reachable_from(&Fault::Isolate(Node(2)), 3), ["3", "", "1"]);
     }
 }

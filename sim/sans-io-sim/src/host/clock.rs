@@ -1,5 +1,5 @@
-//! The clocks of a node. The monotonic clock may run at another rate than the world. The wall clock
-//! may jump.
+//! The clocks of a node. The monotonic clock may drift from simulated time, and the wall clock may
+//! jump.
 
 use crate::time::Instant;
 
@@ -17,7 +17,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock that shows `wall_ms` at the beginning of the world.
+    /// A clock whose wall time is `wall_ms` at the start of the run.
     pub fn new(wall_ms: u64) -> Self {
         let wall_ms = i64::try_from(wall_ms).unwrap_or(i64::MAX);
         Clock { world: Instant::ZERO, local: Instant::ZERO, ppm: 0, wall_ms }
@@ -33,28 +33,30 @@ impl Clock {
         *self = Clock { world: now, local: self.local(now), ppm, ..*self };
     }
 
-    /// The wall clock jumps.
+    /// Steps the wall clock by `by_ms`.
     pub fn jump(&mut self, by_ms: i64) {
         self.wall_ms = self.wall_ms.saturating_add(by_ms);
     }
 
-    /// What the node's monotonic clock shows.
+    /// The node's monotonic time at the world time `now`.
     pub fn local(&self, now: Instant) -> Instant {
-        let passed = u128::from(now.as_nanos().saturating_sub(self.world.as_nanos()));
-        Instant::from_nanos(self.local.as_nanos().saturating_add(narrow(passed * self.rate() / MILLION)))
+        let elapsed = u128::from(now.as_nanos().saturating_sub(self.world.as_nanos()));
+        Instant::from_nanos(
+            self.local.as_nanos().saturating_add(saturating_u64(elapsed * self.rate() / MILLION)),
+        )
     }
 
     /// The world time at which the node's monotonic clock shows `local` or more.
     pub fn world(&self, local: Instant) -> Instant {
-        let passed = u128::from(local.as_nanos().saturating_sub(self.local.as_nanos()));
-        let passed = narrow((passed * MILLION).div_ceil(self.rate()));
-        Instant::from_nanos(self.world.as_nanos().saturating_add(passed))
+        let elapsed = u128::from(local.as_nanos().saturating_sub(self.local.as_nanos()));
+        let elapsed = saturating_u64((elapsed * MILLION).div_ceil(self.rate()));
+        Instant::from_nanos(self.world.as_nanos().saturating_add(elapsed))
     }
 
-    /// What the node's wall clock shows, in milliseconds since 1970.
+    /// The node's wall-clock time, in milliseconds since 1970.
     pub fn wall(&self, now: Instant) -> u64 {
-        let passed_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
-        u64::try_from(self.wall_ms.saturating_add(passed_ms)).unwrap_or(0)
+        let elapsed_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+        u64::try_from(self.wall_ms.saturating_add(elapsed_ms)).unwrap_or(0)
     }
 
     /// How many nanoseconds pass on the node in a million nanoseconds of the world. The rate is
@@ -64,7 +66,7 @@ impl Clock {
     }
 }
 
-fn narrow(nanos: u128) -> u64 {
+fn saturating_u64(nanos: u128) -> u64 {
     u64::try_from(nanos).unwrap_or(u64::MAX)
 }
 
@@ -88,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_of_the_wall_clock_leaves_the_monotonic_one() {
+    fn a_wall_clock_jump_does_not_affect_the_monotonic_clock() {
         let mut clock = Clock::new(1_000);
         let now = Instant::from_millis(5);
         clock.jump(-600);

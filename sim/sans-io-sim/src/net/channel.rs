@@ -4,14 +4,14 @@
 use super::pipe::{Payload, Pipe, Segment};
 use crate::time::{Duration, Instant};
 
-/// The state of the network from one node to another.
+/// The combined effect of the active faults on the network from one node to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkFaults {
-    /// How much longer a frame takes.
+    /// The extra latency of each frame.
     pub extra: Duration,
-    /// Nothing arrives, and a router may forget the link.
+    /// Nothing arrives, and a router may drop the connection's state.
     pub blocked: bool,
-    /// Nothing arrives until this is over.
+    /// Frames are held back until the fault ends.
     pub clogged: bool,
     /// The bandwidth in bytes per millisecond, if it is lower than usual.
     pub bytes_per_ms: Option<u64>,
@@ -23,8 +23,8 @@ impl LinkFaults {
         self.blocked || self.clogged
     }
 
-    /// How long the network needs to send `bytes`, if its usual bandwidth is `bytes_per_ms`.
-    pub(super) fn take_time(self, bytes_per_ms: u64, bytes: usize) -> Duration {
+    /// The time to transmit `bytes`, if the bandwidth without faults is `bytes_per_ms`.
+    pub(super) fn transmission_time(self, bytes_per_ms: u64, bytes: usize) -> Duration {
         let rate = self.bytes_per_ms.map_or(bytes_per_ms, |less| less.min(bytes_per_ms));
         Duration::from_nanos((bytes as u64).saturating_mul(1_000_000) / rate.max(1))
     }
@@ -35,9 +35,10 @@ impl LinkFaults {
 pub(super) struct Channel<T> {
     pub(super) faults: LinkFaults,
     pub(super) pipe: Pipe<T>,
-    /// A router forgot the link. Nothing arrives over it any more, and nobody is told.
+    /// A router dropped the connection's state. All traffic is discarded, and neither end is
+    /// notified.
     pub(super) black_holed: bool,
-    /// When the network has sent everything that was handed to it.
+    /// The time at which all queued frames have been transmitted.
     pub(super) free_at: Instant,
 }
 
@@ -49,7 +50,7 @@ impl<T> Default for Channel<T> {
 }
 
 impl<T: Payload> Channel<T> {
-    /// What arrives now.
+    /// Takes the next segment that has arrived by `now`.
     pub(super) fn take(&mut self, now: Instant) -> Option<Segment<T>> {
         if self.is_held() { None } else { self.pipe.take(now) }
     }
@@ -59,13 +60,13 @@ impl<T: Payload> Channel<T> {
         self.black_holed || self.faults.is_closed()
     }
 
-    /// The state of the network changes. If the bandwidth rises, the frames in transit arrive
-    /// sooner. Returns the previous state.
+    /// Applies new faults. If the bandwidth rises, the frames in transit arrive sooner. Returns the
+    /// previous faults.
     pub(super) fn set_faults(&mut self, now: Instant, bytes_per_ms: u64, faults: LinkFaults) -> LinkFaults {
         let before = std::mem::replace(&mut self.faults, faults);
         let rate = |faults: LinkFaults| faults.bytes_per_ms.unwrap_or(u64::MAX);
         if rate(faults) > rate(before) {
-            let free_at = self.pipe.reschedule(now, |bytes| faults.take_time(bytes_per_ms, bytes));
+            let free_at = self.pipe.reschedule(now, |bytes| faults.transmission_time(bytes_per_ms, bytes));
             self.free_at = self.free_at.min(free_at);
         }
         before

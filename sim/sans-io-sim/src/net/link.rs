@@ -1,14 +1,15 @@
-//! The link between two nodes: frames in order each way, until it is lost and made anew.
+//! The link between two nodes. It delivers frames in order in each direction, until it breaks and
+//! is re-established.
 //!
 //! ```text
 //!            dial              join                 open
 //!   (none) ───────► attempt ───────────► accepted ───────► up at both ends
-//!     ▲  ▲              │ no way through      │                  │
+//!     ▲  ▲              │ unreachable         │                  │
 //!     │  └──── backoff ─┘                     ▼                  ▼
-//!     └──────────── broken: a process died, a reset, or silence for 3 s
+//!     └──────────── broken: a process died, a reset, or a timeout after 3 s
 //! ```
-//! A link has a number. Frames sent over one link never arrive over a later one. An end that had a
-//! link is first told that this link is down, and then told of the next one.
+//! Each connection of a link has a number. Frames sent over one connection never arrive over a
+//! later one. An end always receives `Down` for the old connection before `Up` for the next.
 
 use super::channel::{Channel, LinkFaults};
 use super::pair::{Pair, Side};
@@ -19,12 +20,12 @@ use crate::rng::{RngStream, Span};
 use crate::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 
-/// An end gives up the link after this much silence. Silence means that even the driver's probes
-/// get no answer.
+/// An end closes the link after this time without incoming traffic, including replies to the
+/// driver's keep-alive probes.
 pub const LINK_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long an attempt waits before the next one, at first and at most.
+/// The initial and the maximum backoff between connection attempts.
 const BACKOFF_MS: (u64, u64) = (20, 1_000);
-/// How long an attempt may take before another one is made.
+/// The time after which a pending connection attempt is retried.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The network between nodes. The values apply to each direction.
@@ -42,25 +43,25 @@ impl Default for LinkConfig {
     }
 }
 
-/// What is to happen to a link.
+/// A scheduled event of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LinkEvent {
-    /// Two nodes without a link try to make one.
+    /// A connection attempt starts.
     Dial(Pair),
-    /// An attempt to make a link has got through. The number identifies the attempt.
+    /// The connection attempt with this number reaches the peer.
     Join(Pair, u64),
-    /// Something may have arrived at one end.
+    /// A segment may have arrived at one end.
     Arrive(Pair, Side),
-    /// One end may have heard nothing for too long.
+    /// The link timeout of one end may have expired.
     Silence(Pair, Side),
 }
 
-/// What one of the two nodes knows of the link.
+/// The state of the link as one of the two nodes sees it.
 #[derive(Clone, Copy, Debug, Default)]
 struct End {
-    /// The number of the link that this end has.
+    /// The number of the connection that this end considers up.
     up: Option<u64>,
-    /// Since when this end can hear nothing.
+    /// The time since which no traffic can reach this end.
     silent_since: Option<Instant>,
 }
 
@@ -69,25 +70,26 @@ struct End {
 pub(super) struct Link<T> {
     pair: Pair,
     config: LinkConfig,
-    /// The number of the last link.
+    /// The number of the latest connection.
     number: u64,
-    /// The lives of the two processes that made the link. `None` once that process is gone.
+    /// The boot epochs of the two processes that made the connection. `None` once that process is
+    /// gone.
     epochs: [Option<BootEpoch>; 2],
     ends: [End; 2],
     /// The two directions, indexed by the side that they lead to.
     channels: [Channel<T>; 2],
-    /// The number of the last attempt to make a link.
+    /// The number of the latest connection attempt.
     attempt: u64,
     failures: u32,
     dial_at: Option<Instant>,
     rng: RngStream,
 }
 
-/// A message from the link to one of its ends.
+/// An event that a link delivers to one of its ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum PeerEvent<T> {
-    /// There is a link now.
+    /// The link is established.
     Up,
     /// A frame has arrived.
     Message(T),
@@ -96,7 +98,7 @@ pub enum PeerEvent<T> {
 }
 
 impl<T: Payload> Link<T> {
-    /// The network between two nodes, without a link so far.
+    /// A link that is not connected yet.
     pub(super) fn new(seed: u64, pair: Pair, config: LinkConfig) -> Self {
         let name = format!("wire {} {}", pair.node(Side::Low).0, pair.node(Side::High).0);
         Link {
@@ -128,7 +130,7 @@ impl<T: Payload> Link<T> {
         self.ends[side as usize].up.is_some()
     }
 
-    /// Schedules an attempt to make a link after `delay`, unless an earlier one is scheduled.
+    /// Schedules a connection attempt after `delay`, unless an earlier attempt is scheduled.
     pub(super) fn schedule_dial<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, delay: Duration) {
         let at = queue.now + delay;
         if self.dial_at.is_none_or(|planned| at < planned) {
@@ -137,27 +139,27 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// An attempt to make a link is due. It gets through after a while if both processes are awake
-    /// and the network lets it. If a process is down, no attempt is made. A process that starts
-    /// schedules a new attempt.
+    /// Starts the connection attempt that is due. It succeeds after the handshake delay if neither
+    /// process is paused and the network is not blocked. No attempt is made while a process is
+    /// down: its restart schedules a new attempt.
     pub(super) fn dial<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
-        both_run: bool,
-        awake: bool,
+        both_up: bool,
+        unpaused: bool,
     ) {
         if self.dial_at != Some(queue.now) {
             return;
         }
         self.dial_at = None;
-        if !both_run || Side::BOTH.iter().all(|side| self.has_link(*side)) {
+        if !both_up || Side::BOTH.iter().all(|side| self.has_link(*side)) {
             return;
         }
-        if !awake || !self.is_open() {
+        if !unpaused || !self.is_open() {
             let (first_ms, max_ms) = BACKOFF_MS;
-            let whole = first_ms.saturating_mul(1 << self.failures.min(16)).min(max_ms);
+            let backoff_ms = first_ms.saturating_mul(1 << self.failures.min(16)).min(max_ms);
             self.failures += 1;
-            let pause = self.rng.millis(Span { min: whole / 2, max: whole });
+            let pause = self.rng.millis(Span { min: backoff_ms / 2, max: backoff_ms });
             return self.schedule_dial(queue, pause);
         }
         self.attempt += 1;
@@ -167,8 +169,8 @@ impl<T: Payload> Link<T> {
         self.schedule_dial(queue, DIAL_TIMEOUT);
     }
 
-    /// An attempt got through, so there is a new link between processes with these lives. Returns
-    /// what the accepting end is to be told. The other end is told when the answer arrives.
+    /// Completes a connection attempt between the processes with these boot epochs. Returns the
+    /// events for the accepting end. The dialing end gets its event when the reply arrives.
     pub(super) fn join<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -186,14 +188,14 @@ impl<T: Payload> Link<T> {
             channel.black_holed = false;
             channel.free_at = queue.now;
         }
-        // The side without a link made the call.
-        let caller = if self.is_up(Side::Low) { Side::High } else { Side::Low };
-        self.put(queue, caller, Segment::Open);
-        Some((caller.other(), self.raise(caller.other())))
+        // The side without a link is the dialer.
+        let dialer = if self.is_up(Side::Low) { Side::High } else { Side::Low };
+        self.put(queue, dialer, Segment::Open);
+        Some((dialer.other(), self.mark_up(dialer.other())))
     }
 
-    /// Takes what has arrived at `side`. If the process there has another life than the link, it is
-    /// told nothing.
+    /// Delivers the segments that have arrived at `side`. A process whose boot epoch differs from
+    /// that of the connection receives no events.
     pub(super) fn arrive<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -203,13 +205,13 @@ impl<T: Payload> Link<T> {
         self.channels[side as usize].pipe.polled(queue.now);
         let mut events = Vec::new();
         while let Some(segment) = self.channels[side as usize].take(queue.now) {
-            let concerned = epoch.is_some() && self.epochs[side as usize] == epoch;
+            let same_epoch = epoch.is_some() && self.epochs[side as usize] == epoch;
             let up = self.has_link(side);
             match segment {
-                Segment::Open if concerned => events.extend(self.raise(side)),
-                Segment::Data(message) if concerned && up => events.push(PeerEvent::Message(message)),
+                Segment::Open if same_epoch => events.extend(self.mark_up(side)),
+                Segment::Data(message) if same_epoch && up => events.push(PeerEvent::Message(message)),
                 Segment::End | Segment::Broken => {
-                    events.extend(self.lower(side));
+                    events.extend(self.mark_down(side));
                     self.schedule_dial(queue, Duration::ZERO);
                 }
                 Segment::Open | Segment::Data(_) => {}
@@ -219,16 +221,15 @@ impl<T: Payload> Link<T> {
         events
     }
 
-    /// A process sends a frame. The frame is lost if the process has no link.
+    /// Sends a frame. The frame is dropped if the sender has no link.
     pub(super) fn send<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, from: Side, message: T) {
         if self.has_link(from) {
             self.put(queue, from.other(), Segment::Data(message));
         }
     }
 
-    /// The process of `side` is gone. With `silent`, the other end only notices the silence.
-    /// Otherwise it gets a reset, and some of the frames in transit may still arrive before the
-    /// reset.
+    /// Handles the end of the process of `side`. With `silent`, the peer detects it only by
+    /// timeout. Otherwise the peer gets a reset, which some of the frames in transit may precede.
     pub(super) fn process_down<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -244,8 +245,8 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// A new process of `side` is running. It does not know the link of an earlier life, so the
-    /// other end gets a reset.
+    /// Handles the start of a process on `side`. It does not know the connection of an earlier boot
+    /// epoch, so the peer gets a reset.
     pub(super) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, side: Side) {
         if self.is_up(side.other()) && !self.channels[side.other() as usize].pipe.is_shut() {
             self.cut(queue, side.other(), 0);
@@ -255,19 +256,20 @@ impl<T: Payload> Link<T> {
         self.schedule_dial(queue, delay);
     }
 
-    /// An end gives up the link. Frames that it sent and that have not arrived are lost.
-    pub(super) fn give_up<E: From<LinkEvent>>(
+    /// Closes the link at one end after a timeout. The frames that this end has in transit are
+    /// lost.
+    pub(super) fn time_out<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
         side: Side,
     ) -> Option<PeerEvent<T>> {
-        let events = self.lower(side)?;
+        let events = self.mark_down(side)?;
         self.cut(queue, side.other(), 0);
         self.schedule_dial(queue, Duration::ZERO);
         Some(events)
     }
 
-    /// The network resets the link.
+    /// Resets the connection in both directions.
     pub(super) fn reset<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>) {
         for side in Side::BOTH {
             self.channels[side as usize].black_holed = false;
@@ -275,13 +277,13 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// Whether the link is dead in one or both directions, and neither end was told.
+    /// Whether the link silently drops all traffic in one or both directions.
     pub(super) fn is_black_holed(&self) -> bool {
         self.channels.iter().any(|channel| channel.black_holed)
     }
 
-    /// The network between the two nodes changes. A router that starts to block the link may forget
-    /// it. A forgotten link stays dead after the block ends.
+    /// Applies new faults to one direction. When a block begins, a router may drop the connection's
+    /// state. Such a connection stays black-holed after the block ends.
     pub(super) fn set_faults<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -295,8 +297,8 @@ impl<T: Payload> Link<T> {
         self.poll(queue, to);
     }
 
-    /// Notes since when `side` hears nothing, and schedules a check for when the silence has lasted
-    /// too long. `mute` means that the process at the other end sends nothing.
+    /// Tracks the time since which no traffic can reach `side`, and schedules the link timeout. A
+    /// paused peer sends nothing.
     pub(super) fn update_silence<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -318,13 +320,12 @@ impl<T: Payload> Link<T> {
         }
     }
 
-    /// Whether `side` has heard nothing for too long.
-    pub(super) fn is_silent(&self, now: Instant, side: Side) -> bool {
+    /// Whether the link timeout of `side` has expired.
+    pub(super) fn is_timed_out(&self, now: Instant, side: Side) -> bool {
         self.ends[side as usize].silent_since.is_some_and(|since| now >= since + LINK_TIMEOUT)
     }
 
-    /// Whether `side` has the latest link. It may still have an earlier one, and not know of the
-    /// latest yet.
+    /// Whether `side` has the latest connection. It may instead still consider an earlier one up.
     fn has_link(&self, side: Side) -> bool {
         self.ends[side as usize].up == Some(self.number)
     }
@@ -333,15 +334,15 @@ impl<T: Payload> Link<T> {
         !self.channels.iter().any(|channel| channel.faults.is_closed())
     }
 
-    /// From now on, `side` has the latest link.
-    fn raise(&mut self, side: Side) -> Vec<PeerEvent<T>> {
-        let events = self.lower(side);
+    /// Marks the latest connection as up at `side`.
+    fn mark_up(&mut self, side: Side) -> Vec<PeerEvent<T>> {
+        let events = self.mark_down(side);
         self.ends[side as usize].up = Some(self.number);
         events.into_iter().chain([PeerEvent::Up]).collect()
     }
 
-    /// From now on, `side` has no link.
-    fn lower(&mut self, side: Side) -> Option<PeerEvent<T>> {
+    /// Marks the link as down at `side`.
+    fn mark_down(&mut self, side: Side) -> Option<PeerEvent<T>> {
         let end = std::mem::take(&mut self.ends[side as usize]);
         end.up.map(|_| PeerEvent::Down)
     }
@@ -358,14 +359,14 @@ impl<T: Payload> Link<T> {
         if channel.black_holed {
             return;
         }
-        let taken = channel.faults.take_time(self.config.bytes_per_ms, segment.size());
+        let taken = channel.faults.transmission_time(self.config.bytes_per_ms, segment.size());
         channel.free_at = channel.free_at.max(queue.now) + taken;
         let waits = channel.free_at.saturating_since(queue.now);
         channel.pipe.put(queue.now, waits + delay, segment);
         self.poll(queue, to);
     }
 
-    /// How long something takes that is sent now.
+    /// Draws the latency of a segment that is sent now.
     fn delay(&mut self, to: Side) -> Duration {
         self.rng.micros(self.config.latency_us) + self.channels[to as usize].faults.extra
     }

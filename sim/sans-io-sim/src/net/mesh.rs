@@ -8,23 +8,23 @@ use crate::event_queue::EventQueue;
 use crate::host::{BootEpoch, Node};
 use std::collections::BTreeMap;
 
-/// What the links need to know of a node.
+/// The state of a node's process, as far as it affects links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProcessState {
-    /// The life of its process, while that is up.
+    /// The boot epoch of the process, while it is up.
     pub(crate) epoch: Option<BootEpoch>,
     /// Whether the process is suspended.
     pub(crate) paused: bool,
 }
 
-/// What a node is to be told of its link to another one.
+/// The events of one link for the node at one end.
 #[derive(Debug)]
 pub(crate) struct Delivery<T> {
     /// The node.
     pub(crate) node: Node,
     /// The node at the other end.
     pub(crate) peer: Node,
-    /// What it is told, in order. After an `Up` or a `Down`, [`Mesh::listen`] must be called.
+    /// The events, in order. After an `Up` or a `Down`, [`Mesh::update_silence`] must be called.
     pub(crate) events: Vec<PeerEvent<T>>,
 }
 
@@ -42,7 +42,7 @@ impl<T: Payload> Mesh<T> {
         Mesh { links: pairs.map(|pair| (pair, Link::new(seed, pair, config))).collect() }
     }
 
-    /// A process of `node` is running, so links are made to it.
+    /// Starts connecting the new process of `node` to its peers.
     pub(crate) fn process_up<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, node: Node) {
         for (pair, link) in &mut self.links {
             if let Some(side) = pair.side(node) {
@@ -51,7 +51,8 @@ impl<T: Payload> Mesh<T> {
         }
     }
 
-    /// The process of `node` is gone. If `silent`, its machine has no power and tells nobody.
+    /// Handles the end of the process of `node`. If `silent`, its host has lost power and sends no
+    /// resets.
     pub(crate) fn process_down<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -65,10 +66,10 @@ impl<T: Payload> Mesh<T> {
         }
     }
 
-    /// One node sends a frame to another.
+    /// Sends a frame from one node to another.
     ///
     /// # Panics
-    /// If both are the same node, or one is not there.
+    /// If both are the same node, or either node does not exist.
     pub(crate) fn send<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -77,12 +78,12 @@ impl<T: Payload> Mesh<T> {
         frame: T,
     ) {
         let pair = Pair::of(from, to).expect("a node sends no frame to itself");
-        let side = pair.side(from).expect("it is one of the two");
+        let side = pair.side(from).expect("the pair contains the sender");
         self.links.get_mut(&pair).expect("all nodes have links to each other").send(queue, side, frame);
     }
 
-    /// Something happens to a link. `who` tells the state of a node. Returns what one of the two
-    /// nodes is to be told.
+    /// Handles an event of a link. `state_of` returns the state of a node's process. Returns the
+    /// events for one of the two nodes.
     pub(crate) fn handle<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -95,34 +96,34 @@ impl<T: Payload> Mesh<T> {
         | LinkEvent::Silence(pair, _)) = event;
         let link = self.links.get_mut(&pair)?;
         let [low, high] = Side::BOTH.map(|side| state_of(pair.node(side)));
-        let awake = !low.paused && !high.paused;
+        let unpaused = !low.paused && !high.paused;
         let (side, events) = match event {
             LinkEvent::Dial(_) => {
-                // Links to a process that is down are made when that starts.
-                link.dial(queue, low.epoch.is_some() && high.epoch.is_some(), awake);
+                // A process that is down is dialed again when it starts.
+                link.dial(queue, low.epoch.is_some() && high.epoch.is_some(), unpaused);
                 return None;
             }
-            // The attempt succeeds if both processes are still there. A suspended one answers none.
+            // The attempt succeeds if both processes are still up, and neither is paused.
             LinkEvent::Join(_, attempt) => {
                 let epochs = [low.epoch?, high.epoch?];
-                if !awake {
+                if !unpaused {
                     return None;
                 }
                 link.join(queue, attempt, epochs)?
             }
             LinkEvent::Arrive(_, side) => (side, link.arrive(queue, side, state_of(pair.node(side)).epoch)),
             LinkEvent::Silence(_, side) => {
-                // A suspended process does not notice it.
-                if state_of(pair.node(side)).paused || !link.is_silent(queue.now, side) {
+                // A paused process does not detect the timeout.
+                if state_of(pair.node(side)).paused || !link.is_timed_out(queue.now, side) {
                     return None;
                 }
-                (side, link.give_up(queue, side).into_iter().collect())
+                (side, link.time_out(queue, side).into_iter().collect())
             }
         };
         Some(Delivery { node: pair.node(side), peer: pair.node(side.other()), events })
     }
 
-    /// Updates what the ends of all links can hear.
+    /// Updates the timeout tracking at both ends of all links.
     pub(crate) fn update_silence<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -135,8 +136,8 @@ impl<T: Payload> Mesh<T> {
         }
     }
 
-    /// The network changes. `weather` tells its state from one node to another. Afterwards,
-    /// [`Mesh::listen`] must be called.
+    /// Applies new link faults. `faults` returns the faults from one node to another. Afterwards,
+    /// [`Mesh::update_silence`] must be called.
     pub(crate) fn set_faults<E: From<LinkEvent>>(
         &mut self,
         queue: &mut EventQueue<E>,
@@ -149,14 +150,14 @@ impl<T: Payload> Mesh<T> {
         }
     }
 
-    /// The link between two nodes is reset.
+    /// Resets the link between two nodes.
     pub(crate) fn reset<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>, a: Node, b: Node) {
         if let Some(link) = Pair::of(a, b).and_then(|pair| self.links.get_mut(&pair)) {
             link.reset(queue);
         }
     }
 
-    /// Resets the dead links whose ends were not told.
+    /// Resets the black-holed links.
     pub(crate) fn heal<E: From<LinkEvent>>(&mut self, queue: &mut EventQueue<E>) {
         for link in self.links.values_mut().filter(|link| link.is_black_holed()) {
             link.reset(queue);

@@ -3,9 +3,9 @@
 use crate::time::{Duration, Instant};
 use std::collections::VecDeque;
 
-/// What is sent, as far as the network cares.
+/// A message whose size the network needs to know.
 pub trait Payload {
-    /// How many bytes it takes.
+    /// The size in bytes.
     fn size(&self) -> usize;
 }
 
@@ -15,28 +15,28 @@ impl<T: AsRef<[u8]>> Payload for T {
     }
 }
 
-/// Something in transit.
+/// A unit of transmission: data or a control signal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Segment<T> {
     /// The connection is opened.
     Open,
-    /// What is sent.
+    /// Application data.
     Data(T),
-    /// The other end closed in order, after all its bytes.
+    /// The other end closed gracefully, after all its data.
     End,
     /// The connection broke.
     Broken,
 }
 
-/// One direction.
+/// One direction of a connection: a FIFO queue of segments with arrival times.
 #[derive(Debug)]
 pub struct Pipe<T> {
     segments: VecDeque<(Instant, Segment<T>)>,
-    /// Bytes in `pieces`.
+    /// The number of bytes in `segments`.
     bytes: usize,
-    /// When the next check of this pipe is scheduled.
+    /// The time of the scheduled poll of this pipe.
     schedule_poll: Option<Instant>,
-    /// Whether the pipe accepts nothing more.
+    /// Whether the pipe is closed for new segments.
     shut: bool,
 }
 
@@ -47,8 +47,8 @@ impl<T> Default for Pipe<T> {
 }
 
 impl<T: Payload> Pipe<T> {
-    /// Puts `piece` in. It arrives after `latency`, but not before earlier pieces. Nothing can
-    /// follow an end.
+    /// Enqueues `segment`. It arrives after `latency`, but not before earlier segments. Segments
+    /// after an `End` or `Broken` are dropped.
     pub fn put(&mut self, now: Instant, latency: Duration, segment: Segment<T>) {
         if self.shut {
             return;
@@ -59,12 +59,12 @@ impl<T: Payload> Pipe<T> {
         self.segments.push_back((last.max(now + latency), segment));
     }
 
-    /// When the last piece arrives that is in transit.
+    /// The arrival time of the last segment in transit.
     pub fn last_arrival(&self) -> Option<Instant> {
         self.segments.back().map(|(at, _)| *at)
     }
 
-    /// Breaks the pipe. Of the pieces in transit, the first `keep` still arrive.
+    /// Breaks the pipe. Of the segments in transit, the first `keep` still arrive.
     pub fn break_after(&mut self, now: Instant, latency: Duration, keep: usize) {
         self.segments.truncate(keep);
         self.bytes = self.segments.iter().map(|(_, segment)| segment.size()).sum();
@@ -73,7 +73,7 @@ impl<T: Payload> Pipe<T> {
         self.put(now, latency, Segment::Broken);
     }
 
-    /// Takes the next piece, if it has arrived by `now`.
+    /// Takes the next segment, if it has arrived by `now`.
     pub fn take(&mut self, now: Instant) -> Option<Segment<T>> {
         let _ = self.segments.front().filter(|(at, _)| *at <= now)?;
         let (_, segment) = self.segments.pop_front()?;
@@ -81,8 +81,8 @@ impl<T: Payload> Pipe<T> {
         Some(segment)
     }
 
-    /// Takes at most `max` bytes of the next piece, if it has arrived by `now`. `split` takes the
-    /// first bytes of one that has more.
+    /// Takes at most `max` bytes of the next segment, if it has arrived by `now`. `split` removes
+    /// and returns a prefix of a longer segment.
     pub fn take_part(
         &mut self,
         now: Instant,
@@ -101,19 +101,19 @@ impl<T: Payload> Pipe<T> {
         }
     }
 
-    /// The bandwidth has risen, so the pieces in transit arrive earlier. `taken` tells how long a
-    /// number of bytes takes. Returns when all pieces have been sent.
-    pub fn reschedule(&mut self, now: Instant, taken: impl Fn(usize) -> Duration) -> Instant {
+    /// Moves the arrival times forward after the bandwidth has risen. `transmission_time` returns
+    /// the time to send a number of bytes. Returns the time at which all segments have been sent.
+    pub fn reschedule(&mut self, now: Instant, transmission_time: impl Fn(usize) -> Duration) -> Instant {
         let mut free_at = now;
         for (at, segment) in self.segments.iter_mut().filter(|(at, _)| *at > now) {
-            free_at = free_at + taken(segment.size());
+            free_at = free_at + transmission_time(segment.size());
             *at = free_at.min(*at);
         }
         free_at
     }
 
-    /// When the next check of this pipe is due. Returns `None` if that check is scheduled already.
-    /// Otherwise it counts as scheduled from now on.
+    /// Returns the time of the next poll of this pipe, which then counts as scheduled. Returns
+    /// `None` if the pipe is empty or that poll is already scheduled.
     pub fn schedule_poll(&mut self, now: Instant) -> Option<Instant> {
         let (at, _) = self.segments.front()?;
         let at = (*at).max(now);
@@ -124,31 +124,31 @@ impl<T: Payload> Pipe<T> {
         Some(at)
     }
 
-    /// The scheduled check happens now.
+    /// Records that the scheduled poll has happened.
     pub fn polled(&mut self, now: Instant) {
         if self.schedule_poll.is_some_and(|planned| planned <= now) {
             self.schedule_poll = None;
         }
     }
 
-    /// Bytes that were put in and not taken.
+    /// The number of queued bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether its end was put in.
+    /// Whether an `End` or `Broken` was enqueued.
     pub fn is_shut(&self) -> bool {
         self.shut
     }
 
-    /// Pieces that were put in and not taken.
+    /// The number of queued segments.
     pub fn segments(&self) -> usize {
         self.segments.len()
     }
 }
 
 impl<T: Payload> Segment<T> {
-    /// The number of bytes in the piece.
+    /// The number of bytes in the segment.
     pub fn size(&self) -> usize {
         match self {
             Segment::Data(data) => data.size(),
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_on_a_narrow_road_arrives_sooner_when_that_is_wide_again() {
+    fn segments_in_transit_arrive_sooner_when_the_bandwidth_rises() {
         let mut pipe = Pipe::default();
         for (latency, text) in [(MS, "a"), (60 * MS, "bcd"), (90 * MS, "e")] {
             pipe.put(Instant::ZERO, latency, data(text));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_pipe_delivers_what_it_kept() {
+    fn a_broken_pipe_delivers_the_kept_segments() {
         let mut pipe = Pipe::default();
         for text in ["a", "b", "c"] {
             pipe.put(Instant::ZERO, MS, data(text));

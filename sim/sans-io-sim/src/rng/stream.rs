@@ -1,5 +1,5 @@
-//! Random numbers for the parts of the world. Each part has its own named stream, and counts its
-//! draws for the trace.
+//! Random streams for the components of a simulation. Each component has its own named stream, and
+//! counts its draws for the trace.
 
 use super::{Rng, mix};
 use crate::time::Duration;
@@ -8,9 +8,9 @@ use serde::{Deserialize, Serialize};
 /// A range to draw from, both ends included. The unit is in the name of the field that holds it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
-    /// The lowest.
+    /// The lower bound.
     pub min: u64,
-    /// The highest.
+    /// The upper bound.
     pub max: u64,
 }
 
@@ -21,7 +21,7 @@ impl Span {
     }
 }
 
-/// The random stream of one part.
+/// The random stream of one component.
 #[derive(Clone, Debug)]
 pub struct RngStream {
     rng: Rng,
@@ -39,18 +39,18 @@ impl RngStream {
         self.draws
     }
 
-    /// From now on, the draws are those of another seed.
+    /// Reseeds the stream from its current state and `seed`.
     pub fn reseed(&mut self, seed: u64) {
         self.rng = Rng::from_seed(self.next_u64() ^ mix(seed));
     }
 
-    /// The stream itself, for code that draws any number of times. This counts as one draw.
+    /// The underlying generator, for code that draws any number of times. This counts as one draw.
     pub fn stream(&mut self) -> &mut Rng {
         self.draws += 1;
         &mut self.rng
     }
 
-    /// A separate stream for a part, by name.
+    /// Derives an independent generator from `name`.
     pub fn fork(&self, name: &str) -> Rng {
         self.rng.fork(name)
     }
@@ -88,7 +88,7 @@ impl RngStream {
         Duration::from_millis(self.span(span))
     }
 
-    /// True in `percent` of 100 cases. 0 and 100 percent need no draw.
+    /// True with a probability of `percent` percent. 0 and 100 percent need no draw.
     pub fn percent(&mut self, percent: u8) -> bool {
         match percent {
             0 => false,
@@ -104,10 +104,10 @@ impl RngStream {
             return None;
         }
         let mut left = self.below(sum);
-        for (place, weight) in weights.iter().enumerate() {
+        for (index, weight) in weights.iter().enumerate() {
             match left.checked_sub(u64::from(*weight)) {
                 Some(rest) => left = rest,
-                None => return Some(place),
+                None => return Some(index),
             }
         }
         unreachable!("a draw below the sum of all weights falls on one of them")

@@ -10,23 +10,24 @@ use bytestring::ByteString;
 use mqtt_proto::{Pid, Protocol, QoS, QosPid, TopicFilter, TopicName, v5};
 use std::sync::Arc;
 
-const OURS: &str = "a client's own packets are well formed";
+const WELL_FORMED: &str = "a client's own packets are well formed";
 
 pub(super) fn encode(packet: &Packet, login: Login<'_>) -> Bytes {
     let packet: v5::Packet = match packet {
         Packet::Connect(connect) => connect_to(connect, login).into(),
         Packet::Publish(publish) => publish_to(publish).into(),
         Packet::PubAck(ack) => {
-            v5::Puback::new(pid(ack.id), v5::PubackReasonCode::from_u8(ack.reason).expect(OURS)).into()
+            v5::Puback::new(pid(ack.id), v5::PubackReasonCode::from_u8(ack.reason).expect(WELL_FORMED)).into()
         }
         Packet::PubRec(ack) => {
-            v5::Pubrec::new(pid(ack.id), v5::PubrecReasonCode::from_u8(ack.reason).expect(OURS)).into()
+            v5::Pubrec::new(pid(ack.id), v5::PubrecReasonCode::from_u8(ack.reason).expect(WELL_FORMED)).into()
         }
         Packet::PubRel(ack) => {
-            v5::Pubrel::new(pid(ack.id), v5::PubrelReasonCode::from_u8(ack.reason).expect(OURS)).into()
+            v5::Pubrel::new(pid(ack.id), v5::PubrelReasonCode::from_u8(ack.reason).expect(WELL_FORMED)).into()
         }
         Packet::PubComp(ack) => {
-            v5::Pubcomp::new(pid(ack.id), v5::PubcompReasonCode::from_u8(ack.reason).expect(OURS)).into()
+            v5::Pubcomp::new(pid(ack.id), v5::PubcompReasonCode::from_u8(ack.reason).expect(WELL_FORMED))
+                .into()
         }
         Packet::Subscribe(subscribe) => subscribe_to(subscribe).into(),
         Packet::Unsubscribe(unsubscribe) => {
@@ -35,14 +36,14 @@ pub(super) fn encode(packet: &Packet, login: Login<'_>) -> Bytes {
         }
         Packet::PingReq => v5::Packet::Pingreq,
         Packet::Disconnect(disconnect) => {
-            let reason = v5::DisconnectReasonCode::from_u8(disconnect.reason).expect(OURS);
+            let reason = v5::DisconnectReasonCode::from_u8(disconnect.reason).expect(WELL_FORMED);
             let mut out = v5::Disconnect::new(reason);
             out.properties.session_expiry_interval = disconnect.session_expiry_s;
             out.into()
         }
         other => panic!("a 5.0 client does not send {other:?}"),
     };
-    Bytes::copy_from_slice(packet.encode().expect(OURS).as_ref())
+    Bytes::copy_from_slice(packet.encode().expect(WELL_FORMED).as_ref())
 }
 
 pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
@@ -91,7 +92,7 @@ pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
 
 /// Decodes a PUBLISH without its subscription identifiers, and then puts them back.
 fn several_subscription_ids(frame: &Bytes) -> Result<Packet, String> {
-    let (frame, ids) = subscription_ids::take_out(frame).ok_or("a PUBLISH whose properties do not add up")?;
+    let (frame, ids) = subscription_ids::extract(frame).ok_or("a PUBLISH whose properties do not add up")?;
     match v5::Packet::decode(&frame) {
         Ok(Some(v5::Packet::Publish(publish))) => {
             Ok(Packet::Publish(Publish { subscription_ids: ids, ..publish_from(publish) }))
@@ -210,7 +211,7 @@ fn publish_from(publish: v5::Publish) -> Publish {
 
 fn subscribe_to(subscribe: &Subscribe) -> v5::Subscribe {
     let filters = subscribe.filters.iter().map(|one| {
-        let retain_handling = v5::RetainHandling::from_u8(one.retain_handling).expect(OURS);
+        let retain_handling = v5::RetainHandling::from_u8(one.retain_handling).expect(WELL_FORMED);
         let options = v5::SubscriptionOptions {
             max_qos: qos_to(one.qos),
             no_local: one.no_local,
@@ -221,7 +222,7 @@ fn subscribe_to(subscribe: &Subscribe) -> v5::Subscribe {
     });
     let mut out = v5::Subscribe::new(pid(subscribe.id), filters.collect());
     out.properties.subscription_id =
-        subscribe.subscription_id.map(|id| v5::VarByteInt::try_from(id).expect(OURS));
+        subscribe.subscription_id.map(|id| v5::VarByteInt::try_from(id).expect(WELL_FORMED));
     out
 }
 
@@ -241,15 +242,15 @@ fn subscribe_from(subscribe: &v5::Subscribe) -> Subscribe {
 }
 
 fn pid(id: u16) -> Pid {
-    Pid::try_from(id).expect(OURS)
+    Pid::try_from(id).expect(WELL_FORMED)
 }
 
 fn topic_to(topic: &str) -> TopicName {
-    TopicName::try_from(topic).expect(OURS)
+    TopicName::try_from(topic).expect(WELL_FORMED)
 }
 
 fn filter_to(filter: &str) -> TopicFilter {
-    TopicFilter::try_from(filter).expect(OURS)
+    TopicFilter::try_from(filter).expect(WELL_FORMED)
 }
 
 const fn qos_to(qos: Qos) -> QoS {

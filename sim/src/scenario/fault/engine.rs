@@ -23,57 +23,60 @@ impl FaultKind {
         }
     }
 
-    /// The part of the fault that the engine carries out. `place` gives a node's index in the topology.
-    /// A fault of a leader must be resolved first, and is a custom fault until then.
-    pub(crate) fn to_engine(&self, place: impl Fn(NodeId) -> Node) -> Fault {
+    /// The part of the fault that the engine injects. `engine_node` maps a node id to its index in
+    /// the topology. A fault that targets a leader must be resolved first, and is a custom fault
+    /// until then.
+    pub(crate) fn to_engine(&self, engine_node: impl Fn(NodeId) -> Node) -> Fault {
         let of_client = |client: ClientNo, fault| Fault::Client { client: client.index(), fault };
         let upgrade = |node, level: FeatureLevel, graceful| Fault::Upgrade {
-            node: place(node),
+            node: engine_node(node),
             from: level.number().into(),
             graceful,
         };
-        let all = |nodes: &[NodeId]| nodes.iter().map(|node| place(*node)).collect::<Vec<Node>>();
+        let all = |nodes: &[NodeId]| nodes.iter().map(|node| engine_node(*node)).collect::<Vec<Node>>();
         match *self {
-            FaultKind::Kill { node } => Fault::Kill(place(node)),
-            FaultKind::PowerLoss { node } => Fault::PowerLoss(place(node)),
-            FaultKind::Pause { node } => Fault::Pause(place(node)),
+            FaultKind::Kill { node } => Fault::Kill(engine_node(node)),
+            FaultKind::PowerLoss { node } => Fault::PowerLoss(engine_node(node)),
+            FaultKind::Pause { node } => Fault::Pause(engine_node(node)),
             FaultKind::CrashAtDiskOp { node, ops, power } => {
-                Fault::CrashAtDiskOp { node: place(node), ops, power }
+                Fault::CrashAtDiskOp { node: engine_node(node), ops, power }
             }
             FaultKind::CrashInRecovery { node, ops, times } => {
-                Fault::CrashInRecovery { node: place(node), ops, times }
+                Fault::CrashInRecovery { node: engine_node(node), ops, times }
             }
-            FaultKind::SlowSync { node, extra_ms } => Fault::SlowSync { node: place(node), extra_ms },
-            FaultKind::FailSync { node } => Fault::FailSync(place(node)),
-            FaultKind::FailWrite { node } => Fault::FailWrite(place(node)),
-            FaultKind::DiskFull { node } => Fault::DiskFull(place(node)),
-            FaultKind::BitRot { node, bits } => Fault::BitRot { node: place(node), bits },
-            FaultKind::Wipe { node } => Fault::Wipe(place(node)),
-            FaultKind::WallJump { node, by_ms } => Fault::WallJump { node: place(node), by_ms },
-            FaultKind::ClockRate { node, ppm } => Fault::ClockRate { node: place(node), ppm },
+            FaultKind::SlowSync { node, extra_ms } => Fault::SlowSync { node: engine_node(node), extra_ms },
+            FaultKind::FailSync { node } => Fault::FailSync(engine_node(node)),
+            FaultKind::FailWrite { node } => Fault::FailWrite(engine_node(node)),
+            FaultKind::DiskFull { node } => Fault::DiskFull(engine_node(node)),
+            FaultKind::BitRot { node, bits } => Fault::BitRot { node: engine_node(node), bits },
+            FaultKind::Wipe { node } => Fault::Wipe(engine_node(node)),
+            FaultKind::WallJump { node, by_ms } => Fault::WallJump { node: engine_node(node), by_ms },
+            FaultKind::ClockRate { node, ppm } => Fault::ClockRate { node: engine_node(node), ppm },
             FaultKind::PeerLatency { from, to, extra_ms } => {
-                Fault::Latency { from: place(from), to: place(to), extra_ms }
+                Fault::Latency { from: engine_node(from), to: engine_node(to), extra_ms }
             }
             FaultKind::PeerBandwidth { from, to, bytes_per_ms } => {
-                Fault::Bandwidth { from: place(from), to: place(to), bytes_per_ms }
+                Fault::Bandwidth { from: engine_node(from), to: engine_node(to), bytes_per_ms }
             }
-            FaultKind::PeerReset { a, b } => Fault::Reset(place(a), place(b)),
-            FaultKind::PeerBlock { from, to } => Fault::Block(place(from), place(to)),
+            FaultKind::PeerReset { a, b } => Fault::Reset(engine_node(a), engine_node(b)),
+            FaultKind::PeerBlock { from, to } => Fault::Block(engine_node(from), engine_node(to)),
             FaultKind::Partition { ref groups } => {
                 Fault::Partition(groups.iter().map(|group| all(group)).collect())
             }
-            FaultKind::Isolate { node } => Fault::Isolate(place(node)),
+            FaultKind::Isolate { node } => Fault::Isolate(engine_node(node)),
             FaultKind::Bridge { bridge, ref half } => {
-                Fault::Bridge { bridge: place(bridge), half: all(half) }
+                Fault::Bridge { bridge: engine_node(bridge), half: all(half) }
             }
             FaultKind::MajoritiesRing { ref order } => Fault::Ring(all(order)),
-            FaultKind::Flap { a, b, period_ms } => Fault::Flap { a: place(a), b: place(b), period_ms },
-            FaultKind::Clog { node } => Fault::Clog(place(node)),
-            FaultKind::PacketLoss { from, to, percent } => {
-                Fault::PacketLoss { from: place(from), to: place(to), percent }
+            FaultKind::Flap { a, b, period_ms } => {
+                Fault::Flap { a: engine_node(a), b: engine_node(b), period_ms }
             }
-            FaultKind::SmallDisk { node, bytes } => Fault::SmallDisk { node: place(node), bytes },
-            FaultKind::Stop { node } => Fault::Stop(place(node)),
+            FaultKind::Clog { node } => Fault::Clog(engine_node(node)),
+            FaultKind::PacketLoss { from, to, percent } => {
+                Fault::PacketLoss { from: engine_node(from), to: engine_node(to), percent }
+            }
+            FaultKind::SmallDisk { node, bytes } => Fault::SmallDisk { node: engine_node(node), bytes },
+            FaultKind::Stop { node } => Fault::Stop(engine_node(node)),
             FaultKind::Upgrade { node, orderly } => upgrade(node, FeatureLevel::FIRST, orderly),
             FaultKind::UpgradeFrom { node, level, orderly } => upgrade(node, level, orderly),
             FaultKind::Latency { client, extra_ms } => of_client(client, ClientFault::Latency { extra_ms }),

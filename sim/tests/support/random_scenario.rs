@@ -1,4 +1,4 @@
-//! A generator of scenarios in which everything happens at once.
+//! Generates single-node scenarios with random clients and random faults.
 
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
@@ -11,12 +11,12 @@ use sim::scenario::{
 const NODE: NodeId = NodeId(1);
 
 /// A few generated clients under a few faults, all drawn from `seed`.
-pub(crate) fn storm(seed: u64) -> Scenario {
+pub(crate) fn random_scenario(seed: u64) -> Scenario {
     let mut rng = Rng::from_seed(seed).fork("storm");
     let mut scenario = Scenario::single_node("storm", seed);
     let clients = rng.between(3, 6);
     for number in 0..clients {
-        // Now and then two clients share one identifier.
+        // Occasionally two clients share one identifier.
         let shared = number > 0 && rng.chance(1, 8);
         let name = format!("client-{}", if shared { number - 1 } else { number });
         let version = *rng.pick(&[Version::V311, Version::V5]);

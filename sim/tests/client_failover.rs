@@ -1,5 +1,5 @@
-//! Which nodes clients connect to when there are several. The nodes know nothing of each other
-//! here.
+//! Client failover: the node that a client connects to when it has several. The nodes here are
+//! standalone.
 
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
@@ -21,13 +21,13 @@ fn scenario(seed: u64, roams: Roams) -> (Scenario, ClientNo) {
 /// The nodes a client connected to, in order.
 fn visited(outcome: &Outcome, client: ClientNo) -> Vec<u32> {
     let opened = outcome.history.records.iter().filter_map(|record| match record.what {
-        What::Opened { client: who, node, .. } if who == client => Some(node.0),
+        What::Opened { client: actual, node, .. } if actual == client => Some(node.0),
         _ => None,
     });
     opened.collect()
 }
 
-fn perform(scenario: &Scenario) -> Outcome {
+fn simulate(scenario: &Scenario) -> Outcome {
     let outcome = run(scenario, &Production, RunOptions::default());
     assert_eq!(outcome.crash, None, "seed {}", scenario.seed);
     outcome
@@ -38,7 +38,7 @@ fn at(ms: u64) -> When {
 }
 
 /// The client disconnects and reconnects, three times.
-fn come_and_go(scenario: &mut Scenario, client: ClientNo) {
+fn reconnect_three_times(scenario: &mut Scenario, client: ClientNo) {
     for round in 0..3 {
         scenario.step(at(500 + 400 * round), client, Action::Disconnect(Disconnect::default()));
         let back = Action::Connect { clean_start: None, node: None };
@@ -47,34 +47,34 @@ fn come_and_go(scenario: &mut Scenario, client: ClientNo) {
 }
 
 #[test]
-fn a_client_that_stays_goes_on_only_when_it_is_turned_away() {
+fn a_sticky_client_fails_over_only_when_it_is_rejected() {
     let (mut healthy, client) = scenario(1, Roams::Stay);
-    come_and_go(&mut healthy, client);
-    assert_eq!(visited(&perform(&healthy), client), [1, 1, 1, 1]);
+    reconnect_three_times(&mut healthy, client);
+    assert_eq!(visited(&simulate(&healthy), client), [1, 1, 1, 1]);
     let (mut refused, client) = scenario(1, Roams::Stay);
     refused.fault(1_000, 3_000, FaultKind::Kill { node: NodeId(1) });
     refused.fault(1_000, 3_000, FaultKind::Kill { node: NodeId(2) });
-    assert_eq!(visited(&perform(&refused), client), [1, 1, 2, 3], "it is refused twice, and served then");
+    assert_eq!(visited(&simulate(&refused), client), [1, 1, 2, 3], "two nodes refuse, and the third accepts");
     let (mut stopped, client) = scenario(1, Roams::Stay);
     stopped.fault(1_000, 3_000, FaultKind::Stop { node: NodeId(1) });
-    assert_eq!(visited(&perform(&stopped), client), [1, 2], "0x8B sends it on");
-    let (mut dark, client) = scenario(1, Roams::Stay);
-    dark.fault(100, 3_000, FaultKind::PowerLoss { node: NodeId(1) });
-    dark.step(at(500), client, Action::Drop);
-    dark.step(at(600), client, Action::Connect { clean_start: None, node: None });
-    assert_eq!(visited(&perform(&dark), client), [1, 1, 2], "no answer sends it on");
+    assert_eq!(visited(&simulate(&stopped), client), [1, 2], "reason 0x8B causes a failover");
+    let (mut powered_off, client) = scenario(1, Roams::Stay);
+    powered_off.fault(100, 3_000, FaultKind::PowerLoss { node: NodeId(1) });
+    powered_off.step(at(500), client, Action::Drop);
+    powered_off.step(at(600), client, Action::Connect { clean_start: None, node: None });
+    assert_eq!(visited(&simulate(&powered_off), client), [1, 1, 2], "a timeout causes a failover");
 }
 
 #[test]
-fn a_client_that_roams_takes_the_next_node_or_any() {
+fn a_roaming_client_takes_the_next_or_a_random_node() {
     let (mut next, client) = scenario(1, Roams::Next);
-    come_and_go(&mut next, client);
-    assert_eq!(visited(&perform(&next), client), [1, 2, 3, 1]);
+    reconnect_three_times(&mut next, client);
+    assert_eq!(visited(&simulate(&next), client), [1, 2, 3, 1]);
     let mut seen = std::collections::BTreeSet::new();
     for seed in 0..20 {
         let (mut random, client) = scenario(seed, Roams::Random);
-        come_and_go(&mut random, client);
-        seen.extend(visited(&perform(&random), client));
+        reconnect_three_times(&mut random, client);
+        seen.extend(visited(&simulate(&random), client));
     }
     assert_eq!(seen.into_iter().collect::<Vec<_>>(), [1, 2, 3]);
 }
@@ -83,6 +83,6 @@ fn a_client_that_roams_takes_the_next_node_or_any() {
 fn a_step_may_name_the_node() {
     let (mut named, client) = scenario(1, Roams::Stay);
     named.step(at(500), client, Action::Connect { clean_start: None, node: Some(NodeId(3)) });
-    come_and_go(&mut named, client);
-    assert_eq!(visited(&perform(&named), client), [1, 3, 3, 3, 3], "and where it was told to go it stays");
+    reconnect_three_times(&mut named, client);
+    assert_eq!(visited(&simulate(&named), client), [1, 3, 3, 3, 3], "the client stays on the named node");
 }

@@ -1,24 +1,24 @@
-//! How a node handles a disk that tears, rots, fills up and fails. The node must notice, and say
-//! so.
+//! How a node handles torn writes, bit rot, a full disk and I/O errors. The node must detect and
+//! report each of them.
 
-use crate::support::storm as generator;
+use crate::support::random_scenario::random_scenario;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use generator::storm;
 use sim::history::{History, NodeDown, Packet, What};
 use sim::scenario::{FaultKind, Scenario};
 use sim::{Outcome, Production, RunOptions, run};
 
 const NODE: NodeId = NodeId(1);
 
-/// Runs a storm's clients under one disk fault.
-fn under(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> (Scenario, Outcome) {
-    under_all(seed, vec![(from_ms, until_ms, kind)])
+/// Runs the clients of a random scenario under one disk fault.
+fn run_with_fault(seed: u64, from_ms: u64, until_ms: u64, kind: FaultKind) -> (Scenario, Outcome) {
+    run_with_faults(seed, vec![(from_ms, until_ms, kind)])
 }
 
-/// Runs a storm's clients under disk faults. Each fault has a start, an end and a kind.
-fn under_all(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> (Scenario, Outcome) {
-    let mut scenario = storm(seed);
+/// Runs the clients of a random scenario under disk faults. Each fault has a start, an end and a
+/// kind.
+fn run_with_faults(seed: u64, faults: Vec<(u64, u64, FaultKind)>) -> (Scenario, Outcome) {
+    let mut scenario = random_scenario(seed);
     scenario.faults.clear();
     for (from_ms, until_ms, kind) in faults {
         scenario.fault(from_ms, until_ms, kind);
@@ -32,58 +32,59 @@ fn count(history: &History, wanted: impl Fn(&What) -> bool) -> usize {
     history.records.iter().filter(|record| wanted(&record.what)).count()
 }
 
-fn rests(history: &History) -> bool {
+fn ends_quiescent(history: &History) -> bool {
     matches!(history.records.last().map(|record| &record.what), Some(What::End { restless }) if restless.is_empty())
 }
 
 #[test]
-fn power_losses_leave_torn_tails_and_the_node_goes_on() {
+fn a_node_recovers_from_torn_tails_after_power_losses() {
     let mut torn = 0;
     for seed in 0..40 {
         // A record can be torn only while it is being written. On a slow disk, that is true for
         // many records at any moment.
         let slow = (1_500, 2_000, FaultKind::SlowSync { node: NODE, extra_ms: 50 });
-        let (_, outcome) = under_all(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
+        let (_, outcome) =
+            run_with_faults(seed, vec![slow, (2_000, 2_300, FaultKind::PowerLoss { node: NODE })]);
         torn += count(&outcome.history, |what| matches!(what, What::LogRead { torn_tail: true, .. }));
-        assert!(rests(&outcome.history), "seed {seed}");
+        assert!(ends_quiescent(&outcome.history), "seed {seed}");
     }
-    assert!(torn > 0, "forty power losses under load tear something");
+    assert!(torn > 0, "forty power losses under load must tear at least one record");
 }
 
 #[test]
-fn a_rotten_disk_is_refused_or_does_no_harm() {
-    let (mut refused, mut read_on) = (0, 0);
+fn bit_rot_is_detected_or_harmless() {
+    let (mut refused, mut recovered) = (0, 0);
     for seed in 0..40 {
-        let (_, outcome) = under(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
+        let (_, outcome) = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
         match count(&outcome.history, |what| matches!(what, What::NodeRefused { .. })) {
             0 => {
-                read_on += 1;
-                assert!(rests(&outcome.history), "seed {seed}");
+                recovered += 1;
+                assert!(ends_quiescent(&outcome.history), "seed {seed}");
             }
             _ => refused += 1,
         }
     }
-    assert!(refused > 0 && read_on > 0, "refused {refused}, read on {read_on}");
+    assert!(refused > 0 && recovered > 0, "refused {refused}, recovered {recovered}");
 }
 
 #[test]
-fn a_failed_sync_or_write_takes_the_node_down_once_and_it_comes_back() {
+fn a_failed_sync_or_write_restarts_the_node_once() {
     for seed in 0..20 {
         for kind in [FaultKind::FailSync { node: NODE }, FaultKind::FailWrite { node: NODE }] {
             let name = kind.name();
-            let (_, outcome) = under(seed, 1_000, 4_000, kind);
+            let (_, outcome) = run_with_fault(seed, 1_000, 4_000, kind);
             let failed = |what: &What| matches!(what, What::NodeDown { why: NodeDown::DiskFailed(_), .. });
             assert_eq!(count(&outcome.history, failed), 1, "seed {seed}: {name}");
-            assert!(rests(&outcome.history), "seed {seed}: {name}");
+            assert!(ends_quiescent(&outcome.history), "seed {seed}: {name}");
         }
     }
 }
 
 #[test]
-fn a_full_disk_takes_nobody_down_and_is_told_once() {
+fn a_full_disk_is_reported_once_and_does_not_stop_the_node() {
     let (mut refused, mut acknowledged_later) = (0, 0);
     for seed in 0..40 {
-        let (_, outcome) = under(seed, 1_000, 4_000, FaultKind::DiskFull { node: NODE });
+        let (_, outcome) = run_with_fault(seed, 1_000, 4_000, FaultKind::DiskFull { node: NODE });
         let event = |wanted: Event| {
             count(&outcome.history, |what| matches!(what, What::Broker { event, .. } if *event == wanted))
         };
@@ -91,7 +92,7 @@ fn a_full_disk_takes_nobody_down_and_is_told_once() {
         let episodes = event(Event::NoRoom);
         assert_eq!(event(Event::RoomAgain), episodes, "seed {seed}");
         assert!(episodes <= 1, "seed {seed}: {episodes}");
-        assert!(rests(&outcome.history), "seed {seed}");
+        assert!(ends_quiescent(&outcome.history), "seed {seed}");
         refused += episodes;
         let is_again = |what: &What| matches!(what, What::Broker { event: Event::RoomAgain, .. });
         let again = outcome.history.records.iter().position(|record| is_again(&record.what));
@@ -99,18 +100,18 @@ fn a_full_disk_takes_nobody_down_and_is_told_once() {
         let accepted = |what: &What| matches!(what, What::Received { packet: Packet::PubAck(ack), .. } if ack.reason < 0x80);
         acknowledged_later += usize::from(rest.iter().any(|record| accepted(&record.what)));
     }
-    assert!(refused > 20, "{refused} of 40 had no room");
-    assert!(acknowledged_later > refused * 3 / 4, "{acknowledged_later} of {refused} went on");
+    assert!(refused > 20, "{refused} of 40 runs ran out of space");
+    assert!(acknowledged_later > refused * 3 / 4, "{acknowledged_later} of {refused} runs resumed");
 }
 
 #[test]
-fn a_crash_waits_in_every_early_disk_call_of_a_recovery() {
+fn a_node_survives_a_crash_in_each_early_disk_call_of_recovery() {
     for ops in 1..=12 {
         let kind = FaultKind::CrashInRecovery { node: NODE, ops, times: 2 };
-        let (_, outcome) = under(u64::from(ops), 2_000, 4_000, kind);
+        let (_, outcome) = run_with_fault(u64::from(ops), 2_000, 4_000, kind);
         let downs =
             count(&outcome.history, |what| matches!(what, What::NodeDown { why: NodeDown::PowerLost, .. }));
         assert!((1..=3).contains(&downs), "{ops}: {downs}");
-        assert!(rests(&outcome.history), "{ops}");
+        assert!(ends_quiescent(&outcome.history), "{ops}");
     }
 }

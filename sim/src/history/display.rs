@@ -1,5 +1,5 @@
-//! Describes a record in one line, for human readers. The alternate form, `{:#}`, has payloads in
-//! full length.
+//! Formats a record as one line for human readers. The alternate form, `{:#}`, does not truncate
+//! payloads.
 
 use super::{Ack, Packet, Publish, Record, Subscription, What};
 use broker_core::codec::ReasonCode;
@@ -15,13 +15,13 @@ impl fmt::Display for Record {
     }
 }
 
-/// How many bytes of a payload are shown. The name of the message is among them.
+/// The number of payload bytes shown. They include the message's tag.
 const PAYLOAD_SHOWN: usize = 16;
 
-/// The first bytes of a payload, and how many there are in all.
-struct Beginning<'a>(&'a Bytes);
+/// Formats a prefix of a payload, and the total length.
+struct PayloadPrefix<'a>(&'a Bytes);
 
-impl fmt::Debug for Beginning<'_> {
+impl fmt::Debug for PayloadPrefix<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.len() {
             0..=PAYLOAD_SHOWN => write!(f, "{:?}", self.0),
@@ -77,7 +77,7 @@ impl fmt::Display for What {
                 if !f.alternate() =>
             {
                 write!(f, "node {node} says Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
-                write!(f, "payload: {:?}, reason: {reason:?} }}", Beginning(payload))
+                write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
             What::Broker { node, event } => write!(f, "node {node} says {event:?}"),
             What::Cluster { node, level, members } => {
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_payload_is_shortened_and_can_be_seen_whole() {
+    fn a_long_payload_is_truncated_except_in_the_alternate_form() {
         let record = dropped(&[&b"p0.1|"[..], &[b'x'; 95]].concat());
         assert_eq!(
             record.to_string(),
@@ -214,7 +214,7 @@ mod tests {
              payload: b\"p0.1|xxxxxxxxxxx\"... of 100 bytes, reason: QueueFull }"
         );
         assert!(format!("{record:#}").contains(&"x".repeat(95)));
-        // What is short is the same in both forms.
+        // A short payload is the same in both forms.
         let record = dropped(b"p0.1");
         assert_eq!(record.to_string(), format!("{record:#}"));
     }

@@ -1,21 +1,21 @@
-//! The names of a folder: what a program sees, and what survives a power loss.
+//! A simulated directory: the visible entries, and the entries that survive a power loss.
 
 use super::loss::DataLoss;
 use crate::rng::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A file's number. It does not depend on the file's name.
+/// A file's inode number. It does not depend on the file's name.
 pub(super) type FileId = u64;
 
-/// The names now, and the changes since the folder was synced.
+/// The current directory entries, and the changes since the last directory sync.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Names {
-    now: BTreeMap<String, FileId>,
+pub(super) struct Directory {
+    current: BTreeMap<String, FileId>,
     synced: BTreeMap<String, FileId>,
-    /// The entry of `now` that was asked for last: a log writes to one file for a long time.
-    used: Option<(String, FileId)>,
+    /// Caches the latest lookup in `current`, because a log writes to one file for a long time.
+    last_lookup: Option<(String, FileId)>,
     pending: Vec<Change>,
-    /// Files that have lost a name since the last sync of the folder.
+    /// Files that were unlinked since the last directory sync.
     displaced: Vec<FileId>,
 }
 
@@ -26,16 +26,16 @@ enum Change {
     Remove(String),
 }
 
-impl Names {
+impl Directory {
     pub(super) fn list(&self) -> impl Iterator<Item = (&String, FileId)> {
-        self.now.iter().map(|(name, id)| (name, *id))
+        self.current.iter().map(|(name, id)| (name, *id))
     }
 
     pub(super) fn get(&mut self, name: &str) -> Option<FileId> {
-        if self.used.as_ref().is_none_or(|(used, _)| used != name) {
-            self.used = self.now.get(name).map(|id| (name.to_owned(), *id));
+        if self.last_lookup.as_ref().is_none_or(|(used, _)| used != name) {
+            self.last_lookup = self.current.get(name).map(|id| (name.to_owned(), *id));
         }
-        self.used.as_ref().map(|(_, id)| *id)
+        self.last_lookup.as_ref().map(|(_, id)| *id)
     }
 
     pub(super) fn create(&mut self, name: &str, id: FileId) {
@@ -50,15 +50,14 @@ impl Names {
         self.change(Change::Remove(name.into()));
     }
 
-    /// From now on, the names that the program sees survive. Returns the files that no name leads
-    /// to any more.
+    /// Makes the visible entries durable. Returns the files that no entry refers to any more.
     pub(super) fn sync(&mut self) -> Vec<FileId> {
         for change in self.pending.drain(..) {
             change.apply(&mut self.synced);
         }
-        let mut nameless = std::mem::take(&mut self.displaced);
-        nameless.retain(|id| !self.mentions(*id));
-        nameless
+        let mut unlinked = std::mem::take(&mut self.displaced);
+        unlinked.retain(|id| !self.references(*id));
+        unlinked
     }
 
     /// Each change since the last sync survives or is undone. Changes of different names are
@@ -81,15 +80,15 @@ impl Names {
                 change.apply(&mut self.synced);
             }
         }
-        self.now.clone_from(&self.synced);
-        self.used = None;
+        self.current.clone_from(&self.synced);
+        self.last_lookup = None;
         self.displaced.clear();
         losses
     }
 
-    /// Whether a name leads to file `id`, or may lead to it after a power loss.
-    pub(super) fn mentions(&self, id: FileId) -> bool {
-        self.now.values().chain(self.synced.values()).any(|known| *known == id)
+    /// Whether an entry refers to file `id`, or may refer to it after a power loss.
+    pub(super) fn references(&self, id: FileId) -> bool {
+        self.current.values().chain(self.synced.values()).any(|known| *known == id)
     }
 
     /// Whether no change waits for a sync.
@@ -98,8 +97,8 @@ impl Names {
     }
 
     fn change(&mut self, change: Change) {
-        self.displaced.extend(change.apply(&mut self.now));
-        self.used = None;
+        self.displaced.extend(change.apply(&mut self.current));
+        self.last_lookup = None;
         self.pending.push(change);
     }
 }

@@ -1,4 +1,4 @@
-//! What nodes count about themselves, and publish under `$SYS/brokers/NODE/`.
+//! The counters that nodes publish under `$SYS/brokers/NODE/`.
 
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -16,8 +16,8 @@ fn at(ms: u64) -> When {
     When::At(Instant::from_millis(ms))
 }
 
-/// A client is away while more messages are published to it than its queue holds. Another client
-/// watches what the nodes count.
+/// A subscriber is offline while its queue overflows. Another client subscribes to the nodes'
+/// counters of dropped messages.
 fn overflows(mut scenario: Scenario) -> (Scenario, ClientNo) {
     for node in &mut scenario.topology.nodes {
         node.limits.queue_messages_max = KEPT;
@@ -43,24 +43,24 @@ fn overflows(mut scenario: Scenario) -> (Scenario, ClientNo) {
 
 /// The last counts that each node published.
 fn counted(outcome: &Outcome, watcher: ClientNo) -> BTreeMap<String, u32> {
-    let told = outcome.history.records.iter().filter_map(|record| match &record.what {
+    let counters = outcome.history.records.iter().filter_map(|record| match &record.what {
         What::Received { client, packet: Packet::Publish(publish), .. } if *client == watcher => {
             let count = std::str::from_utf8(&publish.payload).expect("a number");
             Some((publish.topic.to_string(), count.parse().expect("a number")))
         }
         _ => None,
     });
-    told.collect()
+    counters.collect()
 }
 
-/// How often a dropped message was recorded.
+/// The number of `Dropped` events in the history.
 fn recorded(outcome: &Outcome) -> usize {
     let is_drop = |what: &What| matches!(what, What::Broker { event: Event::Dropped { .. }, .. });
     outcome.history.records.iter().filter(|record| is_drop(&record.what)).count()
 }
 
 #[test]
-fn a_dropped_message_is_on_record_at_each_replica_and_counted_once() {
+fn a_dropped_message_is_recorded_by_each_replica_and_counted_once() {
     let (scenario, watcher) = overflows(Scenario::cluster("counts", 1, 3, 2, 3));
     let outcome = run(&scenario, &Production, RunOptions::default());
     let counted = counted(&outcome, watcher);
@@ -69,11 +69,11 @@ fn a_dropped_message_is_on_record_at_each_replica_and_counted_once() {
 }
 
 #[test]
-fn a_node_that_starts_again_does_not_count_what_it_reads_in_its_log() {
+fn a_restarted_node_does_not_count_replayed_drops() {
     let (mut scenario, watcher) = overflows(Scenario::single_node("counts", 1));
     scenario.fault(6_000, 6_100, FaultKind::Kill { node: NodeId(1) });
     let outcome = run(&scenario, &Production, RunOptions::default());
     let counted = counted(&outcome, watcher);
     assert_eq!(counted.into_values().collect::<Vec<u32>>(), [0]);
-    assert!(recorded(&outcome) > DROPPED as usize, "it is told again why");
+    assert!(recorded(&outcome) > DROPPED as usize, "the log replay must record the drops again");
 }

@@ -1,12 +1,11 @@
-//! The first slice through the whole system: one QoS 2 message, from client to client, across a
-//! power loss.
+//! An end-to-end test: one QoS 2 message, from client to client, across a power loss.
 
 use sim::history::{ClientNo, Packet, Publish, Qos, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, FaultKind, Milestone, PublishSpec, Scenario, When};
 use sim::{Outcome, Production, RunOptions, run};
 
-/// A publisher hands over one QoS 2 message. The power fails while the subscriber is away. Then the
-/// subscriber comes back.
+/// A publisher sends one QoS 2 message. The power fails while the subscriber is offline. Then the
+/// subscriber reconnects.
 fn one_message_across_a_power_loss(seed: u64) -> Scenario {
     let mut scenario = Scenario::single_node("one message across a power loss", seed);
     let publisher = scenario.client(ClientSpec::durable("publisher", Version::V311));
@@ -29,7 +28,7 @@ fn one_message_across_a_power_loss(seed: u64) -> Scenario {
 fn deliveries(outcome: &Outcome, client: ClientNo) -> Vec<&Publish> {
     let records = outcome.history.records.iter();
     let received = records.filter_map(|record| match &record.what {
-        What::Received { client: who, packet: Packet::Publish(publish), .. } if *who == client => {
+        What::Received { client: actual, packet: Packet::Publish(publish), .. } if *actual == client => {
             Some(publish)
         }
         _ => None,
@@ -51,9 +50,9 @@ fn an_acknowledged_qos_2_message_survives_a_power_loss_and_arrives_once() {
             .filter(|record| matches!(record.what, What::Received { packet: Packet::PubComp(_), .. }));
         assert_eq!(completed.count(), 1, "seed {seed}");
         let Some(What::End { restless }) = outcome.history.records.last().map(|record| &record.what) else {
-            panic!("a history ends with its end");
+            panic!("the last record of a history must be `End`");
         };
-        assert!(restless.is_empty(), "seed {seed}: {restless:?} have not come to rest");
+        assert!(restless.is_empty(), "seed {seed}: {restless:?} have pending work");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Which node or client a fault concerns, and which nodes it cuts off from each other.
+//! The name and the targets of a fault: its node or client, and the links that it cuts.
 
 use super::FaultKind;
 use crate::history::ClientNo;
@@ -111,7 +111,7 @@ impl FaultKind {
         }
     }
 
-    /// What the fault does, in a few words.
+    /// A short description of the fault.
     pub const fn about(&self) -> &'static str {
         match self {
             FaultKind::Kill { .. } => {
@@ -205,7 +205,7 @@ impl FaultKind {
         }
     }
 
-    /// The newest level of the old program, if the fault is an upgrade.
+    /// The newest feature level of the old binary, if the fault is an upgrade.
     pub const fn upgrades_from(&self) -> Option<FeatureLevel> {
         match self {
             FaultKind::Upgrade { .. } => Some(FeatureLevel::FIRST),
@@ -261,7 +261,8 @@ impl FaultKind {
         self
     }
 
-    /// The same fault if only `nodes` are left. `None` if it concerns one of the other nodes.
+    /// Restricts the fault to a cluster of `nodes`. `None` if it targets a node outside that
+    /// cluster.
     pub fn among(mut self, nodes: &[NodeId]) -> Option<Self> {
         let here = |node: &NodeId| nodes.contains(node);
         let concerned = match &mut self {
@@ -316,15 +317,15 @@ impl FaultKind {
         )
     }
 
-    /// Whether the fault lets nothing get from `from` to `to`. For [`FaultKind::Flap`], this holds
-    /// while the link is cut. Whom an isolated leader cannot reach depends on the run, so this does
-    /// not cover it.
+    /// Whether the fault blocks all traffic from `from` to `to`. For [`FaultKind::Flap`], this
+    /// holds while the link is cut. [`FaultKind::IsolateLeader`] is not covered, because its target
+    /// depends on the run.
     pub fn cuts(&self, from: NodeId, to: NodeId) -> bool {
-        let place = |node: NodeId| Node(usize::try_from(node.0).expect("a usize has 32 bits or more"));
-        self.to_engine(place).cuts(place(from), place(to))
+        let engine_node = |node: NodeId| Node(usize::try_from(node.0).expect("a usize has 32 bits or more"));
+        self.to_engine(engine_node).cuts(engine_node(from), engine_node(to))
     }
 
-    /// The link that the fault resets when it begins, and each time that it cuts it again.
+    /// The link that the fault resets when it begins, and again at each later cut.
     pub(crate) const fn resets(&self) -> Option<(NodeId, NodeId)> {
         match *self {
             FaultKind::PeerReset { a, b } | FaultKind::Flap { a, b, .. } => Some((a, b)),

@@ -8,7 +8,7 @@ use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
 impl Client {
-    /// Opens a connection. If one is open already, it becomes an old one.
+    /// Opens a connection, which supersedes the current connection if there is one.
     pub(super) fn connect(
         &mut self,
         cx: &mut ClientContext<'_>,
@@ -17,61 +17,61 @@ impl Client {
         step: Option<StepId>,
     ) {
         if let Some(mut old) = self.connection.take() {
-            self.put_back(&mut old);
-            self.old.insert(old.conn, old);
+            self.requeue_requests(&mut old);
+            self.superseded.insert(old.conn, old);
         }
         self.reconnect_at = None;
-        self.choose_home(node);
+        self.choose_node(node);
         let clean_start = self.decide_clean_start(cx.store, clean_start);
         self.connects += 1;
         let packet = self.connect_packet(clean_start);
         let conn = cx.new_conn();
         self.last_conn = Some(conn);
         cx.store.connects(cx.now(), conn, clean_start, packet.session_expiry_s);
-        let patience = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
-        self.connection = Some(OpenConnection::new(conn, self.spec.version, step, patience));
-        cx.record(What::Opened { client: self.number, conn, node: self.home });
+        let response_deadline = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
+        self.connection = Some(OpenConnection::new(conn, self.spec.version, step, response_deadline));
+        cx.record(What::Opened { client: self.number, conn, node: self.node });
         cx.commands.push(Command::Open(conn));
         self.send(cx, Packet::Connect(packet));
         cx.reached(step, Milestone::Sent);
-        if self.is_hasty() {
+        if self.pipelines_connect() {
             cx.store.connected();
             if let Some(connection) = &mut self.connection {
                 connection.open = true;
-                connection.patience = None;
+                connection.response_deadline = None;
             }
-            self.pump(cx);
+            self.flush(cx);
         }
     }
 
     /// Whether the client sends its packets right after CONNECT, without waiting for CONNACK.
-    pub(super) fn is_hasty(&self) -> bool {
+    pub(super) fn pipelines_connect(&self) -> bool {
         self.spec.conduct.patience_ms == 0
     }
 
-    fn choose_home(&mut self, wish: Option<NodeId>) {
-        let turned_away = std::mem::take(&mut self.turned_away);
-        if let Some(node) = wish {
-            self.home = node;
+    fn choose_node(&mut self, requested: Option<NodeId>) {
+        let rejected = std::mem::take(&mut self.rejected);
+        if let Some(node) = requested {
+            self.node = node;
             return;
         }
         let nodes = &self.spec.nodes;
         if self.connects == 0 || nodes.len() == 1 {
             return;
         }
-        let next = nodes.iter().position(|node| *node == self.home).map_or(0, |place| place + 1);
-        self.home = match self.spec.roams {
-            Roams::Stay if !turned_away => self.home,
+        let next = nodes.iter().position(|node| *node == self.node).map_or(0, |index| index + 1);
+        self.node = match self.spec.roams {
+            Roams::Stay if !rejected => self.node,
             Roams::Stay | Roams::Next => nodes[next % nodes.len()],
             Roams::Random => nodes[self.rng.index(nodes.len())],
         };
     }
 
-    fn decide_clean_start(&mut self, store: &Store, wish: Option<bool>) -> bool {
-        if store.must_start_clean() || self.spec.client_id.is_empty() || self.is_hasty() {
+    fn decide_clean_start(&mut self, store: &Store, requested: Option<bool>) -> bool {
+        if store.must_start_clean() || self.spec.client_id.is_empty() || self.pipelines_connect() {
             return true;
         }
-        wish.unwrap_or_else(|| match self.spec.clean_start {
+        requested.unwrap_or_else(|| match self.spec.clean_start {
             CleanStart::Always => true,
             CleanStart::First => self.connects == 0,
             CleanStart::Never => false,
@@ -107,46 +107,46 @@ impl Client {
         }
     }
 
-    /// Closes the connection on purpose and stays away.
-    pub(super) fn leave(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
-        self.wanted = false;
+    /// Disconnects deliberately, and does not reconnect.
+    pub(super) fn disconnect(&mut self, cx: &mut ClientContext<'_>, disconnect: Option<Disconnect>) {
+        self.wants_connection = false;
         self.reconnect_at = None;
         if self.connection.is_none() {
             return;
         }
         if let Some(disconnect) = disconnect {
             if let Some(seconds) = disconnect.session_expiry_s.filter(|_| self.owns(cx.store)) {
-                cx.store.lives_for(seconds);
+                cx.store.set_session_expiry(seconds);
             }
             self.send(cx, Packet::Disconnect(disconnect));
         }
-        self.lose(cx, disconnect.is_some(), Closer::Client);
-        self.turned_away = false;
+        self.close(cx, disconnect.is_some(), Closer::Client);
+        self.rejected = false;
     }
 
-    /// The connection is over. The client comes back if it wants to be connected.
-    pub(super) fn lose(&mut self, cx: &mut ClientContext<'_>, in_order: bool, by: Closer) {
+    /// Closes the current connection, and schedules a reconnect if the client should be connected.
+    pub(super) fn close(&mut self, cx: &mut ClientContext<'_>, in_order: bool, by: Closer) {
         let Some(mut connection) = self.connection.take() else {
             return;
         };
         cx.commands.push(Command::Close(connection.conn, in_order));
         cx.record(What::Closed { client: self.number, conn: connection.conn, by });
-        self.turned_away |= !connection.open;
-        self.put_back(&mut connection);
+        self.rejected |= !connection.open;
+        self.requeue_requests(&mut connection);
         if cx.store.owner == Some(connection.conn) {
             cx.store.disconnected(cx.now());
         } else {
-            // Another client took the session over. Reconnecting at once would only throw that
-            // client out again.
-            self.wanted = false;
+            // Another client took the session over. An immediate reconnect would only evict that
+            // client in turn.
+            self.wants_connection = false;
         }
-        if self.wanted && self.up {
+        if self.wants_connection && self.up {
             self.reconnect_at = Some(cx.now() + self.backoff());
         }
     }
 
-    /// Queues the requests without an answer again.
-    fn put_back(&mut self, connection: &mut OpenConnection) {
+    /// Requeues the unacknowledged requests of `connection`.
+    fn requeue_requests(&mut self, connection: &mut OpenConnection) {
         for (_, request) in std::mem::take(&mut connection.requests).into_iter().rev() {
             self.requests.push_front(request);
         }
@@ -154,8 +154,8 @@ impl Client {
 
     pub(super) fn backoff(&mut self) -> Duration {
         let backoff = self.spec.conduct.backoff;
-        let whole = backoff.first_ms.saturating_mul(1 << self.attempts.min(16)).min(backoff.max_ms).max(1);
+        let delay_ms = backoff.first_ms.saturating_mul(1 << self.attempts.min(16)).min(backoff.max_ms).max(1);
         self.attempts += 1;
-        Duration::from_millis(whole / 2 + self.rng.below(whole / 2 + 1))
+        Duration::from_millis(delay_ms / 2 + self.rng.below(delay_ms / 2 + 1))
     }
 }

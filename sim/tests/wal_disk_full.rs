@@ -1,7 +1,7 @@
-//! The log on a disk that is full for a while. Waiting writes are appended later, in their order,
-//! and nothing that was synced is lost.
+//! The WAL on a disk that is temporarily full. Queued writes are appended later, in order, and no
+//! synced record is lost.
 
-use crate::support::wal::{Ledger, OPTIONS};
+use crate::support::wal::{Model, OPTIONS};
 use broker_core::ids::WriteId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
@@ -10,16 +10,16 @@ use sim::disk::SimDisk;
 use std::cell::Cell;
 use std::rc::Rc;
 
-/// A disk that may refuse writes to existing files, like file systems that write everything to a
-/// new place. A part of a refused write may be written nevertheless.
+/// A disk that may refuse overwrites, like a full copy-on-write file system. A prefix of a refused
+/// write may be written nevertheless.
 #[derive(Clone)]
-struct Picky {
+struct CopyOnWriteDisk {
     disk: SimDisk,
     /// How many bytes the disk still accepts.
-    takes: Rc<Cell<usize>>,
+    bytes_left: Rc<Cell<usize>>,
 }
 
-impl Disk for Picky {
+impl Disk for CopyOnWriteDisk {
     fn list(&mut self) -> Result<Vec<String>, DiskError> {
         self.disk.list()
     }
@@ -33,8 +33,8 @@ impl Disk for Picky {
         self.disk.read_at(name, offset, len)
     }
     fn write_at(&mut self, name: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
-        let taken = data.len().min(self.takes.get());
-        self.takes.set(self.takes.get() - taken);
+        let taken = data.len().min(self.bytes_left.get());
+        self.bytes_left.set(self.bytes_left.get() - taken);
         self.disk.write_at(name, offset, &data[..taken])?;
         if taken == data.len() {
             return Ok(());
@@ -60,98 +60,101 @@ impl Disk for Picky {
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct Coverage {
     waited: u64,
-    went_on: u64,
+    resumed: u64,
     snapshots_refused: u64,
     crashes: u64,
 }
 
 /// Appends, syncs and takes snapshots for some rounds, while free space comes and goes.
-fn live(
-    disk: &Picky,
-    wal: &mut Wal<Picky>,
-    ledger: &mut Ledger,
+fn run_workload(
+    disk: &CopyOnWriteDisk,
+    wal: &mut Wal<CopyOnWriteDisk>,
+    model: &mut Model,
     rng: &mut Rng,
-    seen: &mut Seen,
+    coverage: &mut Coverage,
 ) -> Result<(), WalError> {
     let mut backlog = Backlog::default();
     for write in 1..40 {
         match rng.below(8) {
             0 => disk.disk.set_capacity(Some(disk.disk.used_bytes() + rng.below(6_000))),
             1 => disk.disk.set_capacity(None),
-            2 => disk.takes.set(usize::try_from(rng.below(2_000)).expect("small")),
-            3 => disk.takes.set(usize::MAX),
+            2 => disk.bytes_left.set(usize::try_from(rng.below(2_000)).expect("small")),
+            3 => disk.bytes_left.set(usize::MAX),
             _ => {}
         }
         let records = (0..rng.between(1, 4)).map(|_| {
             let len = if rng.chance(1, 20) { rng.between(3_500, 6_000) } else { rng.below(600) };
-            ledger.record(usize::try_from(len).expect("small"))
+            model.record(usize::try_from(len).expect("small"))
         });
         backlog.push(WriteId(write), records.collect());
-        let had_waited = wal.last_lsn().0 + 1 < ledger.last();
+        let had_waited = wal.last_lsn().0 + 1 < model.last();
         backlog.append_to(wal)?;
-        seen.waited += u64::from(!backlog.is_empty());
-        seen.went_on += u64::from(had_waited && backlog.is_empty());
+        coverage.waited += u64::from(!backlog.is_empty());
+        coverage.resumed += u64::from(had_waited && backlog.is_empty());
         if rng.chance(2, 3) {
             wal.sync()?;
         }
         match rng.below(8) {
-            0 if wal.last_lsn().0 > 0 => match wal.store_snapshot(&ledger.snapshot(wal.last_lsn().0)) {
-                Err(error) if error.is_refusal() => seen.snapshots_refused += 1,
+            0 if wal.last_lsn().0 > 0 => match wal.store_snapshot(&model.snapshot(wal.last_lsn().0)) {
+                Err(error) if error.is_refusal() => coverage.snapshots_refused += 1,
                 stored => stored?,
             },
             1 => wal.attest()?,
             2 | 3 => wal.prepare()?,
             _ => {}
         }
-        ledger.durable = ledger.durable.max(wal.durable_lsn().0);
+        model.durable = model.durable.max(wal.durable_lsn().0);
     }
-    // There is room again. Everything that waited is written, with no help but `prepare`.
+    // Space is available again. All queued writes must succeed, with no help except `prepare`.
     disk.disk.set_capacity(None);
-    disk.takes.set(usize::MAX);
+    disk.bytes_left.set(usize::MAX);
     wal.prepare()?;
     backlog.append_to(wal)?;
-    assert!(backlog.is_empty(), "it waits although there is room");
+    assert!(backlog.is_empty(), "writes are still queued although the disk has space");
     wal.sync()?;
-    assert_eq!(wal.last_lsn().0, ledger.last());
-    ledger.durable = ledger.last();
+    assert_eq!(wal.last_lsn().0, model.last());
+    model.durable = model.last();
     Ok(())
 }
 
 #[test]
-fn room_that_comes_and_goes_costs_nothing_whatever_crashes() {
-    let mut seen = Seen::default();
+fn no_synced_record_is_lost_with_intermittent_space_and_crashes() {
+    let mut coverage = Coverage::default();
     for seed in 0..400 {
         let mut rng = Rng::from_seed(seed);
-        let disk = Picky { disk: SimDisk::new(rng.fork("disk")), takes: Rc::new(Cell::new(usize::MAX)) };
-        let mut ledger = Ledger::default();
+        let disk = CopyOnWriteDisk {
+            disk: SimDisk::new(rng.fork("disk")),
+            bytes_left: Rc::new(Cell::new(usize::MAX)),
+        };
+        let mut model = Model::default();
         for _ in 0..6 {
             if rng.chance(1, 2) {
                 disk.disk.crash_after_ops(rng.below(200));
             }
-            let lived = Wal::open(disk.clone(), OPTIONS).and_then(|(mut wal, recovered)| {
-                ledger.check(&recovered, wal.last_lsn());
-                live(&disk, &mut wal, &mut ledger, &mut rng, &mut seen)
+            let result = Wal::open(disk.clone(), OPTIONS).and_then(|(mut wal, recovered)| {
+                model.check(&recovered, wal.last_lsn());
+                run_workload(&disk, &mut wal, &mut model, &mut rng, &mut coverage)
             });
-            if let Err(error) = lived {
+            if let Err(error) = result {
                 assert!(
                     matches!(&error, WalError::Disk(disk) if disk.kind == DiskErrorKind::Crashed),
                     "seed {seed}: {error}"
                 );
-                seen.crashes += 1;
+                coverage.crashes += 1;
             }
-            // Recovery writes to existing files. If there are none yet, there must be room for the
-            // first one.
-            disk.takes.set(usize::MAX);
-            if ledger.last() == 0 || rng.chance(1, 2) {
+            // Recovery writes to existing files. If there are none yet, the disk needs space for
+            // the first file.
+            disk.bytes_left.set(usize::MAX);
+            if model.last() == 0 || rng.chance(1, 2) {
                 disk.disk.set_capacity(None);
             }
             disk.disk.power_loss(&mut rng);
         }
     }
-    let Seen { waited, went_on, snapshots_refused, crashes } = seen;
-    assert!(waited > 1_000 && went_on > 300 && snapshots_refused > 100 && crashes > 100, "{seen:?}");
+    let Coverage { waited, resumed, snapshots_refused, crashes } = coverage;
+    assert!(waited > 1_000 && resumed > 300 && snapshots_refused > 100 && crashes > 100, "{coverage:?}");
 }
 
 #[test]
@@ -159,14 +162,14 @@ fn the_reserve_survives_another_program_and_a_restart() {
     let mut rng = Rng::from_seed(1);
     let disk = SimDisk::new(rng.fork("disk"));
     disk.set_capacity(Some(1 << 20));
-    let mut ledger = Ledger::default();
+    let mut model = Model::default();
     drop(Wal::open(disk.clone(), OPTIONS).unwrap());
-    // Another program takes all free space, also what the restart would release.
+    // Another program takes all free space, including the space that the restart would release.
     disk.power_loss(&mut rng);
     disk.set_capacity(Some(0));
     let (mut wal, _) = Wal::open(disk.clone(), OPTIONS).unwrap();
     let mut appended = 0;
-    while wal.append_fitting(&[ledger.record(1_000)]).unwrap() == 1 {
+    while wal.append_fitting(&[model.record(1_000)]).unwrap() == 1 {
         appended += 1_000;
     }
     assert!(appended > 4 * OPTIONS.segment_bytes, "only {appended} bytes found space");

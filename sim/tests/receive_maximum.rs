@@ -1,4 +1,4 @@
-//! Receive windows of clients. What was sent through a wide window is finished through a narrow
+//! Receive Maximum of clients: deliveries that began under a large window complete under a small
 //! one.
 
 use broker_core::time::Instant;
@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 const MESSAGES: u32 = 60;
 
-/// A subscriber that answers slowly and in any order is cut off. Its successor accepts one message
-/// at a time.
+/// A subscriber that acknowledges slowly and out of order loses its session to a client with a
+/// Receive Maximum of 1.
 fn a_narrow_successor(seed: u64, qos: Qos, cut_ms: u64) -> Scenario {
     let mut scenario = Scenario::single_node("a narrow successor", seed);
     let publisher = scenario.client(ClientSpec::durable("publisher", Version::V5));
@@ -34,7 +34,7 @@ fn a_narrow_successor(seed: u64, qos: Qos, cut_ms: u64) -> Scenario {
 }
 
 #[test]
-fn a_client_that_comes_back_with_a_narrow_window_is_served_to_the_end() {
+fn a_session_resumed_with_a_small_window_receives_all_messages() {
     for seed in 0..60 {
         for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
             let cut_ms = 200 + 10 * seed;

@@ -1,5 +1,5 @@
-//! How much log the members of a cluster keep, and how often they take snapshots, when a lot of
-//! messages pass through them.
+//! Log compaction under heavy traffic: how much log the members of a cluster retain, and how often
+//! they take snapshots.
 
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::membership::Directory;
@@ -14,25 +14,25 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 const MIB: u64 = 1 << 20;
-/// What is configured if nobody says otherwise.
+/// The default snapshot threshold.
 const SNAPSHOT_LOG_BYTES: u64 = 256 * MIB;
-/// The least log for which a snapshot is taken.
-const CUT_BYTES: u64 = 16 * MIB;
+/// The minimum log size that triggers a snapshot.
+const COMPACTION_BYTES: u64 = 16 * MIB;
 const MESSAGES: u32 = 1_600;
 const PAYLOAD_BYTES: u32 = 50_000;
 const PAUSE_MS: u64 = 20;
 
-/// What a member has written, and what it has to keep.
+/// The data that a member has written, and the part that it must retain.
 #[derive(Debug, Default)]
 struct Written {
     log_bytes: u64,
     snapshots: u64,
     snapshot_bytes: u64,
-    /// The records that are kept, with their bytes.
-    kept: VecDeque<(Lsn, u64)>,
-    kept_bytes: u64,
-    kept_bytes_most: u64,
-    /// The last two snapshots on disk. Records up to the older one go.
+    /// The retained records, with their sizes in bytes.
+    retained: VecDeque<(Lsn, u64)>,
+    retained_bytes: u64,
+    retained_bytes_max: u64,
+    /// The last two snapshots on disk. Records up to the older snapshot are discarded.
     stored: VecDeque<Lsn>,
 }
 
@@ -43,8 +43,8 @@ impl Written {
             self.stored.pop_front();
         }
         if let [older, _] = *self.stored.make_contiguous() {
-            while let Some((_, bytes)) = self.kept.pop_front_if(|(lsn, _)| *lsn <= older) {
-                self.kept_bytes -= bytes;
+            while let Some((_, bytes)) = self.retained.pop_front_if(|(lsn, _)| *lsn <= older) {
+                self.retained_bytes -= bytes;
             }
         }
     }
@@ -54,11 +54,11 @@ impl Written {
             Output::Persist { records, .. } => {
                 for record in records {
                     let bytes = record.body.len() as u64;
-                    self.kept.push_back((record.lsn, bytes));
+                    self.retained.push_back((record.lsn, bytes));
                     self.log_bytes += bytes;
-                    self.kept_bytes += bytes;
+                    self.retained_bytes += bytes;
                 }
-                self.kept_bytes_most = self.kept_bytes_most.max(self.kept_bytes);
+                self.retained_bytes_max = self.retained_bytes_max.max(self.retained_bytes);
             }
             Output::Snapshot(snapshot) => {
                 self.snapshots += 1;
@@ -69,13 +69,13 @@ impl Written {
     }
 }
 
-/// A production core, and what it writes.
-struct Watched {
+/// Wraps a production core and records its writes.
+struct RecordingCore {
     core: Box<dyn Broker>,
     written: Rc<RefCell<Written>>,
 }
 
-impl Broker for Watched {
+impl Broker for RecordingCore {
     fn handle(&mut self, now: Instant, input: Input) {
         if let Input::SnapshotStored { upto } = input {
             self.written.borrow_mut().store(upto);
@@ -118,12 +118,13 @@ fn at(ms: u64) -> When {
     When::At(Instant::from_millis(ms))
 }
 
-/// Runs three nodes to which a client publishes 80 MB with `qos`. `subscriber` subscribes to all of it,
-/// and is away then if it `leaves`. Tells what each node has written, and how many messages have arrived.
+/// Runs three nodes to which a client publishes 80 MB with `qos`. `subscriber` subscribes to all
+/// topics, and then disconnects if `leaves` is set. Returns the writes of each node, and the number
+/// of delivered messages.
 fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, Written>, usize) {
     let mut scenario = Scenario::cluster("short logs", 1, 3, 4, 3);
     for node in &mut scenario.topology.nodes {
-        (node.segment_bytes, node.snapshot_log_bytes) = (CUT_BYTES, SNAPSHOT_LOG_BYTES);
+        (node.segment_bytes, node.snapshot_log_bytes) = (COMPACTION_BYTES, SNAPSHOT_LOG_BYTES);
     }
     let subscriber = scenario.client(subscriber);
     let publisher = scenario.client(ClientSpec::clean("publisher", Version::V5));
@@ -144,43 +145,46 @@ fn written(qos: Qos, subscriber: ClientSpec, leaves: bool) -> (BTreeMap<NodeId, 
         let written = Rc::new(RefCell::new(Written::default()));
         nodes.borrow_mut().insert(setup.node, written.clone());
         let core = broker_core::broker::open(setup, recovered, now).map_err(|error| error.to_string())?;
-        Ok(Box::new(Watched { core: Box::new(core), written }) as Box<dyn Broker>)
+        Ok(Box::new(RecordingCore { core: Box::new(core), written }) as Box<dyn Broker>)
     };
-    // With the heal everybody comes back.
+    // Stop before the heal, which would reconnect the subscriber.
     let until = Some(scenario.phases.heal_at());
     let outcome = run(&scenario, &open, RunOptions { until, ..RunOptions::default() });
     assert_eq!(outcome.crash, None);
-    let is_one = |what: &What| matches!(what, What::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber);
-    let received = outcome.history.records.iter().filter(|record| is_one(&record.what)).count();
+    let is_delivery = |what: &What| matches!(what, What::Received { client, packet: Packet::Publish(_), .. } if *client == subscriber);
+    let received = outcome.history.records.iter().filter(|record| is_delivery(&record.what)).count();
     let nodes = nodes.into_inner().into_iter();
     (nodes.map(|(node, written)| (node, written.take())).collect(), received)
 }
 
 #[test]
-fn a_log_of_messages_that_are_gone_is_soon_cut_and_snapshots_are_few() {
+fn a_log_of_delivered_messages_is_compacted_soon_with_few_snapshots() {
     let (nodes, received) = written(Qos::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), false);
     assert_eq!((nodes.len(), received), (3, MESSAGES as usize));
     for (node, written) in nodes {
-        let Written { log_bytes, snapshots, snapshot_bytes, kept_bytes_most, .. } = written;
+        let Written { log_bytes, snapshots, snapshot_bytes, retained_bytes_max, .. } = written;
         assert!(log_bytes > u64::from(MESSAGES * PAYLOAD_BYTES), "node {node} has logged {log_bytes}");
-        assert!(kept_bytes_most <= 2 * CUT_BYTES + MIB, "node {node} has kept {kept_bytes_most} of it");
-        assert!(snapshots <= log_bytes / CUT_BYTES, "node {node} has taken {snapshots} snapshots");
+        assert!(
+            retained_bytes_max <= 2 * COMPACTION_BYTES + MIB,
+            "node {node} has kept {retained_bytes_max} of it"
+        );
+        assert!(snapshots <= log_bytes / COMPACTION_BYTES, "node {node} has taken {snapshots} snapshots");
         assert!(snapshot_bytes <= log_bytes / 4, "node {node} has written {snapshot_bytes} in snapshots");
     }
 }
 
 #[test]
-fn a_log_of_messages_that_wait_is_not_copied_into_snapshots() {
+fn a_log_of_queued_messages_is_not_copied_into_snapshots() {
     let (nodes, received) = written(Qos::AtLeastOnce, ClientSpec::durable("subscriber", Version::V5), true);
     assert_eq!((nodes.len(), received), (3, 0));
     for (node, Written { log_bytes, snapshots, .. }) in nodes {
         assert!(log_bytes > u64::from(MESSAGES * PAYLOAD_BYTES), "node {node} has logged {log_bytes}");
-        assert_eq!(snapshots, 0, "node {node} has copied what nobody has got yet");
+        assert_eq!(snapshots, 0, "node {node} has copied undelivered messages into a snapshot");
     }
 }
 
 #[test]
-fn messages_that_only_clean_sessions_hear_are_not_logged() {
+fn messages_for_clean_sessions_only_are_not_logged() {
     for qos in [Qos::AtLeastOnce, Qos::ExactlyOnce] {
         let (nodes, received) = written(qos, ClientSpec::clean("subscriber", Version::V5), false);
         assert_eq!((nodes.len(), received), (3, MESSAGES as usize));
