@@ -204,7 +204,7 @@ impl Clients {
                 Command::Write(conn, bytes) => transport.write(conn, bytes),
                 Command::Close(conn, orderly) => transport.close(conn, orderly),
                 Command::Reached(step, milestone) => {
-                    self.script.reached(transport.context(), step, milestone)
+                    self.script.reached(transport.context(), step, milestone);
                 }
                 Command::Received(count) => self.script.received(transport.context(), number, count),
             }

@@ -74,7 +74,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn handle_event(&mut self, world: &mut World<Self>, event: SimEvent) {
         match event {
             SimEvent::Client(event) => {
-                self.clients.handle(&mut Streams(world, self.scenario), self.scenario, event)
+                self.clients.handle(&mut Streams(world, self.scenario), self.scenario, event);
             }
             SimEvent::OperatorTimeout(request) => {
                 if self.operator.awaits(request) {

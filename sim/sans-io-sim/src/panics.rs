@@ -35,7 +35,7 @@ pub fn guarded<T>(code: impl FnOnce() -> T) -> Result<T, String> {
     result.map_err(|payload| {
         let message = payload.downcast_ref::<String>().cloned();
         let message = message.or_else(|| payload.downcast_ref::<&str>().map(|message| (*message).to_owned()));
-        let message = message.unwrap_or_else(|| "a panic without words".to_owned());
+        let message = message.unwrap_or_else(|| "a panic without a message".to_owned());
         LOCATION.take().map_or_else(|| message.clone(), |location| format!("{message}, at {location}"))
     })
 }

@@ -7,7 +7,7 @@ mod streams;
 mod triggers;
 
 use sans_io_sim::{Campaign, Event, Failure, History, Machine};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc;
 
 /// Runs `seeds` seeds, which must hold, and returns the result of `extract` for each run.
 fn observe<M: Machine, T: Send + 'static>(
@@ -15,15 +15,12 @@ fn observe<M: Machine, T: Send + 'static>(
     seeds: u64,
     extract: impl Fn(&History<M>) -> T + Sync + 'static,
 ) -> Vec<T> {
-    let results = Arc::new(Mutex::new(Vec::new()));
-    let sink = results.clone();
+    let (sender, receiver) = mpsc::channel();
     let campaign = campaign.check("observation", move |history| {
-        let result = extract(history);
-        sink.lock().expect("no check panics with the lock").push(result);
-        Ok(())
+        sender.send(extract(history)).map_err(|error| error.to_string().into())
     });
     campaign.try_run(0..seeds).unwrap_or_else(|failure| panic!("{failure}"));
-    let results = std::mem::take(&mut *results.lock().expect("no check panics with the lock"));
+    let results: Vec<T> = receiver.try_iter().collect();
     assert!(!results.is_empty());
     results
 }
