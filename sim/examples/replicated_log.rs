@@ -159,12 +159,13 @@ fn acknowledged_entries_survive(history: &History<Log>) -> Result<(), Violation>
         operations.iter().filter(|operation| matches!(operation.answer, Some((_, Answer::Kept))));
     for Operation { id, request, .. } in acknowledged {
         let Request::Append(entry) = request else { continue };
-        for (node, answer) in history.last_answers() {
+        for read in operations.iter().filter(|operation| operation.last) {
+            let (node, Some((_, answer))) = (read.node, read.answer) else { continue };
             let present = matches!(answer, Answer::Entries(entries) if entries.contains(entry));
             if !present {
                 let message =
                     format!("the client was told that entry {entry} is kept, and node {node} lacks it");
-                return Err(Violation::from(message).about([*id]));
+                return Err(Violation::from(message).about([*id, read.id]));
             }
         }
     }

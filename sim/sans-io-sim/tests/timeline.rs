@@ -2,7 +2,7 @@
 
 use sans_io_sim::fault::Fault;
 use sans_io_sim::timeline::{Mark, Timeline};
-use sans_io_sim::{Campaign, Duration, Halt, Input, Instant, Io, Machine, Node, Violation};
+use sans_io_sim::{Campaign, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Violation};
 
 /// Counts requests, and appends a block to a file for each. Only the first block is synced.
 struct Counter {
@@ -102,7 +102,7 @@ fn roles_syncs_and_changed_fields_are_drawn() {
     let [follower, leader] = roles[..] else { panic!("{roles:?}") };
     assert_eq!((&*follower.label, &*leader.label), ("follower", "leader"));
     assert_eq!((follower.until_us, leader.until_us), (leader.from_us, timeline.until_us));
-    assert_eq!(marks(&timeline, "disk")[0].label, "sync of 'log' completes");
+    assert_eq!(marks(&timeline, "disk")[0].label, "has synced 'log'");
     let states = &timeline.annotations.states;
     assert_eq!(states[0].fields[0].1.as_ref().unwrap().chars().count(), 2_001);
     assert_eq!(states[1].fields, [("total".to_owned(), Some("1".to_owned()))]);
@@ -113,14 +113,29 @@ fn a_power_loss_is_labelled_with_the_data_that_it_undid() {
     let at = Instant::ZERO + Duration::from_millis(300);
     let campaign = campaign().inject(at, Duration::from_millis(10), Fault::PowerLoss(Node(0)));
     let timeline = timeline(&campaign.check("test", |history| {
-        let lost =
-            history.records.iter().any(|record| matches!(record.what, sans_io_sim::Event::DataLost { .. }));
-        if lost { Err("data was lost".into()) } else { Ok(()) }
+        let lost = history.records.iter().any(|record| matches!(record.what, Event::DataLost { .. }));
+        // The check names only a request that precedes the power loss.
+        let first = history.operations().first().map(|operation| operation.id);
+        if lost { Err(Violation::from("data was lost").about(first)) } else { Ok(()) }
     }));
     let (fault, loss) = (marks(&timeline, "fault")[0], marks(&timeline, "loss")[0]);
-    assert_eq!(fault.label, "f0: node 0 loses power");
+    assert_eq!(fault.label, "fault f0: node 0 loses power");
+    assert!(timeline.causes[fault.cause.unwrap()].text.contains("node 0 loses power"));
+    assert!(
+        timeline.annotations.explanation.iter().any(|sentence| sentence.contains("unsynced writes to 'log'"))
+    );
     assert!(loss.label.contains("unsynced writes to 'log'"), "{loss:?}");
     assert_eq!([fault, loss].map(|mark| &*timeline.lanes[mark.lane].name), ["node 0"; 2]);
+}
+
+#[test]
+fn a_failed_sync_is_drawn() {
+    let campaign = campaign().inject(Instant::ZERO, Duration::from_secs(4), Fault::FailSync(Node(0)));
+    let timeline = timeline(&campaign.check("test", |history| {
+        let halted = history.records.iter().any(|record| matches!(record.what, Event::Down { .. }));
+        if halted { Err("the node halted".into()) } else { Ok(()) }
+    }));
+    assert!(marks(&timeline, "disk-error")[0].label.starts_with("fails to sync"));
 }
 
 #[test]

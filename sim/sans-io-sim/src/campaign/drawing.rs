@@ -1,9 +1,9 @@
 //! Converts the run of a machine into a [`Timeline`].
 
-use super::steps::{Source, Step};
+use super::steps::{Analysis, Source, Step, disk_event};
 use crate::fault::FaultId;
 use crate::host::Node;
-use crate::machine::{Event, Machine, Operation, Outcome, RequestId, Violation};
+use crate::machine::{Event, Machine, Operation, Outcome, RequestId};
 use crate::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, StateUpdate, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,18 +15,19 @@ const LABEL_MAX: usize = 200;
 /// The length of a description or of a field's value, in characters.
 const DETAIL_MAX: usize = 2_000;
 
-/// Draws a failing run. The caller adds the title, the replay command and the explanation.
+/// Draws a failing run. The caller adds the title and the replay command.
 pub(super) fn timeline<M: Machine>(
+    run: &Analysis<'_, M>,
     nodes: usize,
-    outcome: &Outcome<M>,
     steps: &[Step],
     verdict: String,
-    violation: &Violation,
+    explanation: &[String],
 ) -> Timeline {
+    let (outcome, violation) = (run.outcome, run.violation);
     let operations = outcome.history.operations();
     let clients: BTreeSet<usize> = operations.iter().map(|operation| operation.client).collect();
-    let drawing = Drawing { outcome, steps, operations, clients: clients.into_iter().collect() };
-    let mut annotations = Annotations::default();
+    let drawing = Drawing { run, outcome, steps, operations, clients: clients.into_iter().collect() };
+    let mut annotations = Annotations { explanation: explanation.to_vec(), ..Annotations::default() };
     let notes = &mut annotations.notes;
 
     let mut arrows = drawing.messages();
@@ -43,11 +44,13 @@ pub(super) fn timeline<M: Machine>(
     notes.extend(keep_latest(&mut marks, "syncs, log lines and applied entries", is_routine));
     annotations.states = drawing.states(notes);
 
-    let (mut spans, end) = (drawing.spans(), outcome.end.as_micros());
+    let (mut spans, seen_us) = (drawing.spans(), run.seen_at.as_micros());
     let (kind, label, detail) = ("violation", verdict.clone(), violation.message.clone());
-    match drawing.locate(violation) {
+    match drawing.locate() {
         Some((lane, at_us)) => marks.push(Mark { lane, at_us, kind, label, detail, cause: None }),
-        None => spans.push(Span { lanes: Vec::new(), from_us: end, until_us: end, kind, label, detail }),
+        None => {
+            spans.push(Span { lanes: Vec::new(), from_us: seen_us, until_us: seen_us, kind, label, detail });
+        }
     }
 
     let clients =
@@ -57,7 +60,7 @@ pub(super) fn timeline<M: Machine>(
     Timeline {
         verdict,
         because: violation.message.clone(),
-        until_us: end,
+        until_us: outcome.end.as_micros(),
         lanes: clients.chain(nodes).collect(),
         spans,
         arrows,
@@ -69,6 +72,7 @@ pub(super) fn timeline<M: Machine>(
 }
 
 struct Drawing<'a, M: Machine> {
+    run: &'a Analysis<'a, M>,
     outcome: &'a Outcome<M>,
     steps: &'a [Step],
     operations: Vec<Operation<'a, M>>,
@@ -98,8 +102,9 @@ impl<M: Machine> Drawing<'_, M> {
         self.clients.binary_search(&client).expect("every client of an operation has a lane")
     }
 
+    /// The step of a record or a message. The handling of a message takes precedence over its sending.
     fn step(&self, source: Source) -> Option<usize> {
-        self.steps.iter().position(|step| step.of == source)
+        self.steps.iter().rposition(|step| step.of == source)
     }
 
     /// The messages between nodes.
@@ -204,7 +209,7 @@ impl<M: Machine> Drawing<'_, M> {
 
     /// The records of the history that concern one lane, and the syncs, in the order of time.
     fn marks(&self) -> Vec<Mark> {
-        let divergence = self.divergence();
+        let divergence = self.run.divergence();
         let clients: BTreeMap<RequestId, usize> =
             self.operations.iter().map(|operation| (operation.id, operation.client)).collect();
         let mut faults = BTreeMap::new();
@@ -214,18 +219,18 @@ impl<M: Machine> Drawing<'_, M> {
                 Event::FaultBegan { id, fault } => {
                     let lane = self.lane(fault.nodes().first().copied().unwrap_or(Node(0)));
                     faults.insert(*id, (lane, fault.name()));
-                    (lane, "fault", format!("{id}: {fault}"))
+                    (lane, "fault", self.run.describe_record(index))
                 }
                 Event::FaultEnded { id } => {
                     let Some((lane, name)) = faults.get(id) else { continue };
                     (*lane, "end", format!("{id} ends ({name})"))
                 }
-                Event::Down { node, why } => (self.lane(*node), "down", format!("down: {why}")),
-                Event::Up { node } => (self.lane(*node), "end", "up".to_owned()),
+                Event::Down { node, .. } => (self.lane(*node), "down", self.run.describe_record(index)),
+                Event::Up { node } => (self.lane(*node), "end", self.run.describe_record(index)),
                 Event::DataLost { node, loss } => (self.lane(*node), "loss", format!("power loss {loss}")),
                 Event::Role { role: "", .. } => continue,
                 Event::Role { node, role } => {
-                    let leads = ["leader", "primary"].iter().any(|name| role.eq_ignore_ascii_case(name));
+                    let leads = Some(*role) == self.run.top_role;
                     (self.lane(*node), if leads { "leader" } else { "role" }, format!("becomes {role}"))
                 }
                 Event::Applied { node, index: position, entry } => {
@@ -262,18 +267,16 @@ impl<M: Machine> Drawing<'_, M> {
     /// The completed syncs and the disk errors.
     fn syncs(&self) -> impl Iterator<Item = Mark> {
         self.outcome.trace.iter().filter_map(|event| {
-            let (kind, call, result, node) = match (event.kind, &event.numbers[..]) {
-                ("synced", &[node]) => ("disk", "sync of", "completes", node),
-                ("sync failed", &[node]) => ("disk-error", "sync of", "fails", node),
-                ("write failed", &[node]) => ("disk-error", "write to", "fails", node),
+            let (kind, node) = match (event.kind, &event.numbers[..]) {
+                ("synced", &[node]) => ("disk", node),
+                ("sync failed" | "write failed", &[node]) => ("disk-error", node),
                 _ => return None,
             };
-            let text = format!("{call} '{}' {result}", String::from_utf8_lossy(&event.bytes));
-            let (label, detail) = (shorten(&text, LABEL_MAX), shorten(&text, DETAIL_MAX));
-            let subject = format!("node {node} ");
-            let cause = (self.steps.iter()).position(|step| {
-                step.of == Source::Sync && step.at == event.at && step.text.contains(&subject)
-            });
+            let action = disk_event(event)?;
+            let text = format!("node {node} {action}");
+            let is_step = |step: &Step| step.of == Source::Sync && step.at == event.at && step.text == text;
+            let (label, detail) = (shorten(&action, LABEL_MAX), shorten(&text, DETAIL_MAX));
+            let cause = self.steps.iter().position(is_step);
             Some(Mark {
                 lane: self.traced_lane(node),
                 at_us: event.at.as_micros(),
@@ -282,16 +285,6 @@ impl<M: Machine> Drawing<'_, M> {
                 detail,
                 cause,
             })
-        })
-    }
-
-    /// The indexes of the first two records that apply different entries at the same position.
-    fn divergence(&self) -> Option<[usize; 2]> {
-        let mut log = BTreeMap::new();
-        self.outcome.history.records.iter().enumerate().find_map(|(index, record)| {
-            let Event::Applied { index: position, entry, .. } = &record.what else { return None };
-            let (first_index, first_entry) = *log.entry(position).or_insert((index, entry));
-            (first_entry != entry).then_some([first_index, index])
         })
     }
 
@@ -320,7 +313,8 @@ impl<M: Machine> Drawing<'_, M> {
     }
 
     /// The lane and the time at which the violation shows. `None` if nothing points to a lane.
-    fn locate(&self, violation: &Violation) -> Option<(usize, u64)> {
+    fn locate(&self) -> Option<(usize, u64)> {
+        let violation = self.run.violation;
         let at_end = |node: Node| (self.lane(node), self.outcome.end.as_micros());
         let node = violation.nodes.last().copied().map(at_end);
         let request = violation.requests.last().and_then(|id| {
@@ -331,9 +325,8 @@ impl<M: Machine> Drawing<'_, M> {
         if self.outcome.finding.is_none() {
             return request.or(node);
         }
-        // The run ended with the violation, so a state change at that instant is the step that caused it.
-        let last_step = self.outcome.states.last().filter(|change| change.at == self.outcome.end);
-        node.or(request).or(last_step.map(|change| at_end(change.node)))
+        let last_step = self.run.violating_invocation().map(|index| self.outcome.invocations[index].node);
+        node.or(request).or(last_step.map(at_end))
     }
 }
 

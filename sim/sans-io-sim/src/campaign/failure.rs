@@ -95,18 +95,19 @@ impl Failure {
     ) -> Self {
         let run = Analysis::new(outcome, &violation, &plan.faults);
         let (steps, hidden) = steps::of(&run);
+        let cause = steps::cause(&run);
         let timeline = Timeline {
             title: format!("seed {seed}, shrunk"),
             replay: command("SIM_SEED", &seed.to_string()),
             reduced: (!reduced.is_empty()).then(|| reduced.clone()),
-            ..drawing::timeline(nodes, outcome, &steps, format!("violated: {invariant}"), &violation)
+            ..drawing::timeline(&run, nodes, &steps, format!("violated: {invariant}"), &cause)
         };
         Failure {
             seed: Some(seed),
             invariant,
             promise: released_name(invariant),
             because: violation.message.clone(),
-            cause: steps::cause(&run),
+            cause,
             steps: steps.iter().map(ToString::to_string).collect(),
             reduced,
             timeline,

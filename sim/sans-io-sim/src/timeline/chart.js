@@ -1,8 +1,10 @@
 // ---- The chart ----
 // Time runs downwards. Every change redraws the visible part, so the size of the run hardly matters.
-const ROW_MIN = 18, ROW_MAX = 32, ROW_SCROLLING = 20, LABEL_HEIGHT = 14; // pixels
+const ROW_MIN = 18, ROW_MAX = 38, ROW_SCROLLING = 20, LABEL_HEIGHT = 14; // pixels
 const ARROWS_MAX = 600; // in the view to scale
 const TONES = { fault: "fault", loss: "bad", "disk-error": "bad", diverged: "bad", leader: "leader" };
+// The kinds of rows at which a span can start and end, in the order of preference.
+const START_KINDS = { role: ["leader", "role", "end"], down: ["down", "fault"] }, END_KINDS = { role: ["leader", "role", "down", "fault"] };
 
 // The current picture. `targets` are the rectangles and lines that react to the pointer.
 let width, height, gutter, rowHeight, layers, columns, targets;
@@ -129,7 +131,7 @@ const anchorX = event => columns[event.lanes[event.atArrival ? 1 : 0]]?.x ?? gut
 function labelStyle(event) {
   if (event.kind === "violation") return "strong text-violation";
   const tone = event.guilty ? "bad" : TONES[event.kind];
-  return tone ? "strong text-" + tone : event.importance > 1 && event.kind !== "end" ? "" : "soft";
+  return tone ? "strong text-" + tone : event.importance > 1 ? "" : "soft";
 }
 
 function drawLabel(event, text, style, x, y) {
@@ -158,9 +160,10 @@ function drawRows() {
   function spanEdge(span, at, isStart) {
     const start = rowsBefore(at), simultaneous = rows.slice(start, rowsUntil(at));
     const isOwn = e => e.kind !== "arrow" && (!span.lanes.length || span.lanes.includes(e.lanes[0]));
-    const ownKinds = isStart ? [span.kind, span.kind === "role" && "leader"] : span.kind === "role" ? ["role", "leader", "down"] : ["end"];
-    const offset = simultaneous.findIndex(e => isOwn(e) && ownKinds.includes(e.kind));
-    return offset >= 0 ? middle(start + offset) : top(isStart ? start : start + simultaneous.length);
+    const kinds = isStart ? START_KINDS[span.kind] ?? [span.kind] : END_KINDS[span.kind] ?? ["end"];
+    const offset = kinds.map(kind => simultaneous.findIndex(e => isOwn(e) && e.kind === kind)).find(found => found >= 0);
+    const outlastsRun = !isStart && span.from >= run.until_us;
+    return offset !== undefined && !outlastsRun ? middle(start + offset) : top(isStart ? start : start + simultaneous.length);
   }
   for (const span of spans.filter(overlaps)) drawSpan(span, spanEdge(span, span.from, true), spanEdge(span, span.until, false));
 
@@ -202,7 +205,9 @@ function rowChanges(row) {
   const event = view.rows[row], isSame = other => other.at === event.at && laneOf(other) === laneOf(event);
   const simultaneous = view.rows.slice(partitionPoint(view.rows, e => e.at < event.at)).filter(isSame);
   const owner = simultaneous.find(e => !["fault", "down", "loss", "violation"].includes(e.kind));
-  return view.mode === "key" && owner === event && !simultaneous.some(e => e.kind === "state") ? changesAt(laneOf(event), event.at) : "";
+  if (view.mode !== "key" || owner !== event || simultaneous.some(e => e.kind === "state")) return "";
+  const changes = changesAt(laneOf(event), event.at);
+  return changes && event.kind === "arrow" ? `${lanes[laneOf(event)].name}: ${changes}` : changes;
 }
 
 // A label has its row to itself. It is above its arrow, or beside its mark. The verdict or the state

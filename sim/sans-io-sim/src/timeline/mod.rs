@@ -120,7 +120,7 @@ pub struct Mark {
     /// - `fault`, `down`: the start of such a span; `end`: the end of such a span;
     /// - `loss`: unsynced data that a power loss undid;
     /// - `disk`: a completed sync; `disk-error`: a failed sync or write;
-    /// - `leader`, `role`: a change to the leader role, or to another role;
+    /// - `leader`, `role`: a change to the highest role, whatever its name, or to another role;
     /// - `event`: any other event.
     pub kind: &'static str,
     /// A short description.

@@ -47,6 +47,8 @@ const arrows = run.arrows.map(({ from, to, sent_us, arrived_us, label, detail, c
   // A step may be the handling of a message, which follows its arrival.
   const stepAt = causes[cause]?.at_us, atArrival = arrived_us !== null && stepAt >= arrived_us && stepAt > sent_us;
   const times = { at: atArrival ? stepAt : sent_us, from: sent_us, until: atArrival ? stepAt : arrived_us ?? sent_us };
+  const delayMs = Math.floor((times.until - sent_us) / 1000);
+  if (atArrival && delayMs * 1000 > 50 * medianLatency) label = `after ${duration(delayMs * 1000)}: ${label}`;
   return { kind: "arrow", lanes: [from, to], ...times, atArrival, lost: arrived_us === null, label, detail, cause };
 });
 for (const index of guilty_arrows) {
@@ -96,13 +98,14 @@ const spanStarts = spans.filter(s => s.kind !== "role" && !marked.has(`${s.kind}
   .map(s => ({ ...newMark(s.kind, s.lanes.slice(0, 1), s.from, startLabel(s), s.detail), span: s }));
 const events = [...spanStarts, ...marks, ...arrows];
 
-// Each cause numbers one event. A cause without an arrow or a mark gets a mark.
+// Each cause numbers one event. A cause without one gets a mark on the first lane that it names.
 causes.forEach(({ at_us, text }, index) => {
   let event = events.find(e => e.cause === index && e.at === at_us && e.kind !== "violation")
     ?? spanStarts.find(e => e.cause === null && e.at === at_us && text.includes(e.span.label));
   if (!event) {
-    const lane = laneTitles.findIndex(([title]) => text.startsWith(title + " "));
-    events.push(event = newMark("event", lane < 0 ? [] : [lane], at_us, text));
+    const positions = laneTitles.map(([title]) => ` ${text} `.indexOf(` ${title} `));
+    const named = [...lanes.keys()].filter(lane => positions[lane] >= 0).sort((a, b) => positions[a] - positions[b]);
+    events.push(event = newMark("event", named.slice(0, 1), at_us, text));
   }
   Object.assign(event, { cause: index, step: index + 1, sentence: text });
 });
@@ -129,11 +132,14 @@ for (const { kind } of events) kindCounts.set(kind, (kindCounts.get(kind) ?? 0) 
 function importance(e) {
   if (e.violation) return 9;
   if (e.kind === "diverged") return 8;
-  const notable = { fault: 7, loss: 7, "disk-error": 6, leader: 5, down: 5 }[e.kind];
   if (e.guilty) return 6;
-  if (e.step) return notable ?? (e.kind === "arrow" ? (e.lanes.every(isNode) ? 3 : 4) : e.kind === "end" ? 2 : 4);
+  if (e.step) return { fault: 7, loss: 7, "disk-error": 6, leader: 5, down: 5 }[e.kind] ?? 4;
   if (e.cause !== null) return 1;
-  return notable && kindCounts.get(e.kind) <= KIND_COUNT_MAX ? (e.kind === "leader" ? 1 : 3) : 0;
+  const isAftermath = e.at > Math.max(violations[0]?.at ?? Infinity, causes.at(-1)?.at_us ?? 0);
+  if (kindCounts.get(e.kind) > KIND_COUNT_MAX || isAftermath) return 0;
+  // A fault that brings its node down at once says so itself.
+  if (e.kind === "down" && events.some(other => other.kind === "fault" && other.at === e.at && other.lanes[0] === e.lanes[0])) return 0;
+  return { fault: 3, loss: 3, "disk-error": 3, down: 3, leader: 1, disk: 1 }[e.kind] ?? 0;
 }
 for (const e of events) e.importance = importance(e);
 // Among equally important events, the later ones are closer to the violation.
@@ -141,7 +147,9 @@ const byImportance = events.filter(e => e.importance).sort((a, b) => b.importanc
 
 // Leaders have their own colour. The other roles are coloured in the order of their total duration.
 const roleStyles = (() => {
-  const totals = new Map(), isLeader = role => ["leader", "primary"].includes(role.toLowerCase());
+  const elections = new Set(marks.filter(m => m.kind === "leader").map(m => `${m.lanes[0]} ${m.at}`));
+  const leading = new Set(spans.filter(s => s.kind === "role" && s.until > s.from && elections.has(`${s.lanes[0]} ${s.from}`)).map(s => s.label));
+  const totals = new Map(), isLeader = role => role === "leader" || leading.has(role);
   for (const s of spans) if (s.kind === "role") totals.set(s.label, (totals.get(s.label) ?? 0) + s.until - s.from);
   const others = [...totals.keys()].filter(role => !isLeader(role)).sort((a, b) => totals.get(b) - totals.get(a));
   return new Map([...totals.keys()].map(role => [role, isLeader(role) ? "band-leader" : "band-role-" + others.indexOf(role) % 4]));

@@ -18,10 +18,10 @@ function statusAt(lane, at) {
 }
 
 // Shows a long value from shortly before the position at which it starts to differ.
-function longValue(value, common) {
+function longValue(value, common, differs) {
   const isFull = $("full").checked, start = isFull || common <= PREFIX_LENGTH ? 0 : common - PREFIX_LENGTH;
   const rest = isFull ? value.slice(common) : clip(value.slice(common), VALUE_LENGTH);
-  return [html("span", (start ? "…" : "") + value.slice(start, common), { className: "common" }), html(common ? "b" : "span", rest)];
+  return [html("span", (start ? "…" : "") + value.slice(start, common), { className: "common" }), html(differs ? "b" : "span", rest)];
 }
 
 // Short values have a column for each node. Long values have a line for each node.
@@ -47,7 +47,8 @@ function fieldRows(name, cells) {
   return lines.map((cell, index) => {
     const row = newRow(index === 0), line = Object.assign(row.appendChild(newCell(cell)), { colSpan: cells.length });
     const owner = differs ? lanes[cell.lane].name.replace("node ", "") : "all";
-    line.append(html("span", cells.length > 1 ? owner + ": " : "", { className: "common" }), ...longValue(cell.value, Math.min(common, cell.value.length)));
+    line.append(html("span", cells.length > 1 ? owner + ": " : "", { className: "common" }));
+    line.append(...longValue(cell.value, Math.min(common, cell.value.length), differs));
     return row;
   });
 }
@@ -99,7 +100,7 @@ function buildLegend() {
     [hasSpan("fault"), "band-fault", band, "fault"],
     [hasSpan("down"), "band-down", band, "node is down"],
     [hasSpan("connection"), "band-connection", "M13 0h4v14h-4z", "connected"],
-    [kindCounts.has("leader"), "mark tone-leader", mark("leader"), "becomes leader"],
+    [kindCounts.has("leader"), "mark tone-leader", mark("leader"), "becomes " + ([...roleStyles].find(([, style]) => style === "band-leader")?.[0] ?? "leader")],
     [kindCounts.has("disk"), "mark key", mark("disk"), "sync completed"],
     [kindCounts.has("disk-error"), "mark tone-bad", mark("disk"), "sync or write failed"],
     [kindCounts.has("loss"), "mark tone-bad", mark("loss"), "unsynced data lost"],

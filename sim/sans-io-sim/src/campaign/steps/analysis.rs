@@ -17,7 +17,7 @@ const DELAY_NOTABLE: Duration = Duration::from_millis(25);
 pub(in crate::campaign) struct Analysis<'a, M: Machine> {
     pub(in crate::campaign) outcome: &'a Outcome<M>,
     pub(in crate::campaign) records: &'a [Record<M>],
-    pub(super) violation: &'a Violation,
+    pub(in crate::campaign) violation: &'a Violation,
     pub(super) faults: &'a [ScheduledFault],
     /// The time at which the violation became visible.
     pub(in crate::campaign) seen_at: Instant,
@@ -25,7 +25,7 @@ pub(in crate::campaign) struct Analysis<'a, M: Machine> {
     /// The time at which each request was answered by its node, and the invocation that answered it.
     pub(super) answers: BTreeMap<RequestId, (Instant, usize)>,
     /// The role that takes the most changes to reach from a node's first role, such as `"leader"`.
-    pub(super) top_role: Option<&'static str>,
+    pub(in crate::campaign) top_role: Option<&'static str>,
     /// The invocations of each node.
     by_node: BTreeMap<Node, Vec<usize>>,
 }
@@ -87,7 +87,11 @@ impl<'a, M: Machine> Analysis<'a, M> {
             let is_named = |id| violation.requests.contains(&id);
             let last_named = records.iter().rfind(|record| record.what.request().is_some_and(is_named));
             let quoted = || analysis.quoted_logs().into_iter().max().map(|index| &records[index]);
-            analysis.seen_at = last_named.or_else(quoted).map_or(outcome.end, |record| record.at);
+            let named_at = last_named.or_else(quoted).map_or(outcome.end, |record| record.at);
+            // A later fault that survived shrinking is part of the cause: a check may name only a lost write.
+            let is_later_fault =
+                |record: &Record<M>| record.at > named_at && matches!(record.what, Event::FaultBegan { .. });
+            analysis.seen_at = if records.iter().any(is_later_fault) { outcome.end } else { named_at };
         }
         analysis
     }
@@ -274,14 +278,14 @@ impl<'a, M: Machine> Analysis<'a, M> {
     }
 
     /// The invocation during which an invariant over the nodes' state failed, or a node panicked.
-    pub(super) fn violating_invocation(&self) -> Option<usize> {
+    pub(in crate::campaign) fn violating_invocation(&self) -> Option<usize> {
         let last = self.outcome.invocations.len().checked_sub(1)?;
         (self.outcome.finding.is_some() && self.outcome.invocations[last].at == self.outcome.end)
             .then_some(last)
     }
 
     /// The first two `Applied` records that have the same index and different entries.
-    pub(super) fn divergence(&self) -> Option<[usize; 2]> {
+    pub(in crate::campaign) fn divergence(&self) -> Option<[usize; 2]> {
         let mut first = BTreeMap::new();
         self.records.iter().enumerate().find_map(|(place, record)| {
             let Event::Applied { index, entry, .. } = &record.what else { return None };
