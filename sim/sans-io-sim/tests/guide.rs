@@ -30,11 +30,17 @@ fn changed(text: &str, old: &str, new: &str) -> String {
 
 /// Runs one test of the project. Returns whether it passed, and what it said.
 fn run(project: &Path, test: &str) -> (bool, String) {
+    run_with(project, test, &[])
+}
+
+/// Like [`run`], with environment variables.
+fn run_with(project: &Path, test: &str, variables: &[(&str, &str)]) -> (bool, String) {
     let output = Command::new(env!("CARGO"))
         .args(["test", "--quiet", "--offline", "--test", test, "--", "--nocapture"])
         .current_dir(project)
         .env("CARGO_TARGET_DIR", project.join("target"))
         .env_remove("RUST_BACKTRACE")
+        .envs(variables.iter().copied())
         .output()
         .expect("cargo can be started");
     let all = [output.stdout, output.stderr].concat();
@@ -80,6 +86,13 @@ fn what_the_guide_says_happens() {
     let (holds, said) = run(&project, "forgetful");
     assert!(!holds, "{said}");
     compare(&guide, &said);
+    let case = said.split_once("SIM_CASE=").and_then(|(_, rest)| rest.split_once(" cargo test"));
+    let case = case.expect("the report names its case").0;
+    let variables = [("SIM_CASE", case), ("SIM_STEP", "1"), ("SIM_AT", "1ms"), ("SIM_WHY", "1")];
+    let (_, said) = run_with(&project, "forgetful", &variables);
+    for section in ["violated: linearizability", "all steps:", "state at 0.0010 s:", "reseeded at"] {
+        assert!(said.contains(section), "{section:?} is not in:\n{said}");
+    }
     let (holds, said) = run(&project, "log");
     assert!(!holds && said.contains("broken: what was kept is there"), "{said}");
     let (holds, said) = run(&project, "mended");

@@ -63,6 +63,8 @@ pub(crate) struct Outcome<M: Machine> {
     pub(crate) invocations: Vec<Invocation>,
     /// Empty without [`RunOptions::keep_points`] or [`RunOptions::explain`].
     pub(crate) points: Vec<(Instant, Point)>,
+    /// The `buggify` points that returned true.
+    pub(crate) buggified: Vec<&'static str>,
     /// How often each marker was reached. A `sometimes` condition that was always false has the count 0.
     pub(crate) markers: BTreeMap<&'static str, u64>,
     /// The number of events, which measures the cost of the run.
@@ -131,6 +133,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
         states,
         invocations: driver.invocations.unwrap_or_default(),
         points: run.points,
+        buggified: driver.marks.buggified(),
         markers: driver.marks.hits,
         events,
         end: run.end,

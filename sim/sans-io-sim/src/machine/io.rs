@@ -59,6 +59,11 @@ impl Marks {
     pub(super) fn new(seed: u64, buggify: bool) -> Self {
         Marks { seed, buggify, buggify_points: BTreeMap::new(), hits: BTreeMap::new() }
     }
+
+    /// The `buggify` points that have returned true.
+    pub(super) fn buggified(&self) -> Vec<&'static str> {
+        self.buggify_points.keys().copied().filter(|name| self.hits.contains_key(name)).collect()
+    }
 }
 
 /// An output, with the time that the process had spent in syncs before producing it.

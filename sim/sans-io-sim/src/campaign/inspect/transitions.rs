@@ -86,8 +86,9 @@ impl Recording {
         if let Event::Down { node, .. } = record.what {
             self.updates.push((record.at, node, None));
         }
-        // A change of a link appears when the node handles it.
-        if run.invocation_of_record(index).is_none() && !matches!(record.what, Event::Link { .. }) {
+        // A change of a link appears when the node handles it, and a crash with the fault that caused it.
+        let is_duplicate = matches!(record.what, Event::Link { .. }) || run.crashing_fault(index).is_some();
+        if !is_duplicate && run.invocation_of_record(index).is_none() {
             let event = run.describe_record(index);
             self.transitions.push(Transition {
                 at: record.at,

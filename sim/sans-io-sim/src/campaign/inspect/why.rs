@@ -16,13 +16,13 @@ const STEPS_MAX: usize = 12;
 pub struct Why {
     /// How often the run still fails with other random numbers from each moment on.
     pub chances: Vec<Chance>,
-    /// The steps in the [window](decisive_window) in which that chance jumps. Empty if it does not jump.
+    /// The steps during which that chance jumps, or else rises to certainty. Empty if it does neither.
     pub decisive_steps: Vec<Transition>,
 }
 
 impl Why {
     pub(in crate::campaign) fn new(chances: Vec<Chance>, steps: &[Transition]) -> Self {
-        let decisive_steps = decisive_window(&chances).map_or_else(Vec::new, |(before, after)| {
+        let decisive_steps = window(&chances).map_or_else(Vec::new, |(before, after)| {
             // A random draw that is no step itself, such as a latency, shows in the step that follows.
             let [from, until] =
                 [before, after].map(|chance| steps.partition_point(|step| step.at < chance.from));
@@ -30,6 +30,16 @@ impl Why {
         });
         Why { chances, decisive_steps }
     }
+}
+
+/// The [`decisive_window`], or else the window in which the failure becomes certain by a rise of at least 20
+/// percentage points.
+fn window(chances: &[Chance]) -> Option<(Chance, Chance)> {
+    decisive_window(chances).or_else(|| {
+        let index = chances.iter().rposition(|chance| chance.failed < chance.runs)?;
+        let (before, after) = (chances[index], *chances.get(index + 1)?);
+        (5 * before.failed <= 4 * before.runs).then_some((before, after))
+    })
 }
 
 impl fmt::Display for Why {
@@ -44,7 +54,7 @@ impl fmt::Display for Why {
             );
             writeln!(f, "{}", line.trim_end())?;
         }
-        let Some((before, after)) = decisive_window(&self.chances) else {
+        let Some((before, after)) = window(&self.chances) else {
             let is_likely = self.chances.first().is_some_and(|first| 2 * first.failed > first.runs);
             let reason = if is_likely {
                 "the faults and requests cause it with most timings"

@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 /// shift, it does not depend on the exact point.
 const TIME_GRID_NANOS: u64 = 5_000_000;
 
+/// A plan is not compressed into less time. Its events would overlap, which makes a report harder to read.
+const RETIMED_MIN: Instant = Instant::from_millis(100);
+
 /// The start and the absolute node numbers of each fault that started in a run.
 pub(super) type Started = BTreeMap<FaultId, (Instant, Fault)>;
 
@@ -94,7 +97,7 @@ pub(super) fn retimed<R: Clone>(plan: &Plan<R>, map: impl Fn(u64) -> u64) -> Opt
             *at = map(*at);
         }
     }
-    (Instant::from_millis(1) < rest.heal_at && rest.heal_at < plan.heal_at).then_some(rest)
+    (RETIMED_MIN <= rest.heal_at && rest.heal_at < plan.heal_at).then_some(rest)
 }
 
 /// Milder kinds of a fault, the mildest first.

@@ -2,6 +2,8 @@
 
 mod cuts;
 mod shrinker;
+#[cfg(test)]
+mod tests;
 
 use super::failure::format_event;
 use super::inspect::{Inspection, Why};

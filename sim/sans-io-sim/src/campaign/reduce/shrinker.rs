@@ -1,15 +1,20 @@
 //! The order in which a failing plan is shrunk.
 
 use super::cuts;
-use crate::fault::ScheduledFault;
-use crate::machine::{Machine, Outcome, Plan};
+use crate::fault::{ScheduledFault, Trigger};
+use crate::machine::{Event, Machine, Outcome, Plan};
 use crate::search::{Budget, Reducer, Tried};
 use crate::time::{Duration, Instant};
+use crate::world::StopReason;
 
-/// The number of events that shrinking may simulate. A limit in events keeps the result deterministic.
-const BUDGET: Budget = Budget { events: 1_500_000, in_vain: 600_000 };
-/// A cut changes the timing of the whole run, so later rounds try each cut with several seeds.
-const SEEDS: [u64; 3] = [1, 4, 16];
+/// The number of events that shrinking may simulate: a few seconds of unoptimized code. A limit in events
+/// keeps the result deterministic.
+const BUDGET: Budget = Budget { events: 800_000, in_vain: 500_000 };
+/// A cut changes the timing of the whole run, so the second round tries each cut with several seeds.
+const SEEDS: [u64; 2] = [1, 16];
+
+/// The shortest time from the start of the last fault to the heal.
+const HEAL_DELAY: Duration = Duration::from_millis(2);
 
 /// The size of a plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,6 +38,10 @@ pub(super) fn shrink<M: Machine>(
     perform: &(dyn Fn(&Plan<M::Request>, bool) -> Outcome<M> + Sync),
     fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
 ) -> (Plan<M::Request>, usize) {
+    // A trigger can interrupt a node just before the heal, and then its fault is missing from the history.
+    let tolerates_late_crash = crashes_after_heal(&perform(&plan, false));
+    let fails =
+        |outcome: &Outcome<M>| (tolerates_late_crash || !crashes_after_heal(outcome)) && fails(outcome);
     let attempt = |plan: &Plan<M::Request>| {
         let outcome = perform(plan, false);
         Tried { events: outcome.events, fails: fails(&outcome).then(|| Size::of(plan)) }
@@ -50,6 +59,14 @@ pub(super) fn shrink<M: Machine>(
     shrinker.simplify();
     shrinker.remove();
     (shrinker.reducer.case, shrinker.reducer.runs)
+}
+
+fn crashes_after_heal<M: Machine>(outcome: &Outcome<M>) -> bool {
+    let mut healed =
+        outcome.history.records.iter().skip_while(|record| !matches!(record.what, Event::Healed));
+    healed.any(|record| {
+        matches!(record.what, Event::Down { why: StopReason::Killed | StopReason::PowerLost, .. })
+    })
 }
 
 fn reseeded<R>(plan: Plan<R>, offset: u64) -> Plan<R> {
@@ -102,7 +119,7 @@ impl<M: Machine> Shrinker<'_, M> {
         self.reducer.first_with(1, &plans, |_, plan| Some(plan.clone()));
         let last_fault =
             cuts::started(&outcome).into_values().map(|(at, _)| at).max().unwrap_or(Instant::ZERO);
-        let heals = [last_fault, outcome.end].map(|at| at + Duration::from_millis(2));
+        let heals = [last_fault, outcome.end].map(|at| at + HEAL_DELAY);
         self.reducer.first_with(1, &heals, |plan, at| cuts::healed_at(plan, *at));
     }
 
@@ -132,6 +149,9 @@ impl<M: Machine> Shrinker<'_, M> {
         self.reducer.first(versions, |plan, version| {
             let mut rest = plan.clone();
             rest.faults[index] = version.clone();
+            if let Trigger::At(at) = version.trigger {
+                rest.heal_at = rest.heal_at.max(at + HEAL_DELAY);
+            }
             Some(rest)
         });
     }

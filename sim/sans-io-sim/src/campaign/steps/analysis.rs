@@ -216,10 +216,22 @@ impl<'a, M: Machine> Analysis<'a, M> {
     }
 
     /// The fault that directly brought down the node of the `Down` record at `index`.
-    pub(super) fn crashing_fault(&self, index: usize) -> Option<(FaultId, &'a Fault)> {
+    pub(in crate::campaign) fn crashing_fault(&self, index: usize) -> Option<(FaultId, &'a Fault)> {
         let Event::Down { node, .. } = self.records[index].what else { return None };
-        let Event::FaultBegan { id, fault } = &self.records[index.checked_sub(1)?].what else { return None };
-        (fault.node() == Some(node) && fault.effects().down.is_some()).then_some((*id, fault))
+        // A fault that interrupts a recovery is recorded after the crash.
+        let next =
+            self.records[index + 1..].iter().find(|record| !matches!(record.what, Event::DataLost { .. }));
+        let neighbours = self.records[..index].last().into_iter().chain(next);
+        neighbours.filter(|record| record.at == self.records[index].at).find_map(|record| {
+            match &record.what {
+                Event::FaultBegan { id, fault }
+                    if fault.node() == Some(node) && fault.effects().down.is_some() =>
+                {
+                    Some((*id, fault))
+                }
+                _ => None,
+            }
+        })
     }
 
     /// The place of the crash in the `Down` record at `index`, with a leading comma. Empty if unknown.
@@ -228,15 +240,16 @@ impl<'a, M: Machine> Analysis<'a, M> {
             return self.strike(id, fault);
         }
         // The only other crashes are those inside the node's code, which end at its last point there.
-        let Event::Down { node, .. } = self.records[index].what else { return String::new() };
+        let Event::Down { node, why: StopReason::Killed | StopReason::PowerLost } = self.records[index].what
+        else {
+            return String::new();
+        };
         let Some(call) = self.invocation_before(node, index) else { return String::new() };
         let call = &self.outcome.invocations[call];
-        let is_disk =
-            |kind| matches!(kind, PointKind::DiskWrite | PointKind::DiskSync | PointKind::DiskRename);
         let in_call = self.outcome.points.iter().filter(|(at, point)| *at == call.at && point.node == node);
         let last = in_call.take_while(|(_, point)| point.kind != PointKind::Stop).last();
-        let last = last.filter(|(_, point)| call.state.is_none() && is_disk(point.kind));
-        last.map(|(_, point)| format!(", just before {}", strike::event(point))).unwrap_or_default()
+        let last = last.filter(|_| call.state.is_none());
+        last.map(|(_, point)| format!(", {}", strike::interruption(point))).unwrap_or_default()
     }
 
     /// The point at which a triggered fault struck, with a leading comma. Empty for a timed fault.
@@ -252,9 +265,6 @@ impl<'a, M: Machine> Analysis<'a, M> {
     /// The log lines that the violation's message seems to quote: for each number in the message, the
     /// line that contains it and shares the most numbers with the message. Empty if requests are named.
     pub(super) fn quoted_logs(&self) -> Vec<usize> {
-        fn numbers(text: &str) -> Vec<&str> {
-            text.split(|c: char| !c.is_ascii_digit()).filter(|number| !number.is_empty()).collect()
-        }
         if !self.violation.requests.is_empty() || self.outcome.finding.is_some() {
             return Vec::new();
         }
@@ -284,6 +294,28 @@ impl<'a, M: Machine> Analysis<'a, M> {
             .then_some(last)
     }
 
+    /// The first `Applied` record of each index whose entry contains the text of request `id`. Empty unless
+    /// that text has a name and occurs in no other request.
+    pub(super) fn applications(&self, id: RequestId) -> Vec<(u64, usize)> {
+        let operations = self.outcome.history.operations();
+        let texts: Vec<_> = operations.iter().map(|it| (it.id, format!("{:?}", it.request))).collect();
+        let Some((_, text)) = texts.iter().find(|(of, _)| *of == id) else { return Vec::new() };
+        if !text.starts_with(char::is_uppercase)
+            || texts.iter().any(|(of, other)| *of != id && other.contains(text))
+        {
+            return Vec::new();
+        }
+        let mut first = BTreeMap::new();
+        for (place, record) in self.records.iter().enumerate() {
+            if let Event::Applied { index, entry, .. } = &record.what
+                && entry.contains(text)
+            {
+                first.entry(*index).or_insert(place);
+            }
+        }
+        first.into_iter().collect()
+    }
+
     /// The first two `Applied` records that have the same index and different entries.
     pub(in crate::campaign) fn divergence(&self) -> Option<[usize; 2]> {
         let mut first = BTreeMap::new();
@@ -293,20 +325,10 @@ impl<'a, M: Machine> Analysis<'a, M> {
             (first_entry != entry).then_some([first_place, place])
         })
     }
+}
 
-    /// The messages that were sent by the process that ends with the record at `index`, and
-    /// that their receivers handled. The latest comes first.
-    pub(super) fn sent_before_crash(&self, index: usize) -> Vec<u64> {
-        let Event::Down { node, .. } = self.records[index].what else { return Vec::new() };
-        let Some(last) = self.invocation_before(node, index) else { return Vec::new() };
-        let mut own = self.invocations_of(node).iter().rev().skip_while(|other| **other > last);
-        let open = own.find(|other| self.outcome.invocations[**other].stimulus == Stimulus::Open);
-        let process = open.copied().unwrap_or(0)..=last;
-        let sent = self.messages.iter().rev().filter(|(_, message)| {
-            message.from == node && process.contains(&message.sent_by) && message.handled_by.is_some()
-        });
-        sent.map(|(number, _)| *number).collect()
-    }
+pub(super) fn numbers(text: &str) -> Vec<&str> {
+    text.split(|c: char| !c.is_ascii_digit()).filter(|number| !number.is_empty()).collect()
 }
 
 /// Describes a completed sync or a failed disk call, as in `fails to sync 'log'`.

@@ -2,17 +2,20 @@
 //! late messages and diverging replicas.
 
 use super::analysis::{Analysis, disk_event, lasts};
-use super::format::{TEXT_MAX, duration, seconds, shorten};
+use super::format::{self, TEXT_MAX, duration, seconds, shorten};
+use super::losses;
 use crate::fault::Fault;
 use crate::host::Node;
-use crate::machine::{Event, Machine, Stimulus};
+use crate::machine::{Event, Machine, RequestId, Stimulus};
 use crate::time::Instant;
 use crate::world::StopReason;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of sentences of one kind, and of items in one sentence.
 const SENTENCES_MAX: usize = 3;
 const ITEMS_MAX: usize = 5;
+/// A late message counts as a cause if it is among this many messages that led to the violation.
+const HOPS_MAX: usize = 3;
 
 /// The facts about a failure that are most likely its cause, one in each sentence.
 pub(in crate::campaign) fn cause<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
@@ -20,11 +23,17 @@ pub(in crate::campaign) fn cause<M: Machine>(run: &Analysis<'_, M>) -> Vec<Strin
     let losses = data_losses(run);
     sentences.extend_from_slice(&losses[losses.len().saturating_sub(SENTENCES_MAX)..]);
     sentences.extend(crashes(run));
+    let losses = state_losses(run);
+    sentences.extend_from_slice(&losses[losses.len().saturating_sub(SENTENCES_MAX)..]);
     sentences.extend(other_faults(run));
     sentences.extend(role_changes(run));
     sentences.extend(late_message(run));
+    sentences.extend(repeated_request(run));
     sentences.extend(divergence(run));
-    if !run.records.iter().any(|record| matches!(record.what, Event::FaultBegan { .. })) {
+    if !run.outcome.buggified.is_empty() {
+        let names: Vec<String> = run.outcome.buggified.iter().map(|name| format!("{name:?}")).collect();
+        sentences.push(format!("`buggify` returned true at {}.", list(&names, ", ")));
+    } else if run.faults.is_empty() {
         sentences.insert(0, "The failure needs no fault.".to_owned());
     }
     sentences
@@ -65,71 +74,103 @@ fn disk_errors<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     sentences.collect()
 }
 
-/// The changes that each power loss undid, and the last message of the node before it.
+/// The changes that each power loss undid, and the output that had depended on them.
 fn data_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
     let sentences = events(run).filter_map(|(index, at, event)| {
         let Event::Down { node, .. } = event else { return None };
-        let losses = losses_after(run, index);
-        if losses.is_empty() {
-            return None;
-        }
-        let mut sentence =
-            format!("The power loss of node {node} at {} {}.", seconds(at), list(&losses, " and "));
-        if let Some(number) = run.sent_before_crash(index).first() {
-            let message = &run.messages[number];
-            let age = duration(at.saturating_since(message.sent_at));
-            sentence += &format!(" {age} earlier it had sent to node {}: {}", message.to, message.text);
-        }
-        Some(sentence)
+        let sentence =
+            format!("The power loss of node {node} at {} {}.", seconds(at), losses::describe(run, index)?);
+        let Some(output) = losses::premature_output(run, index) else { return Some(sentence) };
+        let output = &run.outcome.trace[output];
+        let text = shorten(&String::from_utf8_lossy(&output.bytes), TEXT_MAX);
+        let action = match output.kind {
+            "send" => format!("sent to node {}", output.numbers[1]),
+            _ => format!("answered {}", RequestId(output.numbers[1] as u32)),
+        };
+        Some(format!("{sentence} The node had already {action}: {text}"))
     });
     sentences.collect()
 }
 
-fn losses_after<M: Machine>(run: &Analysis<'_, M>, down: usize) -> Vec<String> {
-    let losses = run.records[down + 1..].iter().map_while(|record| match &record.what {
-        Event::DataLost { loss, .. } => Some(loss.to_string()),
-        _ => None,
-    });
-    losses.collect()
-}
-
 /// The crashes and restarts, and their position relative to the conflicting requests.
 fn crashes<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
-    let (mut items, mut times) = (Vec::new(), Vec::new());
+    let (mut items, mut times, mut errors) = (Vec::new(), Vec::new(), BTreeSet::new());
     for (index, at, event) in events(run) {
         let Event::Down { node, why } = event else { continue };
         let verb = match why {
-            StopReason::Killed => "was killed",
-            StopReason::PowerLost => "lost power",
-            StopReason::Halted(_) => "exited with an error",
-            StopReason::Stopped => "shut down",
-            StopReason::Panicked(_) => continue,
-        };
-        let next = events(run).skip(index + 1).find(|(_, _, later)| {
-            matches!(later, Event::Up { node: of } | Event::Down { node: of, .. } if of == node)
-        });
-        let end = match next {
-            Some((_, up, Event::Up { .. })) => {
-                format!("restarted {} later", duration(up.saturating_since(at)))
+            StopReason::Killed => "was killed".to_owned(),
+            StopReason::PowerLost => "lost power".to_owned(),
+            StopReason::Stopped => "shut down".to_owned(),
+            // A node that cannot recover exits with the same error many times.
+            StopReason::Halted(error) if errors.insert((node, error)) => {
+                format!("exited with \"{}\"", shorten(error, TEXT_MAX))
             }
-            Some(_) => "did not complete its next start".to_owned(),
-            None => "stayed down".to_owned(),
+            StopReason::Halted(_) | StopReason::Panicked(_) => continue,
         };
+        let restart = events(run)
+            .skip(index)
+            .find(|(_, _, later)| matches!(later, Event::Up { node: of } if of == node));
+        let end = restart.map_or_else(
+            || "did not recover".to_owned(),
+            |(_, up, _)| format!("restarted {} later", duration(up.saturating_since(at))),
+        );
+        // Only a crash inside a disk call leaves work half done.
         let site = run.crash_site(index);
-        let site = site.strip_prefix(", ").map(|site| format!(" ({site})")).unwrap_or_default();
+        let site = site
+            .strip_prefix(", ")
+            .filter(|site| site.starts_with("while") || site.starts_with("just before"));
+        let site = site.map(|site| format!(" ({site})")).unwrap_or_default();
         items.push(format!("node {node} {verb} at {}{site} and {end}", seconds(at)));
         times.push(at);
-        // A node that never recovers fails in the same way many times.
-        if items.len() == ITEMS_MAX
-            && matches!(why, StopReason::Halted(_))
-            && !matches!(next, Some((_, _, Event::Up { .. })))
-        {
-            break;
-        }
     }
     let heading =
         between_requests(run, &times).map_or_else(|| "Crashes:".to_owned(), |between| format!("{between},"));
     (!items.is_empty()).then(|| format!("{heading} {}.", list(&items, "; ")))
+}
+
+/// The restarts that changed a durable field. A field counts as durable if it has survived a restart with
+/// another value than its initial one. Without such a field, any change after a loss of data counts.
+fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
+    let restarts = events(run).filter_map(|(index, at, event)| {
+        let Event::Up { node } = event else { return None };
+        let (old, new) = run.fields_around(run.invocation_of_record(index)?);
+        Some((index, at, *node, old?, new?))
+    });
+    let restarts: Vec<_> = restarts.collect();
+    let mut durable = BTreeSet::new();
+    for (_, _, node, old, new) in &restarts {
+        let initial = run.invocations_of(*node).iter().find_map(|call| run.fields_around(*call).1);
+        let survived = |field: &&(&'static str, String)| {
+            old.contains(field) && initial.is_some_and(|initial| !initial.contains(field))
+        };
+        durable.extend(new.iter().filter(survived).map(|(name, _)| *name));
+    }
+    let sentences = restarts.iter().filter_map(|(index, at, node, old, new)| {
+        let follows_loss = run.records[..*index].iter().rev().find_map(|record| match record.what {
+            Event::DataLost { node: of, .. } if of == *node => Some(true),
+            Event::Up { node: of } if of == *node => Some(false),
+            _ => None,
+        });
+        let mut changes = format::differences(old, new);
+        if follows_loss != Some(true) || changes.iter().any(|(name, ..)| durable.contains(name)) {
+            changes.retain(|(name, ..)| durable.contains(name));
+        }
+        let changes: Vec<String> =
+            changes.iter().map(|(name, old, new)| format::change(name, old, new)).collect();
+        (!changes.is_empty()).then(|| {
+            format!("The restart of node {node} at {} changed {}.", seconds(*at), changes.join("; "))
+        })
+    });
+    sentences.collect()
+}
+
+/// A named request that is in the replicated log more than once.
+fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
+    run.violation.requests.iter().rev().take(ITEMS_MAX).find_map(|id| {
+        let indexes: Vec<String> = run.applications(*id).iter().map(|(index, _)| index.to_string()).collect();
+        (indexes.len() > 1)
+            .then(|| format!("The entries at indexes {} each contain {id}.", list(&indexes, " and ")))
+    })
 }
 
 /// `Between request 3 and request 7`, if all `times` are between the first and the last named request.
@@ -189,7 +230,7 @@ fn late_message<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     let records = run.divergence().into_iter().flatten().chain(run.quoted_logs());
     let ends = answers.chain(records.filter_map(|index| run.invocation_of_record(index)));
     let chains = ends.chain(run.violating_invocation()).flat_map(|end| {
-        std::iter::successors(Some(end), |index| Some(run.handled(*index)?.sent_by)).take(2 * ITEMS_MAX)
+        std::iter::successors(Some(end), |index| Some(run.handled(*index)?.sent_by)).take(HOPS_MAX)
     });
     let index = chains.filter(|index| run.notable_delay(*index).is_some()).max()?;
     let (message, delay) = (run.handled(index)?, duration(run.notable_delay(index)?));

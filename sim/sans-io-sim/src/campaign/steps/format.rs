@@ -7,6 +7,8 @@ use crate::time::{Duration, Instant};
 pub(in crate::campaign) const TEXT_MAX: usize = 100;
 /// The maximum number of characters of a field's value.
 const VALUE_MAX: usize = 60;
+/// The value of a field that a node does not describe.
+const MISSING: &str = "-";
 
 /// Rounds up, so the state at a printed time includes the event that was printed with it.
 pub(in crate::campaign) fn seconds(at: Instant) -> String {
@@ -52,17 +54,28 @@ pub(in crate::campaign) fn differences<'a>(
     let value = |fields: &'a Fields, name| fields.iter().find(|field| field.0 == name).map(|field| &*field.1);
     let removed = old.iter().filter(|(name, _)| value(new, *name).is_none());
     let names = new.iter().chain(removed).map(|(name, _)| *name);
-    let all = names.map(|name| (name, value(old, name).unwrap_or("-"), value(new, name).unwrap_or("-")));
+    let all =
+        names.map(|name| (name, value(old, name).unwrap_or(MISSING), value(new, name).unwrap_or(MISSING)));
     all.filter(|(_, old, new)| old != new).collect()
 }
 
 /// `term: 1 -> 2`. Long values lose the list items that they have in common at their start.
 pub(in crate::campaign) fn change(name: &str, old: &str, new: &str) -> String {
-    let common = old.char_indices().zip(new.chars()).take_while(|((_, a), b)| a == b);
-    let cut = common.filter(|((_, c), _)| *c == ',').last().map(|((index, _), _)| index);
-    let cut = cut.filter(|_| old.len().max(new.len()) > VALUE_MAX);
+    if old == MISSING {
+        return format!("{name}: {}", shorten(new, VALUE_MAX));
+    }
+    let (mut depth, mut cut) = (0, None);
+    for ((index, c), _) in old.char_indices().zip(new.chars()).take_while(|((_, a), b)| a == b) {
+        match c {
+            '(' | '[' | '{' => depth += 1,
+            ')' | ']' | '}' => depth -= 1,
+            ',' if depth == 1 => cut = Some(index),
+            _ => {}
+        }
+    }
+    let cut = cut.filter(|_| old.starts_with(['[', '{']) && old.len().max(new.len()) > VALUE_MAX);
     let [old, new] = [old, new].map(|value| match cut {
-        Some(cut) => shorten(&format!("...{}", &value[cut..]), VALUE_MAX),
+        Some(cut) => shorten(&format!("{}...{}", &value[..1], &value[cut..]), VALUE_MAX),
         None => shorten(value, VALUE_MAX),
     });
     format!("{name}: {old} -> {new}")
@@ -86,7 +99,7 @@ mod tests {
     #[test]
     fn a_change_of_a_long_list_shows_the_items_that_differ() {
         let [old, new] = [30, 28].map(|len| format!("{:?}", (0..len).collect::<Vec<u32>>()));
-        assert_eq!(change("log", &old, &new), "log: ..., 27, 28, 29] -> ..., 27]");
+        assert_eq!(change("log", &old, &new), "log: [..., 27, 28, 29] -> [..., 27]");
         assert_eq!(change("log", "[1, 2]", "[1, 3]"), "log: [1, 2] -> [1, 3]");
     }
 

@@ -3,6 +3,7 @@
 mod analysis;
 mod cause;
 pub(super) mod format;
+mod losses;
 mod relevance;
 mod strike;
 
@@ -10,7 +11,7 @@ pub(super) use analysis::{Analysis, disk_event};
 pub(super) use cause::cause;
 pub(super) use strike::fired;
 
-use crate::machine::{Event, Machine, Stimulus};
+use crate::machine::{Event, Machine, RequestId, Stimulus};
 use crate::time::Instant;
 use relevance::Candidate;
 use std::fmt;
@@ -34,8 +35,8 @@ pub(super) enum Source {
     Message(u64),
     /// A sync or a disk error.
     Sync,
-    /// An input of a node that is not a message.
-    Input,
+    /// Any other input or output of a node.
+    Node,
 }
 
 impl fmt::Display for Step {
@@ -76,14 +77,19 @@ fn step<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> Step {
                 }
                 _ => None,
             };
-            let (at, text) = (run.records[index].at, run.describe_record(index));
+            let text = match run.records[index].what {
+                Event::DataLost { node, .. } => losses::describe(run, index - 1)
+                    .map(|losses| format!("the power loss on node {node} {losses}")),
+                _ => None,
+            };
+            let (at, text) = (run.records[index].at, text.unwrap_or_else(|| run.describe_record(index)));
             Step { at, text, detail: detail.unwrap_or_default(), of: Source::Record(index) }
         }
         Candidate::Invocation(index) => {
             let invocation = &run.outcome.invocations[index];
             let of = match invocation.stimulus {
                 Stimulus::Message(number) => Source::Message(number),
-                _ => Source::Input,
+                _ => Source::Node,
             };
             Step { at: invocation.at, text: run.describe_invocation(index), detail: run.changes(index), of }
         }
@@ -94,6 +100,9 @@ fn step<M: Machine>(run: &Analysis<'_, M>, candidate: Candidate) -> Step {
             let (text, of) = match (event.kind, &event.numbers[..]) {
                 ("send", [_, to, number]) => {
                     (format!("node {node} sends to node {to}: {text}"), Source::Message(*number))
+                }
+                ("answer", [_, id]) => {
+                    (format!("node {node} answers {}: {text}", RequestId(*id as u32)), Source::Node)
                 }
                 _ => (format!("node {node} {}", disk_event(event).unwrap_or(text)), Source::Sync),
             };

@@ -4,10 +4,13 @@
 //! the faults and their effects, the requests that the violation names, the changes of the top role, and
 //! the chains of messages that led to these events.
 
-use super::analysis::{Analysis, lasts};
+use super::analysis::{Analysis, lasts, numbers};
+use super::losses;
+use crate::fault::Label;
 use crate::machine::{Event, Machine, Stimulus};
+use crate::world::StopReason;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of steps in a report. Only faults can exceed it.
 const STEPS_MAX: usize = 25;
@@ -15,6 +18,8 @@ const STEPS_MAX: usize = 25;
 const OPTIONAL_STEPS_MIN: usize = 12;
 /// A run with at most this many events is shown in full.
 const SHORT_RUN: usize = 16;
+/// A number with this many digits is unlikely to occur in two texts by accident.
+const IDENTIFIER_DIGITS_MIN: usize = 5;
 
 // Scores, from the most relevant to the least.
 const REQUIRED: i32 = 1_000;
@@ -49,6 +54,8 @@ pub(super) fn choose<M: Machine>(run: &Analysis<'_, M>) -> (Vec<Candidate>, usiz
     }
     scores.violation();
     scores.state_changes();
+    scores.mentions();
+    scores.last_inputs();
     let mut ranked: Vec<(Candidate, i32)> =
         scores.scores.into_iter().filter(|it| it.1 >= THRESHOLD).collect();
     ranked.sort_by_key(|(candidate, score)| Reverse((*score, *candidate)));
@@ -109,6 +116,14 @@ impl<M: Machine> Scores<'_, M> {
             _ => None,
         });
         let faults: BTreeMap<_, _> = faults.collect();
+        let mut first_exits = BTreeMap::new();
+        for (index, record) in run.records.iter().enumerate() {
+            if let Event::Down { node, why: StopReason::Halted(error) } = &record.what {
+                first_exits.entry((node, error)).or_insert(index);
+            }
+        }
+        let has_evidence =
+            !named.is_empty() || run.outcome.finding.is_some() || !run.quoted_logs().is_empty();
         for (index, record) in run.records.iter().enumerate().rev() {
             let score = match &record.what {
                 Event::FaultBegan { .. } => REQUIRED,
@@ -117,14 +132,23 @@ impl<M: Machine> Scores<'_, M> {
                     match named.iter().rev().position(|named| named == id) {
                         Some(0..3) => REQUIRED,
                         Some(_) => series.decayed(EFFECT, "named request"),
-                        None if id.is_last() && !named.is_empty() => 0,
+                        None if id.is_last() && has_evidence => 0,
                         None => series.decayed(2 * CONTEXT, "request") / 2,
                     }
                 }
                 // The fault's own step says that the node goes down.
                 Event::Down { .. } if run.crashing_fault(index).is_some() => continue,
+                Event::Down { node, why: StopReason::Halted(error) }
+                    if first_exits[&(node, error)] != index =>
+                {
+                    0
+                }
                 Event::Down { node, why } => series.decayed(EVIDENCE, format!("down {node} {why}")),
                 Event::Up { node } if run.is_restart(index) => series.decayed(EFFECT, format!("up {node}")),
+                // One step lists all losses of a crash.
+                Event::DataLost { .. } if matches!(run.records[index - 1].what, Event::DataLost { .. }) => {
+                    continue;
+                }
                 Event::DataLost { node, .. } => series.decayed(EVIDENCE, format!("loss {node}")),
                 Event::FaultEnded { id } if faults.get(id).is_some_and(|fault| lasts(fault)) => BACKGROUND,
                 Event::Role { role, .. } if Some(*role) == run.top_role => {
@@ -137,9 +161,13 @@ impl<M: Machine> Scores<'_, M> {
                 Event::Role { .. } if self.ends_top_role(index) => {
                     series.decayed(CONTEXT - DECAY, "demotion")
                 }
-                Event::Told { .. } if run.top_role.is_none() => series.decayed(2 * BACKGROUND, "log") / 2,
-                Event::Marker { .. } | Event::Told { .. } => series.decayed(THRESHOLD + DECAY, "marker"),
+                Event::Told { .. } if !has_evidence => series.decayed(2 * BACKGROUND, "log") / 2,
+                Event::Told { .. } if run.top_role.is_none() => series.decayed(BACKGROUND - DECAY, "log"),
+                Event::Marker { name, .. } if run.outcome.buggified.contains(name) => {
+                    series.decayed(CONTEXT, *name)
+                }
                 Event::Healed if record.at < run.seen_at => THRESHOLD,
+                Event::Marker { .. } | Event::Told { .. } => 0,
                 Event::Role { .. } | Event::Applied { .. } if record.at.as_nanos() > 0 => 0,
                 _ => continue,
             };
@@ -165,23 +193,23 @@ impl<M: Machine> Scores<'_, M> {
         invocations[call].stimulus != Stimulus::Open && role.is_some() && role == run.top_role
     }
 
-    /// Scores messages, syncs and disk errors, and the last message before each loss of data.
+    /// Scores messages, syncs and disk errors, and the outputs that depended on lost data.
     fn disks(&mut self) {
         let (run, mut series) = (self.run, Series::default());
-        let losses =
-            (1..run.records.len()).filter(|index| matches!(run.records[*index].what, Event::DataLost { .. }));
-        let last_words: Vec<u64> =
-            losses.filter_map(|index| run.sent_before_crash(index - 1).first().copied()).collect();
         for (index, event) in
             run.outcome.trace.iter().enumerate().filter(|(_, event)| event.at <= run.seen_at)
         {
             let score = match (event.kind, &event.numbers[..]) {
-                ("sync failed" | "write failed", [node]) => series.decayed(EVIDENCE, format!("{node}")),
-                ("send", [_, _, number]) if last_words.contains(number) => CONTEXT + DECAY,
+                ("sync failed" | "write failed", [node]) => {
+                    series.decayed(EVIDENCE / 2, format!("{node}")) * 2
+                }
                 ("send" | "synced", _) => 0,
                 _ => continue,
             };
             self.raise(Candidate::Trace(index), score);
+        }
+        for output in (0..run.records.len()).filter_map(|index| losses::premature_output(run, index)) {
+            self.raise(Candidate::Trace(output), EFFECT);
         }
     }
 
@@ -192,6 +220,9 @@ impl<M: Machine> Scores<'_, M> {
             if let Some((_, invocation)) = run.answers.get(id) {
                 self.chain(*invocation, EFFECT - rank * DECAY);
             }
+            for (_, index) in run.applications(*id).into_iter().take(3) {
+                self.raise(Candidate::Record(index), EFFECT);
+            }
         }
         for index in run.divergence().into_iter().flatten().chain(run.quoted_logs()) {
             self.record_with_chain(index, EVIDENCE);
@@ -199,6 +230,14 @@ impl<M: Machine> Scores<'_, M> {
         if let Some(last) = run.violating_invocation() {
             self.raise(Candidate::Invocation(last), EVIDENCE);
             self.chain(last, EVIDENCE);
+        } else if run.outcome.finding.is_some() && run.divergence().is_none() {
+            // In a cluster that makes no progress, the last messages show what it keeps repeating.
+            let mut links = BTreeSet::new();
+            for index in (0..run.outcome.invocations.len()).rev() {
+                if run.handled(index).is_some_and(|message| links.insert((message.from, message.to))) {
+                    self.raise(Candidate::Invocation(index), CONTEXT);
+                }
+            }
         }
         // The first application of the highest index is the latest decision of the cluster.
         let applied = run.records.iter().enumerate().filter_map(|(place, record)| match record.what {
@@ -210,6 +249,42 @@ impl<M: Machine> Scores<'_, M> {
                 place,
                 if run.violation.requests.is_empty() { EFFECT } else { BACKGROUND },
             );
+        }
+    }
+
+    /// Scores the messages that contain an identifier from the violation's message, once for each text.
+    fn mentions(&mut self) {
+        let (run, mut series, mut seen) = (self.run, Series::default(), BTreeSet::new());
+        let mut identifiers = numbers(&run.violation.message);
+        identifiers.retain(|number| number.len() >= IDENTIFIER_DIGITS_MIN);
+        for message in run.messages.values().filter(|message| message.sent_at <= run.seen_at) {
+            if let Some(index) = message.handled_by
+                && numbers(&message.text).iter().any(|number| identifiers.contains(number))
+                && seen.insert((message.from, message.to, &message.text))
+            {
+                self.raise(Candidate::Invocation(index), series.decayed(4 * CONTEXT, "mention") / 4);
+            }
+        }
+    }
+
+    /// Scores the last messages of different kinds that each crashed process handled. They stand in for the
+    /// lost state of a machine that describes no fields.
+    fn last_inputs(&mut self) {
+        let run = self.run;
+        for (index, record) in run.records.iter().enumerate().filter(|(_, record)| record.at <= run.seen_at) {
+            let Event::Down { node, .. } = record.what else { continue };
+            let Some(last) = run.invocation_before(node, index) else { continue };
+            if run.fields_around(last).0.is_some_and(|fields| !fields.is_empty()) {
+                continue;
+            }
+            let own = run.invocations_of(node).iter().copied().rev().skip_while(|call| *call > last);
+            let process = own.take_while(|call| run.outcome.invocations[*call].stimulus != Stimulus::Open);
+            let mut kinds = BTreeSet::new();
+            let distinct = process
+                .filter(|call| run.handled(*call).is_some_and(|it| kinds.insert(Label::of_debug(&it.text))));
+            for (rank, call) in (0..3).zip(distinct) {
+                self.raise(Candidate::Invocation(call), CONTEXT - rank * DECAY);
+            }
         }
     }
 

@@ -19,13 +19,22 @@ pub(super) fn describe(trigger: &PointTrigger, fault: &Fault, point: &Point) -> 
         _ => false,
     };
     match (trigger.delay.is_zero(), precedes) {
-        (true, true) => format!("just before {}", event(point)),
+        (true, true) => interruption(point),
         (true, false) => format!("right after {}", event(point)),
         (false, _) => format!("{} after {}", duration(trigger.delay), event(point)),
     }
 }
 
-pub(super) fn event(point: &Point) -> String {
+/// The place of a crash that precedes or interrupts the event of `point`.
+pub(super) fn interruption(point: &Point) -> String {
+    match point.kind {
+        PointKind::DiskWrite => format!("while {}, which can leave a partial write", event(point)),
+        PointKind::Send | PointKind::Answer | PointKind::Marker => format!("right after {}", event(point)),
+        _ => format!("just before {}", event(point)),
+    }
+}
+
+fn event(point: &Point) -> String {
     let Point { kind, label, node, peer } = *point;
     let or = |default: &'static str| if label.as_str().is_empty() { default } else { label.as_str() };
     let peer = peer.map_or_else(|| "a peer".to_owned(), |peer| format!("node {peer}"));
