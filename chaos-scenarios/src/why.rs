@@ -1,92 +1,66 @@
-//! Finds the moment that decided that a run fails. The run is repeated many times. Up to a chosen
-//! moment everything happens as before, and from then on chance falls out differently.
+//! Finds the moment that decided a failure of the broker. [`failure_chances`] describes the method.
 
 use crate::case::Case;
-use crate::trial::{self, Cause};
-use broker_core::internal::base::rng::mix;
+use crate::trial;
 use broker_core::time::Instant;
-use sans_io_sim::search::in_order;
+use sans_io_sim::search::{self, decisive_window, failure_chances};
 use sim::RunOptions;
 
-/// How often a run fails for the same cause if chance falls out differently from a moment on.
+/// How often a run still fails with the same cause if it is reseeded at a moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Chance {
-    /// The moment from which chance falls out differently.
+    /// The moment of the reseeding.
     pub from: Instant,
-    /// How many of the runs fail.
+    /// The number of repetitions that fail.
     pub failed: usize,
-    /// How many runs there were.
+    /// The number of repetitions.
     pub runs: usize,
 }
 
-/// What was found about a run.
+/// The result of [`why`].
 #[derive(Clone, Debug)]
 pub struct Why {
-    /// Why the run fails, in the words of the failure.
+    /// The message of the violation.
     pub because: String,
-    /// When that can be seen.
+    /// The time at which the violation becomes visible.
     pub seen_at: Instant,
     /// The chances, in the order of time.
     pub chances: Vec<Chance>,
 }
 
-/// Finds out when the failure of a run was decided. It first tries `points` moments from the
-/// beginning to the failure. Then it tries as many again where the chance of failing rises most.
-/// Each moment gets `runs` runs, and `heard` is called for each run. `None` if the run does not
-/// fail.
-pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, heard: &dyn Fn()) -> Option<Why> {
+/// Measures when the failure of a run was decided. The first pass divides the time up to the failure into
+/// `points` intervals, and the second pass divides the interval with the steepest rise again. Each moment
+/// gets `runs` repetitions, and `on_run` is called after each. Returns `None` if the run does not fail.
+pub fn why(case: &Case, points: u64, runs: usize, jobs: usize, on_run: &dyn Fn()) -> Option<Why> {
     let judged = case.trial();
     let cause = judged.cause()?;
     // A lost message is reported at its acknowledgement. The crash that loses it comes later.
     let history = case.perform(RunOptions::default()).history;
     let causes = judged.finding().into_iter().flat_map(|finding| &finding.because.causes);
-    let seen_at = causes.map(|place| history.records[*place].at).fold(judged.seen_at(), Instant::max);
-    let mut chances = between(case, &cause, (Instant::ZERO, seen_at), points, runs, jobs, heard);
-    if let Some((before, after)) = steepest(&chances) {
-        chances.extend(between(case, &cause, (before.from, after.from), points, runs, jobs, heard));
-        chances.sort_by_key(|chance| chance.from);
-        chances.dedup_by_key(|chance| chance.from);
-    }
+    let seen_at = causes.map(|index| history.records[*index].at).fold(judged.seen_at(), Instant::max);
+    let fails = |at: sans_io_sim::Instant, seed| {
+        let reseed = Some((Instant::from_nanos(at.as_nanos()), seed));
+        let outcome = case.perform(RunOptions { reseed, ..RunOptions::default() });
+        trial::judge(case.story, &case.scenario, &outcome).cause().as_ref() == Some(&cause)
+    };
+    let chances = failure_chances(to_engine(seen_at), points, runs, jobs, fails, on_run);
     let because = judged.finding().map(|finding| finding.because.what.clone());
+    let chances = chances.into_iter().map(from_engine).collect();
     Some(Why { because: because.or(judged.crash).unwrap_or_default(), seen_at, chances })
 }
 
-/// The neighbouring moments between which the chance of failing rises most. `None` if it rises by
-/// less than two fifths, which luck may explain.
+/// The two adjacent moments between which the chance rises most. `None` if it rises by less than 40
+/// percentage points, which sampling noise can explain.
 pub fn decisive(chances: &[Chance]) -> Option<(Chance, Chance)> {
-    steepest(chances).filter(|(before, after)| 5 * (after.failed - before.failed) >= 2 * after.runs)
+    let convert = |chance: &Chance| search::Chance::new(to_engine(chance.from), chance.failed, chance.runs);
+    let (before, after) = decisive_window(&chances.iter().map(convert).collect::<Vec<_>>())?;
+    Some((from_engine(before), from_engine(after)))
 }
 
-/// The neighbours between which the chance rises most, if it rises.
-fn steepest(chances: &[Chance]) -> Option<(Chance, Chance)> {
-    let pairs = chances.windows(2).map(|pair| (pair[0], pair[1]));
-    let rising = pairs.filter(|(before, after)| after.failed > before.failed);
-    // Of several equal rises this is the first.
-    rising.min_by_key(|(before, after)| std::cmp::Reverse(after.failed - before.failed))
+fn to_engine(at: Instant) -> sans_io_sim::Instant {
+    sans_io_sim::Instant::from_nanos(at.as_nanos())
 }
 
-fn between(
-    case: &Case,
-    cause: &Cause,
-    (from, until): (Instant, Instant),
-    points: u64,
-    runs: usize,
-    jobs: usize,
-    heard: &dyn Fn(),
-) -> Vec<Chance> {
-    let length = until.as_nanos().saturating_sub(from.as_nanos());
-    let moments =
-        (0..=points).map(|point| Instant::from_nanos(from.as_nanos() + length * point / points.max(1)));
-    let tries: Vec<(Instant, u64)> =
-        moments.clone().flat_map(|moment| (0..runs as u64).map(move |run| (moment, mix(run + 1)))).collect();
-    let fails = |reseed: &(Instant, u64)| {
-        let outcome = case.perform(RunOptions { reseed: Some(*reseed), ..RunOptions::default() });
-        trial::judge(case.story, &case.scenario, &outcome).cause().as_ref() == Some(cause)
-    };
-    let failed = in_order(&tries, jobs, fails, || true, |_| false, |_| heard());
-    let chance = |(place, from): (usize, Instant)| {
-        let of_moment = place * runs..(place + 1) * runs;
-        Chance { from, failed: of_moment.filter(|try_| failed[try_]).count(), runs }
-    };
-    moments.enumerate().map(chance).collect()
+fn from_engine(chance: search::Chance) -> Chance {
+    Chance { from: Instant::from_nanos(chance.from.as_nanos()), failed: chance.failed, runs: chance.runs }
 }

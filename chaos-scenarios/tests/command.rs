@@ -95,3 +95,14 @@ fn catches_term(line: &str) -> bool {
     let caught = line.strip_prefix("SigCgt:").and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
     caught.is_some_and(|mask| mask & 1 << (Signal::TERM.as_raw() - 1) != 0)
 }
+
+#[test]
+fn the_state_of_a_node_and_its_events_are_printed_in_words() {
+    let (status, text, _) = end(start(&["replay", "qos2-replay", "5", "--until", "0.006", "--dump", "1"]));
+    assert_eq!(status, Some(0), "{text}");
+    for expected in ["node 1 reports Connected: conn 1, client_id \"publisher\"", "shard 0:\n", " epoch: 1\n"]
+    {
+        assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
+    }
+    assert!(!text.contains("Some(") && !text.contains("(\n"), "{text}");
+}

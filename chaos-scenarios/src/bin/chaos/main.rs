@@ -6,6 +6,7 @@ mod failover;
 mod file;
 mod interrupt;
 mod merge;
+mod outline;
 mod part;
 mod perform;
 mod print;

@@ -1,18 +1,26 @@
-//! `chaos replay --until`, `--dump` and `--step`: go to any time of a run, and look around there.
+//! `chaos replay --until`, `--dump` and `--step`: inspect a run at any time.
 
+use super::outline::{one_line, outline};
 use super::print::{print, unless_closed};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use chaos_scenarios::case::Case;
 use clap::ArgMatches;
+use sim::history::{NodeDown, Record, What};
 use sim::{Outcome, RunOptions};
 use std::io::{BufRead as _, Write};
 
-/// How many records are shown where the run stops.
-const LAST: usize = 10;
+/// The number of records that are shown before the time at which the run stops.
+const LAST_RECORDS: usize = 10;
 
-const HELP: &str = "Enter the next record   N the next N records   N s go on to that time   /TEXT go on to a record with this text
-d NODE[.SHARD] what a node holds now   q leave\n";
+const HELP: &str = "\
+Enter           print the next record
+N               print the next N records
+N s             continue to the time N, in seconds
+/TEXT           skip to the next record that contains TEXT
+d NODE[.SHARD]  print the current state of a node
+q               quit
+";
 
 pub(crate) fn travel(options: &ArgMatches, case: &Case) -> Result<u8, String> {
     let until = match options.get_one::<f64>("until") {
@@ -25,10 +33,10 @@ pub(crate) fn travel(options: &ArgMatches, case: &Case) -> Result<u8, String> {
     }
     let outcome = case.perform(RunOptions { until, states: true, ..RunOptions::default() });
     let records = &outcome.history.records;
-    let last = &records[records.len().saturating_sub(LAST)..];
-    print(&last.iter().map(|record| format!("{record}\n")).collect::<String>())?;
-    if let Some(whom) = options.get_one::<String>("dump") {
-        print(&held(&outcome, whom)?)?;
+    let last = &records[records.len().saturating_sub(LAST_RECORDS)..];
+    print(&last.iter().map(|record| line(case, record) + "\n").collect::<String>())?;
+    if let Some(target) = options.get_one::<String>("dump") {
+        print(&node_state(&outcome, target)?)?;
     }
     Ok(0)
 }
@@ -36,72 +44,105 @@ pub(crate) fn travel(options: &ArgMatches, case: &Case) -> Result<u8, String> {
 fn instant(seconds: f64) -> Result<Instant, String> {
     match seconds {
         0.0..=1e6 => Ok(Instant::from_nanos((seconds * 1e9) as u64)),
-        _ => Err(format!("{seconds} is no time of a run, in seconds")),
+        _ => Err(format!("{seconds} is not a valid time; give seconds from 0 to 1000000")),
     }
 }
 
-/// What a node held when the run stopped.
-fn held(outcome: &Outcome, whom: &str) -> Result<String, String> {
-    let wrong = || format!("'{whom}' is no node: write 2, or 2.0 for what it holds of shard 0");
-    let (node, shard) = whom.split_once('.').map_or((whom, None), |(node, shard)| (node, Some(shard)));
+/// A record on one line, with words in next of `Debug` text.
+fn line(case: &Case, record: &Record) -> String {
+    let (text, event) = (record.to_string(), record.what.to_string());
+    let readable = match &record.what {
+        What::Broker { node, .. } => {
+            let debug = event.split_once(" says ").map_or(&event[..], |(_, debug)| debug);
+            format!("node {node} reports {}", one_line(debug))
+        }
+        What::NodeDown { node, why } => match why {
+            NodeDown::Killed => format!("node {node} is killed"),
+            NodeDown::PowerLost => format!("node {node} loses power"),
+            NodeDown::DiskFailed(error) => format!("node {node} exits after a disk error: {error}"),
+            NodeDown::Panicked(message) => format!("node {node} panics: {message}"),
+            NodeDown::Stopped => format!("node {node} has shut down"),
+        },
+        What::FaultStarted { fault } | What::FaultEnded { fault } => {
+            let Some(fault) = case.scenario.faults.iter().find(|planned| planned.id == *fault) else {
+                return text;
+            };
+            format!("{event}: {}", fault.kind.name())
+        }
+        What::End { restless } if restless.is_empty() => "the run ends".to_owned(),
+        What::End { restless } => {
+            let clients: Vec<String> = restless.iter().map(ToString::to_string).collect();
+            format!("the run ends; unfinished clients: {}", clients.join(", "))
+        }
+        _ => return text,
+    };
+    text.strip_suffix(&event).unwrap_or_default().to_owned() + &readable
+}
+
+/// The state of a node at the end of `outcome`. `target` is `NODE` or `NODE.SHARD`.
+fn node_state(outcome: &Outcome, target: &str) -> Result<String, String> {
+    let wrong = || format!("'{target}' is not a node; write 2 for node 2, or 2.0 for its shard 0");
+    let (node, shard) = target.split_once('.').map_or((target, None), |(node, shard)| (node, Some(shard)));
     let node = NodeId(node.parse().map_err(|_| wrong())?);
     let shard = match shard {
         Some(shard) => Some(ShardId(shard.parse().map_err(|_| wrong())?)),
         None => None,
     };
     let states = outcome.states.get(&node).ok_or_else(|| format!("there is no node {node} in this run"))?;
-    let wanted = states.iter().filter(|(held, _)| shard.is_none_or(|shard| shard == **held));
+    let wanted = states.iter().filter(|(own, _)| shard.is_none_or(|shard| shard == **own));
     let text: String =
-        wanted.map(|(shard, state)| format!("node {node}, shard {shard}: {state}\n")).collect();
-    Ok(if text.is_empty() { format!("node {node} is down, or holds nothing of that\n") } else { text })
+        wanted.map(|(shard, state)| format!("node {node}, shard {shard}:\n{}", outline(state))).collect();
+    Ok(if text.is_empty() { format!("node {node} is down, or has no such shard\n") } else { text })
 }
 
-/// Goes through the records as the user commands on standard input.
+/// Steps through the records, with commands from standard input.
 fn step(case: &Case, outcome: &Outcome, out: &mut impl Write) -> std::io::Result<()> {
     let records = &outcome.history.records;
-    let mut place = 0_usize;
+    let mut next = 0_usize;
     out.write_all(HELP.as_bytes())?;
-    for line in std::io::stdin().lock().lines() {
-        let line = line?;
-        let (word, rest) = line.trim().split_once(' ').unwrap_or((line.trim(), ""));
+    for command in std::io::stdin().lock().lines() {
+        let command = command?;
+        let (word, rest) = command.trim().split_once(' ').unwrap_or((command.trim(), ""));
         let end = match (word, word.parse::<f64>()) {
             ("q", _) => return Ok(()),
-            ("", _) => place + 1,
+            ("", _) => next + 1,
             ("d", _) => {
-                let until = records.get(place.saturating_sub(1)).map(|record| record.at);
+                let until = records.get(next.saturating_sub(1)).map(|record| record.at);
                 let now = case.perform(RunOptions { until, states: true, ..RunOptions::default() });
-                writeln!(out, "{}", held(&now, rest).unwrap_or_else(|words| words))?;
+                writeln!(out, "{}", node_state(&now, rest).unwrap_or_else(|error| error))?;
                 continue;
             }
             (_, Ok(seconds)) if rest == "s" => match instant(seconds) {
                 Ok(time) => records.partition_point(|record| record.at <= time),
-                Err(words) => {
-                    writeln!(out, "{words}")?;
+                Err(error) => {
+                    writeln!(out, "{error}")?;
                     continue;
                 }
             },
-            (_, Ok(count)) => place.saturating_add(count.max(0.0) as usize),
+            (_, Ok(count)) => next.saturating_add(count.max(0.0) as usize),
             _ if word.starts_with('/') => {
-                let text = &line.trim()[1..];
-                let found = records[place..].iter().position(|record| record.to_string().contains(text));
+                let text = &command.trim()[1..];
+                let found = records[next..].iter().position(|record| {
+                    line(case, record).contains(text) || record.to_string().contains(text)
+                });
                 let Some(found) = found else {
                     writeln!(out, "no later record has '{text}'")?;
                     continue;
                 };
-                place += found;
-                place + 1
+                next += found;
+                next + 1
             }
             _ => {
                 out.write_all(HELP.as_bytes())?;
                 continue;
             }
         };
-        for record in records.iter().take(end).skip(place) {
-            writeln!(out, "{record}")?;
+        for record in records.iter().take(end).skip(next) {
+            writeln!(out, "{}", line(case, record))?;
         }
-        place = end.clamp(place, records.len());
-        if place == records.len() {
-            return writeln!(out, "that is all");
+        next = end.clamp(next, records.len());
+        if next == records.len() {
+            return writeln!(out, "end of the history");
         }
     }
     Ok(())

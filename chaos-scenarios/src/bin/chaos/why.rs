@@ -1,9 +1,9 @@
-//! `chaos why`.
+//! `chaos why`: prints the chance of a failure over time, and the records of the decisive window.
 
 use super::print::print;
 use super::{case, jobs};
 use broker_core::time::Instant;
-use chaos_scenarios::why::{Chance, Why, decisive, why as ask};
+use chaos_scenarios::why::{Chance, Why, decisive, why as measure};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use sim::RunOptions;
@@ -12,15 +12,15 @@ use std::fmt::Write as _;
 
 /// The length of a bar for a probability of one.
 const BAR: usize = 40;
-/// How many records of the decisive time are shown.
-const TOLD_MAX: usize = 20;
+/// The number of records of the decisive window that are shown.
+const RECORDS_MAX: usize = 20;
 
 pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
     let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(1).max(1);
     let runs = usize::try_from(number("runs")).map_err(|error| error.to_string())?;
     let bar = ProgressBar::new(2 * (number("points") + 1) * runs as u64);
-    let found = ask(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
+    let found = measure(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
     bar.finish_and_clear();
     let Why { because, seen_at, chances } = found.ok_or("this run holds: nothing decided that it fails")?;
     let mut text = format!("it fails, because {because}\n");
@@ -41,14 +41,15 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
                 seconds(after.from)
             );
             let history = case.perform(RunOptions::default()).history;
-            let then = |at: Instant| at > before.from && at <= after.from;
-            let told = history.records.iter().filter(|record| then(record.at));
-            let told: Vec<_> = told.filter(|record| !matches!(record.what, What::PeerUp { .. })).collect();
-            for record in told.iter().take(TOLD_MAX) {
+            let is_decisive = |at: Instant| at > before.from && at <= after.from;
+            let records = history.records.iter().filter(|record| is_decisive(record.at));
+            let records: Vec<_> =
+                records.filter(|record| !matches!(record.what, What::PeerUp { .. })).collect();
+            for record in records.iter().take(RECORDS_MAX) {
                 let _ = writeln!(text, "  {record}");
             }
-            if told.len() > TOLD_MAX {
-                let _ = writeln!(text, "  and {} more", told.len() - TOLD_MAX);
+            if records.len() > RECORDS_MAX {
+                let _ = writeln!(text, "  and {} more", records.len() - RECORDS_MAX);
             }
         }
     }
