@@ -54,7 +54,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// Every step of the run, with the fields of [`Machine::describe`] that it changed.
+    /// Every step of the run, with the fields of [`Machine::describe`] that it changed. Only the first
+    /// 100,000 inputs of nodes are included.
     pub fn transitions(&self) -> &[Transition] {
         &self.recording.transitions
     }

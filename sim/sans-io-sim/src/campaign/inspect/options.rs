@@ -13,7 +13,6 @@ pub(in crate::campaign) struct Inspection {
 impl Inspection {
     /// # Panics
     /// If a variable has an invalid value.
-    #[expect(clippy::disallowed_methods, reason = "the variables select output, and do not affect a run")]
     pub(in crate::campaign) fn from_env() -> Self {
         let variable = |name: &str| Some(std::env::var_os(name)?.to_string_lossy().into_owned());
         Inspection::parse(variable).unwrap_or_else(|error| panic!("{error}"))

@@ -7,7 +7,7 @@ use crate::time::Instant;
 use std::fmt;
 use std::sync::Arc;
 
-/// The number of inputs that a failure keeps. Only a livelock has more.
+/// The number of inputs that become transitions. The states are kept for all inputs.
 const INVOCATIONS_MAX: usize = 100_000;
 
 /// One step of a run: an input of a node with its effects, a fault, or an event of a client.
@@ -57,13 +57,17 @@ pub(in crate::campaign) struct Recording {
 
 impl Recording {
     pub(in crate::campaign) fn new<M: Machine>(run: &Analysis<'_, M>, nodes: usize) -> Self {
-        let invocations = &run.outcome.invocations[..run.outcome.invocations.len().min(INVOCATIONS_MAX)];
-        let mut effects = effects(run, invocations.len());
+        let invocations = &run.outcome.invocations;
+        let mut effects = effects(run, invocations.len().min(INVOCATIONS_MAX)).into_iter();
         let mut recording = Recording { nodes, ..Recording::default() };
         let mut next_record = 0;
         for (index, invocation) in invocations.iter().enumerate() {
             (next_record..invocation.history_len).for_each(|record| recording.add_record(run, record));
             next_record = invocation.history_len;
+            if invocation.state.is_some() {
+                recording.updates.push((invocation.at, invocation.node, invocation.state.clone()));
+            }
+            let Some(effects) = effects.next() else { continue };
             let changes = match run.fields_around(index) {
                 (old, Some(new)) => format::differences(old.unwrap_or(&Vec::new()), new)
                     .into_iter()
@@ -71,10 +75,7 @@ impl Recording {
                     .collect(),
                 (_, None) => Vec::new(),
             };
-            if invocation.state.is_some() {
-                recording.updates.push((invocation.at, invocation.node, invocation.state.clone()));
-            }
-            let (event, effects) = (run.describe_invocation(index), std::mem::take(&mut effects[index]));
+            let event = run.describe_invocation(index);
             recording.transitions.push(Transition { at: invocation.at, event, effects, changes });
         }
         (next_record..run.records.len()).for_each(|record| recording.add_record(run, record));

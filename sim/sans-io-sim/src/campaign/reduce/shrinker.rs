@@ -35,7 +35,7 @@ pub(super) fn shrink<M: Machine>(
     plan: Plan<M::Request>,
     events: u64,
     jobs: usize,
-    perform: &(dyn Fn(&Plan<M::Request>, bool) -> Outcome<M> + Sync),
+    perform: Perform<'_, M>,
     fails: &(dyn Fn(&Outcome<M>) -> bool + Sync),
 ) -> (Plan<M::Request>, usize) {
     // A trigger can interrupt a node just before the heal, and then its fault is missing from the history.
@@ -73,7 +73,7 @@ fn reseeded<R>(plan: Plan<R>, offset: u64) -> Plan<R> {
     Plan { seed: plan.seed.wrapping_add(offset), ..plan }
 }
 
-type Perform<'a, M> = &'a dyn Fn(&Plan<<M as Machine>::Request>, bool) -> Outcome<M>;
+type Perform<'a, M> = &'a (dyn Fn(&Plan<<M as Machine>::Request>, bool) -> Outcome<M> + Sync);
 
 struct Shrinker<'a, M: Machine> {
     reducer: Reducer<'a, Plan<M::Request>, Size>,

@@ -361,13 +361,14 @@ pub(super) fn lasts(fault: &Fault) -> bool {
 
 fn top_role<M: Machine>(records: &[Record<M>]) -> Option<&'static str> {
     let mut depths: BTreeMap<&'static str, usize> = BTreeMap::new();
-    let mut current: BTreeMap<Node, usize> = BTreeMap::new();
+    // The start of each node's process, and the depth of its role. The empty role has no record.
+    let mut current: BTreeMap<Node, (Instant, usize)> = BTreeMap::new();
     for record in records {
         match record.what {
-            Event::Up { node } => drop(current.remove(&node)),
+            Event::Up { node } => drop(current.insert(node, (record.at, 0))),
             Event::Role { node, role } => {
-                let depth = *depths.entry(role).or_insert(current.get(&node).map_or(0, |depth| depth + 1));
-                current.insert(node, depth);
+                let (started, depth) = current.entry(node).or_default();
+                *depth = *depths.entry(role).or_insert(if record.at == *started { 0 } else { *depth + 1 });
             }
             _ => {}
         }
