@@ -9,7 +9,7 @@ use crate::world::StopReason;
 
 /// The number of events that shrinking may simulate: a few seconds of unoptimized code. A limit in events
 /// keeps the result deterministic.
-const BUDGET: Budget = Budget { events: 800_000, in_vain: 500_000 };
+const BUDGET: Budget = Budget { events: 450_000, in_vain: 300_000 };
 /// A cut changes the timing of the whole run, so the second round tries each cut with several seeds.
 const SEEDS: [u64; 2] = [1, 16];
 
