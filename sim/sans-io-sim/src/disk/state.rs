@@ -12,7 +12,7 @@ use std::rc::Rc;
 /// The counters of disk calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskCounters {
-    /// Mutating calls. [`Disk::crash_after_ops`] counts these.
+    /// Mutating calls. [`Disk::crash_after_ops`](super::Disk::crash_after_ops) counts these.
     pub changes: u64,
     /// Calls of `write_at`.
     pub writes: u64,
