@@ -17,7 +17,7 @@ pub use summary::Summary;
 use crate::stories::{self, Story};
 use crate::trial::{self, Ending, Trial};
 use crate::{regressions, situations};
-use sans_io_sim::search::in_order;
+use sans_io_sim::search::{Runner, Schedule, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One run to be made.
@@ -89,7 +89,7 @@ pub fn run_by(
     perform: impl Fn(&Task) -> Trial + Sync,
     done: impl FnMut(&Trial),
 ) -> Summary {
-    summary(tasks, in_order(tasks, jobs, perform, || true, |_| false, done))
+    run_while(tasks, jobs, perform, false, || true, done)
 }
 
 /// Like [`run_by`], but can stop early. With `until_failure`, the summary ends at the first run in
@@ -103,8 +103,45 @@ pub fn run_while(
     goes_on: impl Fn() -> bool + Sync,
     done: impl FnMut(&Trial),
 ) -> Summary {
-    let last = |trial: &Trial| until_failure && is_failure(trial);
-    summary(tasks, in_order(tasks, jobs, perform, goes_on, last, done))
+    let runner =
+        Runner::new(jobs).stop_at_failure(until_failure).cancel_when(|| !goes_on()).on_progress(done);
+    summary(tasks, FixedTasks { tasks, perform, is_failure }.trials(runner))
+}
+
+/// A list of tasks as a target of the campaign runner, whose seeds are the indexes of the tasks.
+struct FixedTasks<'a, P> {
+    tasks: &'a [Task],
+    perform: P,
+    is_failure: fn(&Trial) -> bool,
+}
+
+impl<P: Fn(&Task) -> Trial + Sync> FixedTasks<'_, P> {
+    /// The trials by the indexes of their tasks.
+    fn trials(&self, runner: Runner<'_, Self>) -> BTreeMap<usize, Trial> {
+        let mut trials = BTreeMap::new();
+        runner
+            .run(self, 0..self.tasks.len() as u64, |index, trial| drop(trials.insert(index as usize, trial)));
+        trials
+    }
+}
+
+impl<P: Fn(&Task) -> Trial + Sync> Target for FixedTasks<'_, P> {
+    type Report = Trial;
+    type Coverage = ();
+    type Corpus = ();
+
+    fn run(&self, index: u64, (): &()) -> (Trial, ()) {
+        ((self.perform)(&self.tasks[index as usize]), ())
+    }
+
+    fn is_failure(&self, trial: &Trial) -> bool {
+        (self.is_failure)(trial)
+    }
+
+    /// A single batch, so that no thread waits for a slow run.
+    fn schedule(&self) -> Schedule {
+        Schedule::independent(u64::MAX)
+    }
 }
 
 fn is_failure(trial: &Trial) -> bool {
@@ -144,7 +181,8 @@ mod tests {
         let tasks = tasks(0, 40, None);
         let tasks: Vec<Task> = unknown(tasks).into_iter().take(12).collect();
         let perform = |task: &Task| trial::run(task.story, task.seed);
-        let trials = in_order(&tasks, jobs, perform, || true, |trial| trial.seed % 5 == 3, |_| {});
+        let target = FixedTasks { tasks: &tasks, perform, is_failure: |trial| trial.seed % 5 == 3 };
+        let trials = target.trials(Runner::new(jobs).stop_at_failure(true));
         trials.into_iter().map(|(place, trial)| (place, trial.seed)).collect()
     }
 

@@ -25,7 +25,9 @@ pub mod timeline;
 mod trace;
 pub mod world;
 
-pub use campaign::{Campaign, ClusterState, Failure, FaultClass, NodeState, Summary, Transition, Why};
+pub use campaign::{
+    Campaign, ClusterState, Failure, FaultClass, NodeState, Strategy, Summary, Transition, Why,
+};
 #[doc(hidden)]
 pub use compat::{Because, Down, Trouble, What};
 pub use host::Node;

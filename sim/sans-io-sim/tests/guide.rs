@@ -126,12 +126,16 @@ fn what_was_found_is_found_again() {
     let program = env::current_exe().expect("a test has a path");
     let examples = program.ancestors().nth(2).expect("it is two folders down").join("examples");
     let findings = read(&file("FINDINGS.md"));
-    let commands = findings.lines().filter_map(|line| line.strip_prefix("`SIM_SEED=")?.strip_suffix('`'));
+    let commands = findings
+        .lines()
+        .filter_map(|line| line.strip_prefix("`SIM_STRATEGY=blind SIM_SEED=")?.strip_suffix('`'));
     let mut count = 0;
     for command in commands {
         let (seed, example) =
             command.split_once(" cargo run --release --example ").expect("it names an example");
-        let output = Command::new(examples.join(example)).env("SIM_SEED", seed).output();
+        let output = Command::new(examples.join(example))
+            .envs([("SIM_STRATEGY", "blind"), ("SIM_SEED", seed)])
+            .output();
         let output = output.unwrap_or_else(|error| panic!("{example}, which cargo test builds: {error}"));
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && said.contains(&format!("seed {seed}, shrunk")), "{said}");

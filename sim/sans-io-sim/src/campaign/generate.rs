@@ -1,4 +1,4 @@
-//! Generates the plan of a run from a seed.
+//! Generates the plan of a blind run from a seed.
 
 use super::Campaign;
 use crate::fault::{Fault, FaultId, ScheduledFault};
@@ -11,7 +11,7 @@ use crate::time::{Duration, Instant};
 const FAULTS_MAX: u64 = 6;
 
 impl<M: Machine> Campaign<M> {
-    /// The plan of `seed`.
+    /// The blind plan of `seed`.
     pub(super) fn plan(&self, seed: u64) -> Plan<M::Request> {
         let root = Rng::from_seed(seed);
         let mut rng = root.fork("requests");
@@ -37,10 +37,16 @@ impl<M: Machine> Campaign<M> {
         }
         let heal_at = Instant::ZERO + Duration::from_micros(length_us);
         let mut faults = self.random_faults(&mut root.fork("faults"), Duration::from_micros(busy_us));
+        self.add_fixed_faults(&mut faults, seed, heal_at);
+        Plan { seed, workload_seed: seed, requests, faults, heal_at, buggify: true }
+    }
+
+    /// Adds the faults that every strategy has: the script, the joins and the upgrades.
+    pub(super) fn add_fixed_faults(&self, faults: &mut Vec<ScheduledFault>, seed: u64, heal_at: Instant) {
         for (trigger, duration, fault) in self.script.iter().cloned() {
             faults.push(ScheduledFault::new(FaultId(faults.len() as u32), trigger, duration, fault));
         }
-        let mut rng = root.fork("deployment");
+        let mut rng = Rng::from_seed(seed).fork("deployment");
         for fault in self.deployment_changes(&mut rng) {
             let at = Instant::from_nanos(rng.below(heal_at.as_nanos()));
             faults.push(ScheduledFault::new(
@@ -50,7 +56,6 @@ impl<M: Machine> Campaign<M> {
                 fault,
             ));
         }
-        Plan { seed, requests, faults, heal_at, buggify: true }
     }
 
     /// Draws faults that start while the clients are `busy`. Each seed leaves out some classes.

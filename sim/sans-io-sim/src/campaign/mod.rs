@@ -6,35 +6,35 @@ mod drawing;
 mod failure;
 mod fault_class;
 mod generate;
+mod guided;
 mod inspect;
 mod reduce;
+mod runs;
 mod steps;
 mod summary;
+#[cfg(test)]
+mod tests;
 
 pub use failure::Failure;
 pub use fault_class::FaultClass;
 pub use inspect::{ClusterState, NodeState, Transition, Why};
+pub use runs::Strategy;
 pub use summary::Summary;
 
 use crate::fault::{Fault, Trigger};
+use crate::host::Node;
 use crate::machine::{self, Client, Machine, Outcome, Plan, RunOptions, Setup};
-use crate::panics;
 use crate::rng::Rng;
-use crate::search::in_order;
 use crate::time::Duration;
 use crate::world::Network;
 use checks::Check;
 use std::any::Any;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 
 /// Draws a request.
 type Workload<M> = Box<dyn Fn(&mut Rng) -> <M as Machine>::Request + Sync>;
 
 const FAULT_PERIOD: Duration = Duration::from_secs(4);
-/// So many seeds are run before their results are put together.
-const SEEDS_AT_ONCE: u64 = 4_096;
-/// One of so many seeds is run twice, to see whether the machine depends on something else.
-const SEEDS_A_REPETITION: u64 = 64;
 
 /// A system under test, what its clients do, what may go wrong, and what must hold all the same.
 ///
@@ -90,6 +90,9 @@ pub struct Campaign<M: Machine> {
     joining: usize,
     checks: Vec<(&'static str, Check<M>)>,
     required_markers: Vec<&'static str>,
+    failure_domains: Vec<Vec<Node>>,
+    strategy: Strategy,
+    threads: usize,
 }
 
 impl<M: Machine> Campaign<M> {
@@ -131,6 +134,9 @@ impl<M: Machine> Campaign<M> {
             joining: 0,
             checks: Vec::new(),
             required_markers: Vec::new(),
+            failure_domains: Vec::new(),
+            strategy: Strategy::default(),
+            threads: std::thread::available_parallelism().map_or(1, usize::from),
         }
     }
 
@@ -167,6 +173,28 @@ impl<M: Machine> Campaign<M> {
     #[must_use]
     pub fn fault_classes(mut self, classes: &[FaultClass]) -> Self {
         self.fault_classes = classes.to_vec();
+        self
+    }
+
+    /// Declares groups of nodes that fail together, such as racks or zones. Guided search kills, powers
+    /// off and partitions whole domains, in addition to single nodes, majorities and all nodes.
+    #[must_use]
+    pub fn failure_domains(mut self, domains: &[&[Node]]) -> Self {
+        self.failure_domains = domains.iter().map(|domain| domain.to_vec()).collect();
+        self
+    }
+
+    /// Sets the search strategy. The default is [`Strategy::Guided`].
+    #[must_use]
+    pub fn strategy(mut self, strategy: Strategy) -> Self {
+        self.strategy = strategy;
+        self
+    }
+
+    /// Sets the number of threads, which does not affect any run. The default is one for each core.
+    #[must_use]
+    pub fn threads(mut self, threads: usize) -> Self {
+        self.threads = threads;
         self
     }
 
@@ -211,7 +239,7 @@ impl<M: Machine> Campaign<M> {
 
     /// Runs the seeds from 0 to `seeds` on all cores. In the environment, `SIM_SEEDS` replaces that
     /// number, `SIM_SEED` runs a single seed, and `SIM_CASE` the small case in a file that a failure
-    /// has left.
+    /// has left. `SIM_STRATEGY` replaces the strategy with `blind` or `guided`.
     ///
     /// Three variables add details to the report of a failure: `SIM_STEP=1` prints every
     /// [step](Failure::transitions), `SIM_AT=1.25s` the [state at that time](Failure::state_at), and
@@ -226,17 +254,28 @@ impl<M: Machine> Campaign<M> {
             Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number, and is '{text}'")))
         };
         let inspection = inspect::Inspection::from_env();
+        let strategy = match std::env::var("SIM_STRATEGY").as_deref() {
+            Err(std::env::VarError::NotPresent) => self.strategy,
+            Ok("blind") => Strategy::Blind,
+            Ok("guided") => Strategy::Guided,
+            Ok(text) => panic!("SIM_STRATEGY is '{text}'; set it to 'blind' or 'guided'"),
+            Err(error) => panic!("SIM_STRATEGY: {error}; set it to 'blind' or 'guided'"),
+        };
         let result = match (std::env::var("SIM_CASE"), number("SIM_SEED")) {
             (Ok(file), _) => self.replay(&file),
-            (Err(_), Some(seed)) => self.run_all(seed, 1),
-            (Err(_), None) => self.run_all(0, number("SIM_SEEDS").unwrap_or(seeds)),
+            (Err(_), Some(seed)) => self.run_all(seed..=seed, strategy),
+            (Err(_), None) => self.run_all(inclusive(0..number("SIM_SEEDS").unwrap_or(seeds)), strategy),
         };
         match result {
             Ok(summary) => {
                 println!("{summary}");
                 summary
             }
-            Err(failure) => {
+            Err(mut failure) => {
+                if strategy != self.strategy {
+                    let both = format!("SIM_STRATEGY={} SIM_SEED=", format!("{strategy:?}").to_lowercase());
+                    failure.timeline.replay = failure.timeline.replay.replacen("SIM_SEED=", &both, 1);
+                }
                 eprintln!("{}", self.report(&failure, inspection));
                 panic!("broken: {}", failure.promise);
             }
@@ -251,46 +290,35 @@ impl<M: Machine> Campaign<M> {
     /// # Panics
     /// If there are no seeds or no nodes.
     pub fn try_run(&self, seeds: Range<u64>) -> Result<Summary, Box<Failure>> {
-        self.run_all(seeds.start, seeds.end.saturating_sub(seeds.start))
+        self.run_all(inclusive(seeds), self.strategy)
     }
 
-    fn run_all(&self, first: u64, count: u64) -> Result<Summary, Box<Failure>> {
-        assert!(count > 0, "a campaign needs a seed");
-        assert!(self.setup.nodes > 0, "a campaign needs a node");
-        panics::listen();
-        let jobs = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut summary = Summary::default();
-        for from in (0..count).step_by(usize::try_from(SEEDS_AT_ONCE).expect("a small number")) {
-            let places: Vec<u64> = (from..count.min(from + SEEDS_AT_ONCE)).collect();
-            let perform = |place: &u64| self.perform_and_judge(first.wrapping_add(*place), *place);
-            let runs = in_order(&places, jobs, perform, || true, Option::is_none, |_| {});
-            for (place, run) in runs {
-                match run {
-                    Some(run) => summary.add(&run),
-                    None => {
-                        let seed = first.wrapping_add(places[place]);
-                        return Err(Box::new(self.explain(seed, self.plan(seed), jobs)));
-                    }
-                }
-            }
-        }
-        match summary.is_void().or_else(|| summary.unreached(&self.required_markers).filter(|_| count > 1)) {
+    /// Returns the first of these seeds that fails, without shrinking or explaining its run.
+    ///
+    /// # Panics
+    /// If there are no seeds or no nodes.
+    pub fn first_failing_seed(&self, seeds: Range<u64>) -> Option<u64> {
+        self.search(inclusive(seeds), self.strategy).err().map(|failed| failed.seed)
+    }
+
+    fn run_all(&self, seeds: RangeInclusive<u64>, strategy: Strategy) -> Result<Summary, Box<Failure>> {
+        let summary = self
+            .search(seeds, strategy)
+            .map_err(|failed| Box::new(self.explain(failed.seed, failed.plan, self.threads)))?;
+        // A single run cannot be expected to reach every marker.
+        let unreached = || summary.unreached(&self.required_markers).filter(|_| summary.runs > 1);
+        match summary.is_void().or_else(unreached) {
             Some(failure) => Err(Box::new(failure)),
             None => Ok(summary),
         }
     }
 
-    /// What a run came to. `None` if it fails, or is another one when it is repeated.
-    fn perform_and_judge(&self, seed: u64, place: u64) -> Option<Summary> {
-        let plan = self.plan(seed);
-        let outcome = self.perform(&plan, false);
-        let decision = self.evaluate(&outcome).ok()?;
-        let same =
-            !place.is_multiple_of(SEEDS_A_REPETITION) || self.perform(&plan, false).hash == outcome.hash;
-        same.then(|| Summary::of(&outcome, decision))
-    }
-
     fn perform(&self, plan: &Plan<M::Request>, explain: bool) -> Outcome<M> {
         machine::run(&self.setup, plan, RunOptions { explain, ..RunOptions::default() })
     }
+}
+
+fn inclusive(seeds: Range<u64>) -> RangeInclusive<u64> {
+    assert!(!seeds.is_empty(), "a campaign needs a seed");
+    seeds.start..=seeds.end - 1
 }

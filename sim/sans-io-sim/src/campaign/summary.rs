@@ -109,6 +109,12 @@ impl fmt::Display for Summary {
             )?;
         }
         let faults: Vec<String> = faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
-        write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })
+        write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })?;
+        if !self.markers.is_empty() {
+            let reach: Vec<String> =
+                self.markers.iter().map(|(name, runs)| format!("{runs} {name:?}")).collect();
+            write!(f, "\nruns that reached each marker: {}", reach.join(", "))?;
+        }
+        Ok(())
     }
 }

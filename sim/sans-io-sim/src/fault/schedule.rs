@@ -17,12 +17,15 @@ pub struct ScheduledFault {
     pub duration: Duration,
     /// The fault.
     pub fault: Fault,
+    /// The start of an exclusive fault ends the exclusive faults that started at an earlier time.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub exclusive: bool,
 }
 
 impl ScheduledFault {
     /// Schedules `fault`.
     pub fn new(id: FaultId, trigger: impl Into<Trigger>, duration: Duration, fault: Fault) -> Self {
-        ScheduledFault { id, trigger: trigger.into(), duration, fault }
+        ScheduledFault { id, trigger: trigger.into(), duration, fault, exclusive: false }
     }
 }
 
@@ -85,6 +88,19 @@ impl PointTrigger {
     pub fn new(kind: PointKind) -> Self {
         let (not_before, delay) = (Instant::ZERO, Duration::ZERO);
         PointTrigger { kind, label: None, node: None, not_before, skip: 0, delay, relative: false }
+    }
+
+    /// Fires at the `point` that is reached at time `at`, after the `earlier` points. The trigger becomes
+    /// active halfway from the previous similar point, so it tolerates the largest shift in either
+    /// direction.
+    pub(crate) fn pinned(at: Instant, point: &Point, earlier: &[(Instant, Point)]) -> Self {
+        let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
+        let mut similar =
+            earlier.iter().rev().filter(|(at, point)| trigger.matches(*at, point)).map(|(at, _)| *at);
+        let skip = similar.clone().take_while(|other| *other == at).count();
+        let not_before =
+            similar.nth(skip).map_or(0, |previous| (previous.as_nanos() + at.as_nanos()).div_ceil(2));
+        trigger.not_before(Instant::from_nanos(not_before)).skip(skip as u32)
     }
 
     /// Matches only points with this label.

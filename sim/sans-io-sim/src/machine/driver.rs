@@ -9,15 +9,17 @@ use super::monitor::{BuiltIn, Cluster, Finding, Liveness, Monitor, StateInvarian
 use super::plan::Plan;
 use super::process::{Process, Work};
 use super::violation::Violation;
-use crate::fault::{Label, Point, PointKind};
+use crate::fault::{Label, Point, PointKind, ScheduledFault};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 use crate::world::{
-    Ending, Exit, HistoryEvent, Network, Payload, PeerEvent, Probe, StopReason, System, TraceEvent,
+    Ending, Exit, HistoryEvent, Injector, Network, Payload, PeerEvent, Probe, StopReason, System, TraceEvent,
     TraceHash, World, WorldConfig,
 };
 use std::any::Any;
+use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// The time that each node has to answer its last request.
 pub(super) const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -85,6 +87,29 @@ pub(crate) struct StateChange {
 
 /// Runs `plan`.
 pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options: RunOptions) -> Outcome<M> {
+    run_prepared(setup, plan, options, |_| {})
+}
+
+/// Runs `plan` with the further faults that `injector` chooses, and returns those faults too.
+pub(crate) fn run_with_injector<M: Machine>(
+    setup: &Setup<M>,
+    plan: &Plan<M::Request>,
+    injector: Rc<RefCell<dyn Injector>>,
+) -> (Outcome<M>, Vec<ScheduledFault>) {
+    let mut probe = None;
+    let outcome =
+        run_prepared(setup, plan, RunOptions { keep_points: true, ..RunOptions::default() }, |of_run| {
+            probe.insert(of_run.clone()).set_injector(injector, plan.faults.len());
+        });
+    (outcome, probe.expect("the run was prepared").injected(plan.faults.len()))
+}
+
+fn run_prepared<M: Machine>(
+    setup: &Setup<M>,
+    plan: &Plan<M::Request>,
+    options: RunOptions,
+    prepare: impl FnOnce(&Probe),
+) -> Outcome<M> {
     let last_deadline = setup.settle + setup.request_timeout + LAST_REQUEST_TIMEOUT;
     let deadline = setup.liveness.iter().map(|liveness| liveness.within).fold(last_deadline, Duration::max);
     let mut world = World::new(WorldConfig {
@@ -98,6 +123,7 @@ pub(crate) fn run<M: Machine>(setup: &Setup<M>, plan: &Plan<M::Request>, options
         keep_points: options.keep_points || options.explain,
         ..WorldConfig::new(plan.seed, setup.nodes)
     });
+    prepare(world.probe());
     let mut driver = Driver {
         setup,
         plan,

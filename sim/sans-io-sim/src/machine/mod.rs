@@ -17,7 +17,7 @@ pub use io::Io;
 pub use monitor::Cluster;
 pub use violation::Violation;
 
-pub(crate) use driver::{Outcome, RunOptions, Setup, run};
+pub(crate) use driver::{Outcome, RunOptions, Setup, run, run_with_injector};
 pub(crate) use invocation::{Fields, Stimulus};
 pub(crate) use monitor::{BuiltIn, Finding, Liveness, StateInvariant};
 pub(crate) use plan::{Plan, PlannedRequest, When};

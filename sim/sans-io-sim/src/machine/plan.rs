@@ -10,6 +10,8 @@ use crate::time::{Duration, Instant};
 pub(crate) struct Plan<R> {
     /// The seed of latencies, sync times and all other draws during the run.
     pub(crate) seed: u64,
+    /// The seed from which the contents of the requests were drawn.
+    pub(crate) workload_seed: u64,
     /// Each client makes its requests in this order.
     pub(crate) requests: Vec<PlannedRequest<R>>,
     pub(crate) faults: Vec<ScheduledFault>,

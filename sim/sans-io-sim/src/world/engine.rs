@@ -7,6 +7,7 @@ use super::peers::PeerNetwork;
 use super::streams::Streams;
 use super::system::System;
 use super::triggers::{Fired, Probe};
+use crate::fault::FaultId;
 use crate::host::Node;
 use crate::time::Instant;
 
@@ -20,6 +21,8 @@ pub struct World<S: System> {
     pub(super) streams: Streams,
     pub(super) probe: Probe,
     pub(super) ending: Option<Ending>,
+    /// The latest exclusive faults, each with its start.
+    pub(super) exclusive: Vec<(Instant, FaultId)>,
     events: u64,
 }
 
@@ -52,6 +55,7 @@ impl<S: System> World<S> {
             streams: Streams::new(&config),
             probe,
             ending: None,
+            exclusive: Vec::new(),
             events: 0,
             config,
         }
@@ -115,6 +119,9 @@ impl<S: System> World<S> {
 
     pub(super) fn schedule_triggered_faults(&mut self) {
         for Fired { index, starts_at, fault } in self.probe.take_fired() {
+            if index >= self.context.schedule.len() {
+                self.context.schedule.extend(self.probe.injected(self.context.schedule.len()));
+            }
             self.context.schedule[index].fault = fault;
             self.context.schedule_fault(index, starts_at);
         }

@@ -33,6 +33,12 @@ impl<S: System> World<S> {
             return;
         }
         let id = self.context.schedule[index].id;
+        if self.context.schedule[index].exclusive {
+            let now = self.now();
+            let earlier: Vec<_> = self.exclusive.extract_if(.., |(start, _)| *start < now).collect();
+            earlier.into_iter().for_each(|(_, id)| self.end_fault(system, id));
+            self.exclusive.push((now, id));
+        }
         let fault = system.resolve_fault(id, self.context.schedule[index].fault.clone());
         self.context.start_fault(id, system.fault_name(id, &fault), &fault);
         if let Fault::SmallDisk { node, bytes } = fault {

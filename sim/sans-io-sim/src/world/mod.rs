@@ -92,3 +92,4 @@ pub use external::Due;
 pub use history::{Entry, History, HistoryEvent, StopReason};
 pub use system::{ClientEvent, Exit, FaultPhase, ServerEvent, System};
 pub use triggers::Probe;
+pub(crate) use triggers::{Injection, Injector};

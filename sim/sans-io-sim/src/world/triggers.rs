@@ -1,10 +1,11 @@
 //! Matches the injection points of a run against the triggers of its faults.
 
 use crate::disk::{Disk, Operation};
-use crate::fault::{Fault, Label, Point, PointKind, PointTrigger, ScheduledFault, Trigger};
+use crate::fault::{Fault, FaultId, Label, Point, PointKind, PointTrigger, ScheduledFault, Trigger};
 use crate::host::Node;
 use crate::time::{Duration, Instant};
 use std::cell::RefCell;
+use std::fmt;
 use std::rc::Rc;
 
 /// Reports injection points to the world. Clones refer to the same world.
@@ -25,6 +26,38 @@ struct Triggers {
     points: Option<Vec<(Instant, Point)>>,
     /// False from the heal on.
     enabled: bool,
+    online: Option<Online>,
+}
+
+/// Chooses faults while a run proceeds.
+pub(crate) trait Injector {
+    /// Returns the faults that `point` triggers.
+    fn at_point(&mut self, at: Instant, point: &Point) -> Vec<Injection>;
+}
+
+/// A fault that an [`Injector`] has chosen.
+#[derive(Clone, Debug)]
+pub(crate) struct Injection {
+    /// The time from the point to the start of the fault.
+    pub(crate) delay: Duration,
+    pub(crate) duration: Duration,
+    /// See [`ScheduledFault::exclusive`].
+    pub(crate) exclusive: bool,
+    pub(crate) fault: Fault,
+}
+
+/// An injector, with the faults that it has added to the schedule.
+struct Online {
+    injector: Rc<RefCell<dyn Injector>>,
+    /// The index in the schedule, and the id, of the first added fault.
+    first_index: usize,
+    added: Vec<ScheduledFault>,
+}
+
+impl fmt::Debug for Online {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Online").field("added", &self.added).finish_non_exhaustive()
+    }
 }
 
 #[derive(Debug)]
@@ -60,6 +93,7 @@ impl Probe {
             interrupted: None,
             points: keep_points.then(Vec::new),
             enabled: true,
+            online: None,
         };
         let is_needed = keep_points || !triggers.armed.is_empty();
         Probe { state: is_needed.then(|| Rc::new(RefCell::new(triggers))) }
@@ -104,6 +138,20 @@ impl Probe {
         });
     }
 
+    /// Lets `injector` extend a schedule whose faults have the ids `0..scheduled`. The run must keep its
+    /// points.
+    pub(crate) fn set_injector(&self, injector: Rc<RefCell<dyn Injector>>, scheduled: usize) {
+        let online = Online { injector, first_index: scheduled, added: Vec::new() };
+        self.with(|triggers| triggers.online = Some(online)).expect("the run keeps its points");
+    }
+
+    /// The injector's faults from index `from` of the schedule on. A run that has them in its schedule
+    /// from the start is identical to this run.
+    pub(crate) fn injected(&self, from: usize) -> Vec<ScheduledFault> {
+        let added = |online: &Online| online.added[from - online.first_index..].to_vec();
+        self.with(|triggers| triggers.online.as_ref().map(added)).flatten().unwrap_or_default()
+    }
+
     pub(super) fn set_time(&self, now: Instant) {
         self.with(|triggers| (triggers.now, triggers.interrupted) = (now, None));
     }
@@ -139,6 +187,7 @@ impl Triggers {
             return false;
         }
         let now = self.now;
+        self.arm_injections(&point);
         if let Some(points) = &mut self.points {
             points.push((now, point));
         }
@@ -161,6 +210,24 @@ impl Triggers {
             self.fired.push(Fired { index, starts_at: now + trigger.delay, fault });
         }
         interrupts
+    }
+
+    /// Arms the faults that the injector chooses, so that `point` fires them.
+    fn arm_injections(&mut self, point: &Point) {
+        let (Some(online), Some(earlier)) = (&mut self.online, &self.points) else { return };
+        for Injection { delay, duration, exclusive, fault } in
+            online.injector.borrow_mut().at_point(self.now, point)
+        {
+            let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node).delay(delay);
+            let index = online.first_index + online.added.len();
+            let id = FaultId(u32::try_from(index).expect("a run has fewer than 2^32 faults"));
+            let exact = PointTrigger::pinned(self.now, point, earlier).delay(delay);
+            online.added.push(ScheduledFault {
+                exclusive,
+                ..ScheduledFault::new(id, exact, duration, fault.clone())
+            });
+            self.armed.push(Armed { index, trigger, fault });
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The changes that make a plan smaller or simpler.
 
 use crate::campaign::steps::fired;
-use crate::fault::{Fault, FaultId, Point, PointTrigger, ScheduledFault, Trigger};
+use crate::fault::{Fault, FaultId, PointTrigger, ScheduledFault, Trigger};
 use crate::machine::{Event, Machine, Outcome, Plan, RequestId, When};
 use crate::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -49,23 +49,12 @@ pub(super) fn pinned<M: Machine>(plan: &Plan<M::Request>, outcome: &Outcome<M>) 
             && let Some(index) = fired(trigger, &outcome.points)
             && let Some((_, fault)) = started.get(&scheduled.id)
         {
-            (*trigger, scheduled.fault) =
-                (pin(&outcome.points[..=index]).delay(trigger.delay), fault.clone());
+            let (at, point) = &outcome.points[index];
+            *trigger = PointTrigger::pinned(*at, point, &outcome.points[..index]).delay(trigger.delay);
+            scheduled.fault = fault.clone();
         }
     }
     plan
-}
-
-/// A trigger that fires at the last of `points`. It becomes active halfway between that point and the
-/// previous similar one, so it tolerates the largest shift in either direction.
-fn pin(points: &[(Instant, Point)]) -> PointTrigger {
-    let ((at, point), earlier) = points.split_last().expect("the trigger fired at a point");
-    let trigger = PointTrigger::new(point.kind).label(point.label).node(point.node);
-    let similar = earlier.iter().filter(|(at, point)| trigger.matches(*at, point)).map(|(at, _)| *at);
-    let previous = similar.clone().rfind(|other| other < at);
-    let not_before = previous.map_or(0, |previous| (previous.as_nanos() + at.as_nanos()).div_ceil(2));
-    let skip = similar.filter(|other| other == at).count();
-    trigger.not_before(Instant::from_nanos(not_before)).skip(skip as u32)
 }
 
 /// The earliest time at which a fault can start.
@@ -138,8 +127,8 @@ pub(super) fn timed(scheduled: &ScheduledFault, started: &Started) -> Option<Sch
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, Point, fired, pin};
-    use crate::fault::PointKind;
+    use super::{Instant, PointTrigger, fired};
+    use crate::fault::{Point, PointKind};
     use crate::host::Node;
 
     fn syncs(times: &[(u64, usize)]) -> Vec<(Instant, Point)> {
@@ -150,7 +139,7 @@ mod tests {
     #[test]
     fn a_pinned_trigger_survives_the_removal_and_the_shift_of_other_points() {
         let points = syncs(&[(10, 1), (20, 1), (29, 0), (30, 1), (30, 1)]);
-        let trigger = pin(&points);
+        let trigger = PointTrigger::pinned(points[4].0, &points[4].1, &points[..4]);
         assert_eq!(fired(&trigger, &points), Some(4));
         assert_eq!(fired(&trigger, &syncs(&[(27, 1), (27, 1), (40, 1)])), Some(1));
         assert_eq!(fired(&trigger, &syncs(&[(24, 1), (31, 0), (33, 1), (33, 1)])), Some(3));

@@ -1,0 +1,228 @@
+//! The feedback between runs: how often each site is reached, and which run reached each feature.
+
+use super::observer::{Log, Position, Visit};
+use super::site::{Site, combine, hash_text};
+use super::workload::{self, RequestSlot};
+use crate::disk::DataLoss;
+use crate::fault::{Label, PointKind};
+use crate::host::Node;
+use crate::machine::{Event, History, Machine, When};
+use crate::rng::Rng;
+use crate::time::{Duration, Instant};
+use crate::world::Injection;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+/// A site that few runs reach gets up to this many times the share of a common site.
+const RARITY_MAX: u64 = 4;
+/// A feature that is reached later than this leaves too little of the run to mutate.
+const PROGRESS_PERCENT_MAX: u64 = 90;
+const TOURNAMENT_SIZE: usize = 6;
+
+/// The inputs of a run, except for its random faults.
+#[derive(Clone)]
+pub(super) struct Input {
+    /// The seed of the requests' contents and of all draws in the engine.
+    pub(super) seed: u64,
+    pub(super) heal_at: Instant,
+    /// Sorted by client.
+    pub(super) requests: Vec<RequestSlot>,
+}
+
+impl Input {
+    pub(super) fn random(
+        seed: u64,
+        (clients, each): (usize, u32),
+        period: Duration,
+        nodes: usize,
+        rng: &mut Rng,
+    ) -> Self {
+        let period_us = u64::try_from(period.as_micros()).unwrap_or(u64::MAX).max(16);
+        let heal_at = Instant::ZERO + Duration::from_micros(rng.between(period_us / 4, period_us));
+        let senders = (0..clients).flat_map(|client| (0..each).map(move |_| client));
+        let slot =
+            |(index, client)| RequestSlot { index, client, when: When::At(Instant::ZERO), node: Node(0) };
+        let mut requests: Vec<RequestSlot> = senders.enumerate().map(slot).collect();
+        workload::redraw(&mut requests.iter_mut().collect::<Vec<_>>(), Instant::ZERO, heal_at, nodes, rng);
+        Input { seed, heal_at, requests }
+    }
+}
+
+/// A run that can be repeated up to any of its positions.
+struct Parent {
+    input: Input,
+    injections: Vec<(u64, Injection)>,
+    /// The time and the client of each request that was sent.
+    sent: Vec<(Instant, usize)>,
+}
+
+/// The feedback of one run.
+pub(crate) struct Coverage {
+    run: Parent,
+    sites: BTreeMap<Site, (PointKind, u64)>,
+    features: BTreeMap<u64, Position>,
+}
+
+impl Coverage {
+    pub(super) fn new<M: Machine>(input: Input, log: Log, history: &History<M>) -> Self {
+        let Log { injections, sites, mut features, starts } = log;
+        let mut sent = Vec::new();
+        for record in &history.records {
+            match &record.what {
+                Event::Asked { client, .. } => sent.push((record.at, *client)),
+                Event::DataLost { node, loss } => {
+                    let restart = starts.iter().find(|(of, start)| of == node && start.at > record.at);
+                    if let Some((_, position)) = restart {
+                        features.entry(loss_feature(loss)).or_insert(*position);
+                    }
+                }
+                _ => {}
+            }
+        }
+        Coverage { run: Parent { input, injections, sent }, sites, features }
+    }
+}
+
+fn loss_feature(loss: &DataLoss) -> u64 {
+    let (kind, file) = match loss {
+        DataLoss::Write { file, sectors_torn, len_before, len_after, .. } => {
+            (u64::from(*sectors_torn > 0) + 2 * u64::from(len_before == len_after), file)
+        }
+        DataLoss::Create { file } => (4, file),
+        DataLoss::Rename { to, .. } => (5, to),
+        DataLoss::Remove { file } => (6, file),
+    };
+    combine(kind, hash_text(Label::of_file(file).as_str()))
+}
+
+/// A position in a run of the corpus, from which a mutation continues differently.
+#[derive(Clone)]
+pub(super) struct Branch {
+    parent: Arc<Parent>,
+    pub(super) position: Position,
+}
+
+impl Branch {
+    /// The parent's injections before the branch.
+    pub(super) fn injections(&self) -> impl Iterator<Item = (u64, Injection)> {
+        self.parent.injections.iter().take_while(|(index, _)| *index < self.position.index).cloned()
+    }
+
+    /// The parent's input, with new draws for the requests that cannot affect the run before the branch.
+    pub(super) fn input(&self, nodes: usize, rng: &mut Rng) -> Input {
+        let mut input = self.parent.input.clone();
+        let mut later = Vec::new();
+        for of_client in input.requests.chunk_by_mut(|a, b| a.client == b.client) {
+            let client = of_client[0].client;
+            let sent = self.parent.sent.iter().filter(|(at, by)| *by == client && *at <= self.position.at);
+            later.extend(of_client.iter_mut().skip(sent.count()));
+        }
+        if rng.chance(3, 4) {
+            // The time of each client's next request may already be in the event queue.
+            let next: Vec<When> =
+                later.chunk_by(|a, b| a.client == b.client).map(|slots| slots[0].when).collect();
+            workload::redraw(&mut later, self.position.at, input.heal_at, nodes, rng);
+            for (slots, when) in later.chunk_by_mut(|a, b| a.client == b.client).zip(next) {
+                slots[0].when = when;
+            }
+        }
+        input
+    }
+
+    /// The percentage of the requests or of the fault period, whichever is higher, before `position`.
+    fn progress(parent: &Parent, position: Position) -> u64 {
+        let sent = parent.sent.partition_point(|(at, _)| *at <= position.at);
+        let requests = 100 * sent / parent.input.requests.len().max(1);
+        (requests as u64).max(position.at.as_micros() * 100 / parent.input.heal_at.as_micros().max(1))
+    }
+}
+
+/// How often the runs so far have reached each site.
+#[derive(Clone, Default)]
+pub(super) struct Frequencies {
+    runs: u64,
+    /// For each kind of point, the sum over all runs of the number of distinct sites.
+    distinct: BTreeMap<PointKind, u64>,
+    /// For each site, the number of runs that reached it and the number of occurrences.
+    sites: BTreeMap<Site, (u64, u64)>,
+}
+
+impl Frequencies {
+    pub(super) const ONE: u64 = 1 << 24;
+
+    /// The mean number of distinct sites of these kinds in a run, or a guess before the first run.
+    pub(super) fn sites_per_run(&self, kinds: &[PointKind]) -> u64 {
+        let distinct: u64 = kinds.iter().filter_map(|kind| self.distinct.get(kind)).sum();
+        if self.runs == 0 { 3 * kinds.len() as u64 } else { distinct.div_ceil(self.runs) }
+    }
+
+    /// The share of a run's injections, out of [`Frequencies::ONE`], for one visit. Each of the
+    /// `sites_per_run` sites gets the same share, which is divided among its occurrences, so a rare site
+    /// gets as many faults as a heartbeat.
+    pub(super) fn share(&self, Visit { site, count, .. }: Visit, sites_per_run: u64) -> u64 {
+        let (runs, occurrences) = self.sites.get(&site).copied().unwrap_or_default();
+        let expected = (occurrences / runs.max(1)).max(count / 2).max(1);
+        let rarity = (self.runs / runs.max(1)).clamp(1, RARITY_MAX);
+        Frequencies::ONE * rarity / (sites_per_run.max(1) * expected)
+    }
+}
+
+/// The feedback of all earlier generations in a block of seeds.
+#[derive(Default)]
+pub(crate) struct Corpus {
+    frequencies: Arc<Frequencies>,
+    /// The index in `features` of each feature.
+    indexes: BTreeMap<u64, usize>,
+    features: Vec<Feature>,
+}
+
+struct Feature {
+    /// The number of runs that reached the feature, including the mutations that repeated `branch`.
+    runs: u64,
+    /// The run that reached the feature with the most requests and time left.
+    branch: Branch,
+    progress: u64,
+}
+
+impl Corpus {
+    pub(crate) fn add(&mut self, coverage: Coverage) {
+        let frequencies = Arc::make_mut(&mut self.frequencies);
+        frequencies.runs += 1;
+        for (site, (kind, count)) in coverage.sites {
+            *frequencies.distinct.entry(kind).or_default() += 1;
+            let (runs, occurrences) = frequencies.sites.entry(site).or_default();
+            (*runs, *occurrences) = (*runs + 1, *occurrences + count);
+        }
+        let parent = Arc::new(coverage.run);
+        for (feature, position) in coverage.features {
+            let progress = Branch::progress(&parent, position);
+            let branch = || Branch { parent: parent.clone(), position };
+            match self.indexes.entry(feature) {
+                Entry::Vacant(_) if progress > PROGRESS_PERCENT_MAX => {}
+                Entry::Vacant(entry) => {
+                    entry.insert(self.features.len());
+                    self.features.push(Feature { runs: 1, branch: branch(), progress });
+                }
+                Entry::Occupied(entry) => {
+                    let known = &mut self.features[*entry.get()];
+                    known.runs += 1;
+                    if progress < known.progress {
+                        (known.branch, known.progress) = (branch(), progress);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Picks a feature by a tournament that favours rare features.
+    pub(super) fn pick(&self, rng: &mut Rng) -> Option<Branch> {
+        let entrants = if self.features.is_empty() { 0 } else { TOURNAMENT_SIZE };
+        let winner = (0..entrants).map(|_| rng.pick(&self.features)).min_by_key(|feature| feature.runs)?;
+        Some(winner.branch.clone())
+    }
+
+    pub(super) fn frequencies(&self) -> Arc<Frequencies> {
+        self.frequencies.clone()
+    }
+}

@@ -1,0 +1,93 @@
+//! Guided search. `SEARCH.md` describes the design and its measurements.
+//!
+//! A nemesis observes the injection points of a run, and injects faults as its random policy directs.
+//! The engine records each injection as a triggered fault, so the resulting plan replays without the
+//! nemesis. A mutation repeats a run of the corpus up to a rare feature, and continues with a new policy.
+
+mod action;
+mod corpus;
+mod nemesis;
+mod observer;
+mod policy;
+mod site;
+mod workload;
+
+pub(super) use corpus::{Corpus, Coverage};
+
+use super::Campaign;
+use crate::machine::{self, Machine, Outcome, Plan};
+use crate::rng::Rng;
+use crate::search::Schedule;
+use action::Limits;
+use corpus::Input;
+use nemesis::Nemesis;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// A block has 2,048 seeds.
+pub(super) const SCHEDULE: Schedule = Schedule::generations(32, 64);
+/// The share of runs with a blind plan, whose few faults leave the system mostly undisturbed.
+const BLIND_PERCENT: u64 = 6;
+/// The share of the other runs that mutate a run of the corpus.
+const MUTATION_PERCENT: u64 = 20;
+
+/// A run, with the plan that replays it.
+pub(super) struct Explored<M: Machine> {
+    pub(super) plan: Plan<M::Request>,
+    pub(super) outcome: Outcome<M>,
+    pub(super) coverage: Option<Coverage>,
+}
+
+impl<M: Machine> Campaign<M> {
+    /// Runs the blind plan of `seed`.
+    pub(super) fn run_blind(&self, seed: u64) -> Explored<M> {
+        let plan = self.plan(seed);
+        Explored { outcome: self.perform(&plan, false), plan, coverage: None }
+    }
+
+    /// Makes the guided run of `seed`.
+    pub(super) fn run_guided(&self, seed: u64, corpus: &Corpus) -> Explored<M> {
+        let mut rng = Rng::from_seed(seed).fork("guided");
+        if rng.chance(BLIND_PERCENT, 100) {
+            return self.run_blind(seed);
+        }
+        let branch = rng.chance(MUTATION_PERCENT, 100).then(|| corpus.pick(&mut rng)).flatten();
+        let input = match &branch {
+            Some(branch) => branch.input(self.setup.nodes, &mut rng),
+            None => Input::random(
+                seed,
+                (self.clients, self.requests),
+                self.fault_period,
+                self.setup.nodes,
+                &mut rng,
+            ),
+        };
+        let mut plan = self.plan_of(&input);
+        let limits = Limits {
+            nodes: self.setup.nodes,
+            classes: self.fault_classes.clone(),
+            domains: self.failure_domains.clone(),
+            period: self.fault_period,
+            heal_at: plan.heal_at,
+        };
+        let nemesis = Rc::new(RefCell::new(Nemesis::new(limits, corpus.frequencies(), branch.as_ref(), rng)));
+        let (outcome, injected) = machine::run_with_injector(&self.setup, &plan, nemesis.clone());
+        plan.faults.extend(injected);
+        let coverage = Coverage::new(input, nemesis.borrow_mut().take_log(), &outcome.history);
+        Explored { plan, outcome, coverage: Some(coverage) }
+    }
+
+    /// The plan of `input`, with only the scripted faults, joins and upgrades.
+    fn plan_of(&self, input: &Input) -> Plan<M::Request> {
+        let drawn = self.plan(input.seed);
+        let requests = input.requests.iter().map(|slot| {
+            let mut planned = drawn.requests[slot.index].clone();
+            (planned.client, planned.when) = (slot.client, slot.when);
+            planned.request = planned.request.map(|(_, request)| (slot.node, request));
+            planned
+        });
+        let mut faults = Vec::new();
+        self.add_fixed_faults(&mut faults, input.seed, input.heal_at);
+        Plan { requests: requests.collect(), faults, heal_at: input.heal_at, ..drawn }
+    }
+}

@@ -1,0 +1,79 @@
+//! Records the sites and the coverage features that a run reaches.
+
+use super::site::{NodeView, Site, combine};
+use crate::fault::{Point, PointKind};
+use crate::host::Node;
+use crate::rng::mix;
+use crate::time::Instant;
+use crate::world::Injection;
+use std::collections::BTreeMap;
+
+/// A position in a run: the number of injection points before it, and its time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position {
+    pub(super) index: u64,
+    pub(super) at: Instant,
+}
+
+/// One occurrence of a site.
+#[derive(Clone, Copy)]
+pub(super) struct Visit {
+    pub(super) position: Position,
+    pub(super) site: Site,
+    /// The number of occurrences of the site in this run, including this one.
+    pub(super) count: u64,
+}
+
+/// The observations and injections of a run.
+#[derive(Default)]
+pub(super) struct Log {
+    /// The injections, each with the index of its point.
+    pub(super) injections: Vec<(u64, Injection)>,
+    /// The kind and the number of occurrences of each site.
+    pub(super) sites: BTreeMap<Site, (PointKind, u64)>,
+    /// The first position at which each feature was reached.
+    pub(super) features: BTreeMap<u64, Position>,
+    /// The starts of processes.
+    pub(super) starts: Vec<(Node, Position)>,
+}
+
+pub(super) struct Observer {
+    next_index: u64,
+    nodes: Vec<NodeView>,
+    pub(super) log: Log,
+}
+
+impl Observer {
+    pub(super) fn new(nodes: usize) -> Self {
+        Observer { next_index: 0, nodes: vec![NodeView::default(); nodes], log: Log::default() }
+    }
+
+    pub(super) fn node(&self, node: Node) -> &NodeView {
+        &self.nodes[node.0]
+    }
+
+    /// Records a point. Returns `None` for the start or end of a fault, which is not an event of the system.
+    ///
+    /// The features of a point are its site, and its kind and label together with the status of all
+    /// nodes. Permuting the nodes does not change a feature.
+    pub(super) fn observe(&mut self, at: Instant, point: &Point) -> Option<Visit> {
+        let position = Position { index: self.next_index, at };
+        self.next_index += 1;
+        let site = self.nodes[point.node.0].observe(point)?;
+        let (_, count) = self.log.sites.entry(site).or_insert((point.kind, 0));
+        *count += 1;
+        if *count == 1 {
+            self.log.features.insert(site, position);
+        }
+        let own = &self.nodes[point.node.0];
+        let cluster = self.nodes.iter().map(|node| mix(node.status())).fold(0, u64::wrapping_add);
+        self.log
+            .features
+            .entry(combine(combine(cluster, own.status()), own.latest_event()))
+            .or_insert(position);
+        if point.kind == PointKind::Start {
+            self.log.starts.push((point.node, position));
+        }
+        Some(Visit { position, site, count: *count })
+    }
+}

@@ -1,0 +1,175 @@
+//! The random parameters of one run's nemesis. Each run uses few actions, few kinds of point and one
+//! style of injection (swarm testing), because an even mix of everything rarely reaches an extreme state.
+
+use super::action::{Action, Length, Limits, log_uniform, pick_weighted};
+use super::corpus::Frequencies;
+use crate::campaign::FaultClass;
+use crate::fault::PointKind::{
+    self, Answer, DiskRename, DiskSync, DiskWrite, Marker, Receive, Request, Role, Send, Start, Stop,
+};
+use crate::rng::Rng;
+
+pub(super) const ALL_KINDS: &[PointKind] =
+    &[Send, Receive, Request, Answer, DiskWrite, DiskSync, DiskRename, Start, Stop, Role, Marker];
+
+/// The actions that stall a node or a link until they end, with their relative frequencies.
+const ROLLING_ACTIONS: [(Action, u64); 5] = [
+    (Action::Clog, 8),
+    (Action::Kill, 3),
+    (Action::Any(FaultClass::Pauses), 1),
+    (Action::Isolate, 1),
+    (Action::CutLink, 1),
+];
+
+#[derive(Default)]
+pub(super) struct Policy {
+    /// The enabled actions, each with its usual duration.
+    pub(super) actions: Vec<(Action, Length)>,
+    /// The kinds of point at which these actions are injected.
+    pub(super) kinds: &'static [PointKind],
+    /// The expected number of distinct sites of these kinds.
+    pub(super) sites: u64,
+    /// Whether each injection ends the previous one, like a change of priorities in PCT.
+    pub(super) is_rolling: bool,
+    /// Whether injections begin only after the first answer, when the system has state to lose.
+    pub(super) waits_for_answer: bool,
+    /// The expected number of injections that do not follow from an earlier injection.
+    pub(super) rate: u64,
+    /// Like `rate`, for additional crashes between a write and its sync.
+    pub(super) sync_crash_rate: u64,
+    /// The maximum number of further injections.
+    pub(super) budget: u64,
+    /// No independent injection starts while this many injections are active.
+    pub(super) overlap_max: usize,
+    /// The probability that another injection follows soon after an injection.
+    pub(super) chain_percent: u64,
+    /// The usual style of such a chain.
+    pub(super) chain_style: ChainStyle,
+    /// The probability that an injection is repeated at later occurrences of its site.
+    pub(super) repeat_percent: u64,
+    /// The probability that an injection has a second action on the same node.
+    pub(super) pair_percent: u64,
+    /// The probability of a wall clock jump on a node that is cut off or paused. On its own, a clock
+    /// fault rarely has an effect.
+    pub(super) clock_percent: u64,
+    /// The probability that no injection starts during a network fault, so that the system can adapt.
+    pub(super) quiet_percent: u64,
+    /// The probability of a power loss when a node sends or answers while it has unsynced changes.
+    pub(super) unsynced_percent: u64,
+    /// The same, for changes that a kill or a failed sync has left unsynced.
+    pub(super) stranded_percent: u64,
+}
+
+/// The relation of an injection to its predecessor in a chain.
+#[derive(Clone, Copy, Default)]
+pub(super) struct ChainStyle {
+    /// Whether the injection waits for the end of its predecessor, and so hits the recovery.
+    pub(super) after_end: bool,
+    pub(super) same_node: bool,
+    /// The injection happens at one of the next `window` distinct sites.
+    pub(super) window: u64,
+}
+
+impl Policy {
+    pub(super) fn draw(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+        let rolling: Vec<_> =
+            ROLLING_ACTIONS.into_iter().filter(|(action, _)| limits.allows(*action)).collect();
+        if limits.nodes > 1 && !rolling.is_empty() && rng.chance(1, 4) {
+            Policy::rolling(pick_weighted(&rolling, rng), frequencies, rng)
+        } else {
+            Policy::mixed(limits, frequencies, rng)
+        }
+    }
+
+    /// One action that moves from node to node.
+    fn rolling(action: Action, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+        let (kinds, sites) = draw_kinds(false, frequencies, rng);
+        Policy {
+            actions: vec![(action, Length::VeryLong)],
+            kinds,
+            sites,
+            is_rolling: true,
+            rate: 8,
+            budget: 32,
+            overlap_max: 1,
+            chain_percent: 100,
+            chain_style: ChainStyle { window: (sites * 3 / 5).max(6), ..ChainStyle::default() },
+            clock_percent: *rng.pick(&[0, 90]),
+            ..Policy::default()
+        }
+    }
+
+    /// Several actions, which may overlap.
+    fn mixed(limits: &Limits, frequencies: &Frequencies, rng: &mut Rng) -> Self {
+        let mut allowed = limits.actions();
+        // Half of the runs have either no network faults, or only network faults.
+        let has_both =
+            [true, false].map(|kind| allowed.iter().any(|(action, _)| action.delays_messages() == kind));
+        let network_only =
+            (limits.nodes > 1 && has_both == [true; 2] && rng.chance(1, 2)).then(|| rng.chance(1, 2));
+        allowed.retain(|(action, _)| network_only.is_none_or(|only| action.delays_messages() == only));
+        let with_disk = network_only != Some(true);
+        let count = if allowed.is_empty() { 0 } else { log_uniform(2, 8, rng) };
+        let actions = (0..count).map(|_| {
+            let action = pick_weighted(&allowed, rng);
+            (action, Length::draw(action, rng))
+        });
+        let actions = actions.collect();
+        let (kinds, sites) = draw_kinds(with_disk, frequencies, rng);
+        Policy {
+            actions,
+            kinds,
+            sites,
+            is_rolling: false,
+            waits_for_answer: rng.chance(1, 2),
+            rate: log_uniform(2, 16, rng),
+            sync_crash_rate: if with_disk { *rng.pick(&[0, 16]) } else { 0 },
+            budget: log_uniform(8, 32, rng),
+            overlap_max: 1 + rng.index(3),
+            chain_percent: *rng.pick(&[25, 50, 90]),
+            chain_style: ChainStyle::draw(sites, rng),
+            repeat_percent: *rng.pick(&[0, 50]),
+            pair_percent: *rng.pick(&[0, 50]),
+            clock_percent: if rng.chance(3, 4) { 90 } else { 0 },
+            quiet_percent: *rng.pick(&[0, 70]),
+            unsynced_percent: if with_disk { *rng.pick(&[0, 25]) } else { 0 },
+            stranded_percent: if with_disk { 25 } else { 0 },
+        }
+    }
+
+    /// One of the enabled actions, with a duration.
+    pub(super) fn action(&self, rng: &mut Rng) -> (Action, Length) {
+        let (action, usual) = *rng.pick(&self.actions);
+        (action, if self.is_rolling || rng.chance(3, 5) { usual } else { Length::draw(action, rng) })
+    }
+
+    /// The style of the next link of a chain.
+    pub(super) fn next_chain_style(&self, rng: &mut Rng) -> ChainStyle {
+        if self.is_rolling || rng.chance(3, 4) { self.chain_style } else { ChainStyle::draw(self.sites, rng) }
+    }
+}
+
+impl ChainStyle {
+    fn draw(sites: u64, rng: &mut Rng) -> Self {
+        let after_end = rng.chance(1, 2);
+        let same_node = rng.chance(if after_end { 3 } else { 1 }, 5);
+        ChainStyle { after_end, same_node, window: (sites / *rng.pick(&[2, 6])).max(5) }
+    }
+}
+
+/// Draws a set of kinds that the system reaches, and returns it with its expected number of sites.
+fn draw_kinds(with_disk: bool, frequencies: &Frequencies, rng: &mut Rng) -> (&'static [PointKind], u64) {
+    let disk = u64::from(with_disk);
+    let sets: [(&'static [PointKind], u64); 6] = [
+        (ALL_KINDS, 1 + 5 * disk),
+        (&[Send, Answer], 2),
+        (&[Receive, Request], 3),
+        (&[DiskSync], disk),
+        (&[DiskWrite, DiskSync, DiskRename], disk),
+        (&[Role, Marker], 3),
+    ];
+    let is_reached = |kinds| kinds == ALL_KINDS || frequencies.sites_per_run(kinds) > 0;
+    let kinds =
+        pick_weighted(&sets.map(|(kinds, weight)| (kinds, weight * u64::from(is_reached(kinds)))), rng);
+    (kinds, frequencies.sites_per_run(kinds))
+}

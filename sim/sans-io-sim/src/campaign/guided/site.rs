@@ -1,0 +1,102 @@
+//! Classifies injection points into sites, which stand in for places in the code of the system.
+
+use crate::fault::{Label, Point, PointKind};
+use crate::rng::mix;
+
+/// A hash of a point's kind and label, of the previous point on the same node, and of whether the node has
+/// unsynced changes. The previous point separates, for example, a reply that follows a sync from a
+/// reply to a heartbeat.
+pub(super) type Site = u64;
+
+pub(super) fn combine(a: u64, b: u64) -> u64 {
+    mix(a.rotate_left(23) ^ b)
+}
+
+pub(super) fn hash_text(text: &str) -> u64 {
+    text.bytes().fold(0, |hash: u64, byte| hash.wrapping_mul(0x0100_0000_01b3) ^ u64::from(byte))
+}
+
+/// The state of a node, as far as its injection points reveal it.
+#[derive(Clone, Default)]
+pub(super) struct NodeView {
+    /// The hash of the kind and label of the latest point.
+    previous: u64,
+    /// The files with unsynced changes. The directory is `.`.
+    dirty: Vec<Label>,
+    /// The file of a sync that has begun. The node's next point shows whether it has completed.
+    syncing: Option<Label>,
+    /// A fault makes syncs fail.
+    syncs_fail: bool,
+    /// A sync has failed, so data may stay volatile until the next power loss.
+    tainted: bool,
+    /// The files that an earlier process left with unsynced changes.
+    inherited: Vec<Label>,
+    is_down: bool,
+    /// The hash of the role.
+    role: u64,
+}
+
+impl NodeView {
+    /// A hash of the role, and of whether the node is down.
+    pub(super) fn status(&self) -> u64 {
+        self.role ^ u64::from(self.is_down)
+    }
+
+    /// A hash of the kind and label of the latest point.
+    pub(super) fn latest_event(&self) -> u64 {
+        self.previous
+    }
+
+    /// Whether a power loss could undo a change.
+    pub(super) fn is_dirty(&self) -> bool {
+        self.tainted || !self.dirty.is_empty()
+    }
+
+    /// Whether a kill or a failed sync has left changes volatile, which the process may take for durable.
+    pub(super) fn has_stranded_changes(&self) -> bool {
+        self.tainted || !self.inherited.is_empty()
+    }
+
+    /// Updates the view. Returns the site of `point`, unless the point is the start or end of a fault.
+    pub(super) fn observe(&mut self, point: &Point) -> Option<Site> {
+        let label = point.label.as_str();
+        if matches!(point.kind, PointKind::FaultStart | PointKind::FaultEnd) {
+            let starts = point.kind == PointKind::FaultStart;
+            match label {
+                "failing sync" => self.syncs_fail = starts,
+                "power loss" if starts => {
+                    (self.dirty, self.inherited, self.tainted) = (Vec::new(), Vec::new(), false)
+                }
+                _ => {}
+            }
+            return None;
+        }
+        if let Some(file) = self.syncing.take().filter(|_| point.kind != PointKind::Stop) {
+            self.dirty.retain(|dirty| *dirty != file);
+            self.inherited.retain(|dirty| *dirty != file);
+        }
+        let event = combine(hash_text(label), point.kind as u64 + 1);
+        let previous = std::mem::replace(&mut self.previous, event);
+        // An arrival is not caused by the previous point of its node.
+        let is_arrival = matches!(point.kind, PointKind::Receive | PointKind::Request);
+        let context = if is_arrival { 0 } else { previous };
+        let site = combine(context, event) ^ u64::from(self.is_dirty());
+        match point.kind {
+            PointKind::DiskWrite => self.mark_dirty(point.label),
+            PointKind::DiskRename => self.mark_dirty(Label::from(".")),
+            PointKind::DiskSync if self.syncs_fail => self.tainted = true,
+            PointKind::DiskSync => self.syncing = Some(point.label),
+            PointKind::Start => (self.is_down, self.inherited) = (false, self.dirty.clone()),
+            PointKind::Stop => (self.is_down, self.syncs_fail, self.role) = (true, false, 0),
+            PointKind::Role => self.role = event,
+            _ => {}
+        }
+        Some(site)
+    }
+
+    fn mark_dirty(&mut self, file: Label) {
+        if !self.dirty.contains(&file) {
+            self.dirty.push(file);
+        }
+    }
+}

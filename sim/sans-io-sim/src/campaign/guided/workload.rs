@@ -1,0 +1,63 @@
+//! Varies when and where the clients send their requests. The contents come from the campaign's workload.
+
+use crate::host::Node;
+use crate::machine::When;
+use crate::rng::Rng;
+use crate::time::{Duration, Instant};
+
+/// The sender, time and destination of one request.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RequestSlot {
+    /// The index of the request's content in the blind plan.
+    pub(super) index: usize,
+    pub(super) client: usize,
+    pub(super) when: When,
+    pub(super) node: Node,
+}
+
+/// The distribution of request times.
+#[derive(Clone, Copy)]
+enum Pace {
+    /// Pauses spread the requests over the whole run.
+    Even,
+    /// Most requests follow their predecessor at once.
+    Bursts,
+    /// All clients send at almost the same times, so their requests race.
+    Rounds,
+}
+
+/// Draws new times and destinations for `slots`, and shuffles their contents. The requests are spread
+/// over the time from `start` to `end`.
+pub(super) fn redraw(
+    slots: &mut [&mut RequestSlot],
+    start: Instant,
+    end: Instant,
+    nodes: usize,
+    rng: &mut Rng,
+) {
+    for last in (1..slots.len()).rev() {
+        let other = rng.index(last + 1);
+        (slots[last].index, slots[other].index) = (slots[other].index, slots[last].index);
+    }
+    let pace = *rng.pick(&[Pace::Even, Pace::Bursts, Pace::Rounds]);
+    let span = (end.saturating_since(start).as_nanos() as u64) >> rng.below(3);
+    let stay_percent = *rng.pick(&[0, 0, 70]);
+    let jitter = *rng.pick(&[1_000_000, 10_000_000]);
+    for of_client in slots.chunk_by_mut(|a, b| a.client == b.client) {
+        let interval = span / of_client.len() as u64;
+        let mut node = Node(rng.index(nodes));
+        for (round, slot) in (0..).zip(of_client) {
+            let pause = |nanos| When::After(Duration::from_nanos(nanos));
+            slot.when = match pace {
+                Pace::Even => pause(rng.between(0, interval.saturating_mul(2))),
+                Pace::Bursts if rng.chance(2, 3) => pause(rng.below(jitter)),
+                Pace::Bursts => pause(rng.between(0, interval.saturating_mul(4))),
+                Pace::Rounds => When::At(start + Duration::from_nanos(round * interval + rng.below(jitter))),
+            };
+            if !rng.chance(stay_percent, 100) {
+                node = Node(rng.index(nodes));
+            }
+            slot.node = node;
+        }
+    }
+}

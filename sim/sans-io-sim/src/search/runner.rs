@@ -1,0 +1,264 @@
+//! The campaign runner: runs a range of seeds on several threads, with optional coverage feedback.
+
+use super::parallel::in_order;
+use std::ops::{Range, RangeInclusive};
+
+/// A system under test, as the [`Runner`] sees it.
+///
+/// Runs are made in generations of consecutive seeds. All runs of a generation read the same corpus, and
+/// their coverage is then added to the corpus in seed order. A run therefore never depends on the
+/// number of threads. A target without feedback uses `()` for the corpus and the coverage.
+pub trait Target: Sync {
+    /// The result of a run.
+    type Report: Send;
+    /// The feedback of a run, such as the features that it reached and the input that reached them.
+    type Coverage: Send;
+    /// The accumulated feedback of earlier generations.
+    type Corpus: Default + Sync;
+
+    /// Generates an input from `seed`, or mutates an input of the corpus, then runs and checks it.
+    fn run(&self, seed: u64, corpus: &Self::Corpus) -> (Self::Report, Self::Coverage);
+
+    /// Whether a run has failed.
+    fn is_failure(&self, report: &Self::Report) -> bool;
+
+    /// The grouping of seeds. By default, runs are independent.
+    fn schedule(&self) -> Schedule {
+        Schedule::independent(4_096)
+    }
+
+    /// Adds the coverage of a run to the corpus.
+    fn update(&self, corpus: &mut Self::Corpus, coverage: Self::Coverage) {
+        let _ = (corpus, coverage);
+    }
+
+    /// Returns the same coverage as [`Target::run`], for a seed that is only needed to rebuild the
+    /// corpus. Override it to skip the checks.
+    fn coverage(&self, seed: u64, corpus: &Self::Corpus) -> Self::Coverage {
+        self.run(seed, corpus).1
+    }
+}
+
+/// Groups seeds into generations, and generations into blocks. Both start at multiples of their size.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Schedule {
+    generation: u64,
+    block: u64,
+}
+
+impl Schedule {
+    /// Runs without feedback. At most `batch` reports are held in memory.
+    ///
+    /// # Panics
+    /// If `batch` is 0.
+    pub const fn independent(batch: u64) -> Self {
+        Schedule::generations(batch, 1)
+    }
+
+    /// Generations of `size` runs. The corpus is emptied after every `count` generations, which bounds
+    /// the work of replaying one seed.
+    ///
+    /// # Panics
+    /// If `size` or `count` is 0, or their product exceeds `u64::MAX`.
+    pub const fn generations(size: u64, count: u64) -> Self {
+        let block = size.checked_mul(count).expect("a block of generations must have fewer than 2^64 seeds");
+        assert!(block > 0, "a schedule needs at least one generation of at least one run");
+        Schedule { generation: size, block }
+    }
+}
+
+/// Runs the seeds of a [`Target`]. Each result depends only on its seed and on the target.
+///
+/// ```
+/// use sans_io_sim::search::{Runner, Target};
+///
+/// struct MultiplesOfSevenFail;
+///
+/// impl Target for MultiplesOfSevenFail {
+///     type Report = bool;
+///     type Coverage = ();
+///     type Corpus = ();
+///
+///     fn run(&self, seed: u64, (): &()) -> (bool, ()) {
+///         (seed % 7 == 0, ())
+///     }
+///
+///     fn is_failure(&self, failed: &bool) -> bool {
+///         *failed
+///     }
+/// }
+///
+/// let mut seeds = Vec::new();
+/// Runner::new(4).stop_at_failure(true).run(&MultiplesOfSevenFail, 4..100, |seed, _| seeds.push(seed));
+/// assert_eq!(seeds, [4, 5, 6, 7]);
+/// ```
+pub struct Runner<'a, T: Target> {
+    threads: usize,
+    stop_at_failure: bool,
+    is_cancelled: Box<dyn Fn() -> bool + Sync + 'a>,
+    on_progress: Progress<'a, T::Report>,
+}
+
+type Progress<'a, R> = Box<dyn FnMut(&R) + 'a>;
+
+impl<'a, T: Target> Runner<'a, T> {
+    /// A runner with at most `threads` threads, which continues after failures.
+    pub fn new(threads: usize) -> Self {
+        Runner {
+            threads,
+            stop_at_failure: false,
+            is_cancelled: Box::new(|| false),
+            on_progress: Box::new(|_| {}),
+        }
+    }
+
+    /// Sets whether the reports end with the first failure in seed order.
+    #[must_use]
+    pub fn stop_at_failure(self, stop_at_failure: bool) -> Self {
+        Runner { stop_at_failure, ..self }
+    }
+
+    /// Starts no further run once `is_cancelled` returns true.
+    #[must_use]
+    pub fn cancel_when(self, is_cancelled: impl Fn() -> bool + Sync + 'a) -> Self {
+        Runner { is_cancelled: Box::new(is_cancelled), ..self }
+    }
+
+    /// Calls `on_progress` as soon as a run ends, in no particular order.
+    #[must_use]
+    pub fn on_progress(self, on_progress: impl FnMut(&T::Report) + 'a) -> Self {
+        Runner { on_progress: Box::new(on_progress), ..self }
+    }
+
+    /// Runs `seeds`, and passes each seed and its report to `collect` in seed order.
+    ///
+    /// If the range starts within a block, the earlier generations of that block are run first to
+    /// rebuild the corpus. They are not reported.
+    pub fn run(self, target: &T, seeds: Range<u64>, collect: impl FnMut(u64, T::Report)) {
+        if !seeds.is_empty() {
+            self.run_inclusive(target, seeds.start..=seeds.end - 1, collect);
+        }
+    }
+
+    /// Like [`Runner::run`], for a range that is not empty and may include `u64::MAX`.
+    pub(crate) fn run_inclusive(
+        mut self,
+        target: &T,
+        seeds: RangeInclusive<u64>,
+        mut collect: impl FnMut(u64, T::Report),
+    ) {
+        let Schedule { generation, block } = target.schedule();
+        let (first, last) = seeds.into_inner();
+        let mut corpus = T::Corpus::default();
+        let mut start = first - first % block;
+        loop {
+            let end = start.saturating_add(generation - 1).min(last);
+            let feeds_later_runs = end < last && !(end + 1).is_multiple_of(block);
+            let batch: Vec<u64> = (if feeds_later_runs { start } else { start.max(first) }..=end).collect();
+            let run = |seed: &u64| {
+                if *seed < first {
+                    return (None, target.coverage(*seed, &corpus));
+                }
+                let (report, coverage) = target.run(*seed, &corpus);
+                (Some(report), coverage)
+            };
+            let stops = |report: &Option<T::Report>| {
+                self.stop_at_failure && report.as_ref().is_some_and(|report| target.is_failure(report))
+            };
+            let results = in_order(
+                &batch,
+                self.threads,
+                run,
+                || !(self.is_cancelled)(),
+                |(report, _)| stops(report),
+                |(report, _)| report.iter().for_each(&mut self.on_progress),
+            );
+            let mut is_over = results.len() < batch.len() || end == last;
+            for (index, (report, coverage)) in results {
+                is_over |= stops(&report);
+                if let Some(report) = report {
+                    collect(batch[index], report);
+                }
+                if feeds_later_runs {
+                    target.update(&mut corpus, coverage);
+                }
+            }
+            if is_over {
+                return;
+            }
+            if !feeds_later_runs {
+                corpus = T::Corpus::default();
+            }
+            start = end + 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Runner, Schedule, Target};
+    use std::ops::Range;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    /// Reports the seeds in the corpus. A run fails if the corpus has two generations.
+    struct ListsItsCorpus;
+
+    impl Target for ListsItsCorpus {
+        type Report = Vec<u64>;
+        type Coverage = u64;
+        type Corpus = Vec<u64>;
+
+        fn run(&self, seed: u64, corpus: &Vec<u64>) -> (Vec<u64>, u64) {
+            (corpus.clone(), seed)
+        }
+
+        fn is_failure(&self, report: &Vec<u64>) -> bool {
+            report.len() == 6
+        }
+
+        fn schedule(&self) -> Schedule {
+            Schedule::generations(3, 4)
+        }
+
+        fn update(&self, corpus: &mut Vec<u64>, seed: u64) {
+            corpus.push(seed);
+        }
+    }
+
+    fn reports(runner: Runner<'_, ListsItsCorpus>, seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
+        let mut reports = Vec::new();
+        runner.run(&ListsItsCorpus, seeds, |seed, report| reports.push((seed, report)));
+        reports
+    }
+
+    fn expected(seeds: Range<u64>) -> Vec<(u64, Vec<u64>)> {
+        seeds.map(|seed| (seed, (seed - seed % 12..seed - seed % 3).collect())).collect()
+    }
+
+    #[test]
+    fn a_run_sees_the_earlier_generations_of_its_block_for_any_range_and_thread_count() {
+        for threads in [1, 4] {
+            for seeds in [0..30, 7..8, 4..17, 11..13, 5..5, u64::MAX - 2..u64::MAX] {
+                assert_eq!(reports(Runner::new(threads), seeds.clone()), expected(seeds));
+            }
+        }
+    }
+
+    #[test]
+    fn the_reports_end_with_the_first_failure_within_the_range() {
+        let until_failure = |seeds| reports(Runner::new(4).stop_at_failure(true), seeds);
+        assert_eq!(until_failure(0..99), expected(0..7));
+        assert_eq!(until_failure(8..99), expected(8..9));
+        assert_eq!(until_failure(9..99), expected(9..19));
+    }
+
+    #[test]
+    fn cancellation_starts_no_further_run_and_progress_counts_the_reported_runs() {
+        let (started, mut progress) = (AtomicU64::new(0), 0);
+        let runner = Runner::new(1)
+            .cancel_when(|| started.fetch_add(1, Ordering::Relaxed) >= 5)
+            .on_progress(|_| progress += 1);
+        assert_eq!(reports(runner, 1..99), expected(1..5));
+        assert_eq!(progress, 4);
+    }
+}
