@@ -91,6 +91,7 @@ pub struct Campaign<M: Machine> {
     checks: Vec<(&'static str, Check<M>)>,
     required_markers: Vec<&'static str>,
     failure_domains: Vec<Vec<Node>>,
+    faults_in_first_start: bool,
     strategy: Strategy,
     threads: usize,
 }
@@ -135,6 +136,7 @@ impl<M: Machine> Campaign<M> {
             checks: Vec::new(),
             required_markers: Vec::new(),
             failure_domains: Vec::new(),
+            faults_in_first_start: false,
             strategy: Strategy::default(),
             threads: std::thread::available_parallelism().map_or(1, usize::from),
         }
@@ -181,6 +183,14 @@ impl<M: Machine> Campaign<M> {
     #[must_use]
     pub fn failure_domains(mut self, domains: &[&[Node]]) -> Self {
         self.failure_domains = domains.iter().map(|domain| domain.to_vec()).collect();
+        self
+    }
+
+    /// Lets guided search inject faults while the nodes initialize their empty disks at time zero. By
+    /// default, random faults hit only later starts.
+    #[must_use]
+    pub fn faults_in_first_start(mut self) -> Self {
+        self.faults_in_first_start = true;
         self
     }
 

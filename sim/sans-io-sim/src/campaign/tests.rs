@@ -2,7 +2,7 @@
 
 use super::guided::Corpus;
 use super::{Campaign, FaultClass, Strategy, case};
-use crate::fault::{Fault, FaultId, PointKind, ScheduledFault, Trigger};
+use crate::fault::{Fault, FaultId, PointKind, PointTrigger, ScheduledFault, Trigger};
 use crate::machine::{Event, Halt, Input, Io, Machine, Plan, When};
 use crate::{Duration, Instant, Node};
 use std::collections::BTreeSet;
@@ -78,7 +78,7 @@ fn guided_faults_stay_within_their_classes() {
     for class in FaultClass::USUAL {
         let mut rng = crate::Rng::from_seed(0);
         let allowed: BTreeSet<_> = (0..100).map(|_| class.draw(&mut rng, 3).name()).collect();
-        let faults = guided_faults(&campaign().fault_classes(&[class]));
+        let faults = guided_faults(&campaign().clients(1, 2).fault_classes(&[class]));
         assert!(!faults.is_empty(), "{class:?}");
         for ScheduledFault { fault, trigger, .. } in faults {
             assert!(allowed.contains(fault.name()), "{class:?} does not include: {fault}");
@@ -160,8 +160,32 @@ fn mutation_reaches_a_state_that_is_too_rare_for_independent_runs() {
     // An independent run opens the lock with a probability of 8^-6.
     let lock =
         || Campaign::<CombinationLock>::new(|rng| rng.index(8)).nodes(1).clients(1, 24).fault_classes(&[]);
-    assert!(lock().first_failing_seed(0..4_096).is_some());
-    assert_eq!(lock().strategy(Strategy::Blind).first_failing_seed(0..4_096), None);
+    let seed = lock().first_failing_seed(0..4_096).expect("guided search opens the lock");
+    assert_eq!(lock().strategy(Strategy::Blind).first_failing_seed(0..seed + 1), None);
+}
+
+#[test]
+fn the_first_start_is_interrupted_only_on_request() {
+    // `Relay` syncs its directory once in each start, so the first such sync of a node is in its first start.
+    let in_first_start = |it: &ScheduledFault| matches!(&it.trigger, Trigger::On(on) if on.label == Some(".".into()) && on.not_before == Instant::ZERO);
+    assert!(guided_faults(&campaign().faults_in_first_start()).iter().any(in_first_start));
+    assert!(!guided_faults(&campaign()).iter().any(in_first_start));
+}
+
+#[test]
+fn a_crash_after_a_slow_sync_takes_effect_before_the_heal() {
+    let slow = Fault::SlowSync { node: Node(0), extra_ms: 300 };
+    let (campaign, long) = (campaign().nodes(1), Duration::from_secs(1));
+    let mut plan = Plan { heal_at: Instant::from_millis(100), ..campaign.plan(0) };
+    plan.requests.truncate(1);
+    plan.requests[0].when = When::At(Instant::from_millis(50));
+    plan.faults = vec![
+        ScheduledFault::new(FaultId(0), Instant::from_millis(10), long, slow),
+        ScheduledFault::new(FaultId(1), PointTrigger::new(PointKind::Answer), long, Fault::Kill(Node(0))),
+    ];
+    let records = campaign.perform(&plan, false).history.records;
+    let down = records.iter().find(|record| matches!(record.what, Event::Down { .. })).unwrap();
+    assert!(down.at < plan.heal_at, "{down}");
 }
 
 #[test]

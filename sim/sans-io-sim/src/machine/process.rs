@@ -150,7 +150,7 @@ impl<M: Machine> Driver<'_, M> {
                 if matches!(exit, Exit::Panic(_)) {
                     return Err(exit);
                 }
-                world.exit_after(node, self.processes[node.0].busy_until.saturating_since(world.now()), exit);
+                world.exit_after(node, self.exit_delay(world, node), exit);
                 break;
             }
             self.machines[node.0] = Some(machine);
@@ -268,8 +268,16 @@ impl<M: Machine> Driver<'_, M> {
             Ok(Err(Halt(error))) => Exit::Error(error),
             Err(message) => Exit::Panic(message),
         };
-        world.probe().delay_triggered(busy);
+        world.probe().delay_triggered(self.exit_delay(world, node));
         Err(exit)
+    }
+
+    /// The time until a failed process ends. It finishes its blocking syncs first, but ends before the
+    /// heal, so that a slow sync cannot move the effect of a fault into the time without faults.
+    fn exit_delay(&self, world: &World<Self>, node: Node) -> Duration {
+        let busy = self.processes[node.0].busy_until.saturating_since(world.now());
+        let until_heal = self.plan.heal_at.saturating_since(world.now());
+        until_heal.checked_sub(Duration::from_nanos(1)).map_or(busy, |limit| busy.min(limit))
     }
 
     /// Carries out the outputs of the latest call, or queues them behind their syncs.

@@ -14,6 +14,8 @@ pub(super) struct Limits {
     pub(super) nodes: usize,
     pub(super) classes: Vec<FaultClass>,
     pub(super) domains: Vec<Vec<Node>>,
+    /// Whether faults may hit the first start of the nodes, at time zero.
+    pub(super) in_first_start: bool,
     pub(super) period: Duration,
     pub(super) heal_at: Instant,
 }

@@ -67,6 +67,7 @@ impl<M: Machine> Campaign<M> {
             nodes: self.setup.nodes,
             classes: self.fault_classes.clone(),
             domains: self.failure_domains.clone(),
+            in_first_start: self.faults_in_first_start,
             period: self.fault_period,
             heal_at: plan.heal_at,
         };

@@ -89,7 +89,7 @@ impl Nemesis {
             branch_index: branch.map(|branch| branch.position.index),
             active_until: Vec::new(),
             additive: Vec::new(),
-            quiet_until: Instant::ZERO,
+            quiet_until: Instant::from_nanos(u64::from(!limits.in_first_start)),
             last_target: None,
             chain: None,
             rules: Vec::new(),

@@ -65,7 +65,7 @@ impl NodeView {
             match label {
                 "failing sync" => self.syncs_fail = starts,
                 "power loss" if starts => {
-                    (self.dirty, self.inherited, self.tainted) = (Vec::new(), Vec::new(), false)
+                    (self.dirty, self.inherited, self.tainted) = (Vec::new(), Vec::new(), false);
                 }
                 _ => {}
             }
