@@ -229,8 +229,10 @@ fn has_majority(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> bool {
 /// The number of further failures that a group always survives. Tries every set of failed voters,
 /// which is independent of the formula under test.
 fn survived_failures(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> usize {
-    let working: BTreeSet<NodeId> =
+    let mut working: Vec<NodeId> =
         group.voters.iter().chain(&group.outgoing).copied().filter(|voter| works(*voter)).collect();
+    working.sort_unstable();
+    working.dedup();
     let is_fatal = |failed: &u32| {
         !has_majority(group, |voter| {
             working.iter().position(|other| *other == voter).is_some_and(|bit| failed >> bit & 1 == 0)

@@ -12,7 +12,7 @@ use crate::history::{Publish, Tag};
 use crate::scenario::StepId;
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 /// A session store.
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Store {
     in_doubt: bool,
     /// The session was to end with its connection, and the client has discarded its state.
     has_ended: bool,
-    outgoing: Vec<Outgoing>,
+    outgoing: VecDeque<Outgoing>,
     incoming: BTreeSet<u16>,
     requests: BTreeSet<u16>,
     last_id: u16,
@@ -123,13 +123,13 @@ impl Store {
 
     /// Records the first transmission of a publish.
     pub(crate) fn published(&mut self, publish: Publish, step: Option<StepId>) {
-        self.outgoing.push(Outgoing { publish, step, progress: Progress::Published });
+        self.outgoing.push_back(Outgoing { publish, step, progress: Progress::Published });
     }
 
     /// Ends the exchange after a PUBACK, or after a PUBREC with an error reason.
     pub(crate) fn ended(&mut self, id: u16) -> Option<Outgoing> {
         let index = self.position(id, |progress| progress == Progress::Published)?;
-        Some(self.outgoing.remove(index))
+        self.outgoing.remove(index)
     }
 
     /// Handles a PUBREC: the PUBLISH is no longer retransmitted. Returns `None` if the identifier
@@ -147,7 +147,7 @@ impl Store {
     /// Handles a PUBCOMP, which ends the exchange only if its PUBREC has arrived.
     pub(crate) fn completed(&mut self, id: u16) -> Option<Outgoing> {
         let index = self.position(id, |progress| progress != Progress::Published)?;
-        Some(self.outgoing.remove(index))
+        self.outgoing.remove(index)
     }
 
     /// Records an incoming QoS 2 PUBLISH. Returns false for a duplicate.
