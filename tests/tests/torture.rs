@@ -52,7 +52,8 @@ fn a_broker_that_does_not_start_is_told_of_in_its_own_words() {
     if !has_loopback_network() {
         return;
     }
-    let words =
-        run("quorate serve --listen {host}:1883 --data /dev/null/data", 0, true).expect_err("it cannot");
-    assert!(words.contains("before it listened") && words.contains("/dev/null/data"), "{words}");
+    // The configuration is read before any port is bound, so the broker never accepts a connection.
+    let start = "quorate serve --listen {host}:1883 --config /dev/null/quorate.toml";
+    let words = run(start, 0, true).expect_err("it cannot");
+    assert!(words.contains("before it listened") && words.contains("/dev/null/quorate.toml"), "{words}");
 }
