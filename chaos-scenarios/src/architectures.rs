@@ -2,7 +2,7 @@
 //! if a run breaks any other promise. It also fails if no run breaks one of the listed promises:
 //! then the list is wrong, or no run has tested it.
 
-use crate::checkers::Because;
+use crate::checkers::Violation;
 use crate::model::Model;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, Federation, Forward, PartitionPolicy, RoutingPolicy};
@@ -48,13 +48,13 @@ pub enum Occasion {
 
 impl Shortcoming {
     /// Whether this may be the reason why a promise was broken.
-    pub fn excuses(&self, model: &Model<'_>, number: u8, because: &Because) -> bool {
+    pub fn excuses(&self, model: &Model<'_>, number: u8, because: &Violation) -> bool {
         self.breaks.contains(&number) && self.when.is_met(model, because)
     }
 }
 
 impl Occasion {
-    fn is_met(self, model: &Model<'_>, because: &Because) -> bool {
+    fn is_met(self, model: &Model<'_>, because: &Violation) -> bool {
         if self == Occasion::Apart {
             return model.ground.disturbed(Instant::ZERO, because.at);
         }

@@ -14,7 +14,7 @@ pub mod result_file;
 
 pub use summary::Summary;
 
-use crate::stories::{self, Story};
+use crate::families::{self, ScenarioFamily};
 use crate::trial::{self, Ending, Trial};
 use crate::{regressions, situations};
 use sans_io_sim::search::{Runner, Schedule, Target};
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Copy, Debug)]
 pub struct Task {
     /// The story.
-    pub story: &'static Story,
+    pub story: &'static ScenarioFamily,
     /// The seed.
     pub seed: u64,
     /// Whether this run is a regression, which failed once and runs in addition to the requested
@@ -34,13 +34,13 @@ pub struct Task {
 
 /// The tasks for `seeds` seeds from `from` on. The regressions come first. Then all stories take
 /// turns, unless `only` names a single one.
-pub fn tasks(from: u64, seeds: u64, only: Option<&'static Story>) -> Vec<Task> {
+pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Vec<Task> {
     let known = known(|story| match only {
         Some(only) => only.name == story.name,
-        None => stories::ALL.iter().any(|single| single.name == story.name),
+        None => families::ALL.iter().any(|single| single.name == story.name),
     });
     let fresh = (from..from.saturating_add(seeds)).map(|seed| Task {
-        story: only.unwrap_or_else(|| stories::turn(seed)),
+        story: only.unwrap_or_else(|| families::turn(seed)),
         seed,
         regression: false,
     });
@@ -50,8 +50,8 @@ pub fn tasks(from: u64, seeds: u64, only: Option<&'static Story>) -> Vec<Task> {
 /// Like [`tasks`], with the stories of several nodes.
 pub fn tasks_of_cluster(from: u64, seeds: u64) -> Vec<Task> {
     let seeds = from..from.saturating_add(seeds);
-    let fresh = seeds.map(|seed| Task { story: stories::cluster::turn(seed), seed, regression: false });
-    known(Story::is_of_cluster).into_iter().chain(fresh).collect()
+    let fresh = seeds.map(|seed| Task { story: families::cluster::turn(seed), seed, regression: false });
+    known(ScenarioFamily::is_of_cluster).into_iter().chain(fresh).collect()
 }
 
 /// Like [`tasks`], with the stories of an architecture.
@@ -62,15 +62,18 @@ pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<Task> {
         _ => {}
     }
     let seeds = from..from.saturating_add(seeds);
-    let fresh =
-        seeds.map(|seed| Task { story: stories::by_architecture::turn(name, seed), seed, regression: false });
-    known(|story| stories::by_architecture::belongs_to(story, name)).into_iter().chain(fresh).collect()
+    let fresh = seeds.map(|seed| Task {
+        story: families::by_architecture::turn(name, seed),
+        seed,
+        regression: false,
+    });
+    known(|story| families::by_architecture::belongs_to(story, name)).into_iter().chain(fresh).collect()
 }
 
 /// The regressions of the stories that `concerned` selects.
-fn known(concerned: impl Fn(&Story) -> bool) -> Vec<Task> {
+fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<Task> {
     let known = regressions::all().into_iter().filter_map(|regression| {
-        let story = stories::find(&regression.story).filter(|story| concerned(story))?;
+        let story = families::find(&regression.story).filter(|story| concerned(story))?;
         Some(Task { story, seed: regression.seed, regression: true })
     });
     known.collect()

@@ -3,9 +3,9 @@
 //! `run.json` stores the complete scenario, so the run stays reproducible when its story or a default
 //! changes. [`crate::scenario_file`] is the short format for people.
 
-use crate::mistakes::Mistake;
+use crate::families::{self, ScenarioFamily};
 use crate::scenario_file::ScenarioFile;
-use crate::stories::{self, Story};
+use crate::seeded_bugs::SeededBug;
 use crate::trial::{self, Trial};
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
@@ -21,11 +21,11 @@ const STORY_FROM_FILE: &str = "scenario-file";
 #[derive(Clone, Debug)]
 pub struct Case {
     /// The story whose rules judge the run.
-    pub story: &'static Story,
+    pub story: &'static ScenarioFamily,
     /// The nodes, clients, faults and seed.
     pub scenario: Scenario,
     /// The seeded bug that is enabled in every node, if any.
-    pub mistake: Mistake,
+    pub mistake: SeededBug,
 }
 
 /// The contents of `run.json`.
@@ -34,13 +34,13 @@ struct RunJson<T> {
     story: String,
     /// The version of the program on which the run failed.
     commit: Option<String>,
-    mistake: Mistake,
+    mistake: SeededBug,
     scenario: T,
 }
 
 impl Case {
     /// The run of `story` with `seed`.
-    pub fn of(story: &'static Story, seed: u64, mistake: Mistake) -> Self {
+    pub fn of(story: &'static ScenarioFamily, seed: u64, mistake: SeededBug) -> Self {
         Case { story, scenario: story.scenario(seed), mistake }
     }
 
@@ -58,9 +58,8 @@ impl Case {
             STORY_FROM_FILE => {
                 ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
             }
-            name => {
-                stories::find(name).ok_or_else(|| failed(format!("this program has no scenario '{name}'")))?
-            }
+            name => families::find(name)
+                .ok_or_else(|| failed(format!("this program has no scenario '{name}'")))?,
         };
         Ok(Case { story, scenario: written.scenario, mistake: written.mistake })
     }

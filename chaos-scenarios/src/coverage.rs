@@ -236,14 +236,14 @@ impl UnderWay {
 mod tests {
     use super::Coverage;
     use crate::case::Case;
-    use crate::mistakes::Mistake;
-    use crate::stories;
+    use crate::families;
+    use crate::seeded_bugs::SeededBug;
     use sim::RunOptions;
 
     #[test]
     fn a_run_tells_what_was_under_way_when_its_faults_began() {
-        let story = stories::find("queued-at-crash").expect("it is told");
-        let case = Case::of(story, 1, Mistake::None);
+        let story = families::find("queued-at-crash").expect("it is told");
+        let case = Case::of(story, 1, SeededBug::None);
         let outcome = case.perform(RunOptions::default());
         let coverage = Coverage::of(&case.scenario, &outcome.history);
         let under_way: Vec<&str> =

@@ -111,7 +111,7 @@ pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::{Duration, Failover, Model, NodeDown, failovers_after, percentile, planned_stops};
-    use crate::{stories, trial};
+    use crate::{families, trial};
 
     #[test]
     fn percentiles_are_those_of_the_nearest_rank() {
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_killed_leader_is_missed_sooner_than_one_without_power() {
-        let story = stories::find("leader-killed").expect("it is told");
+        let story = families::find("leader-killed").expect("it is told");
         let (mut killed, mut without_power) = (Vec::new(), Vec::new());
         for seed in 0..20 {
             let scenario = story.scenario(seed);
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_stops_in_order_is_hardly_missed() {
-        let story = stories::find("rolling-restart").expect("it is told");
+        let story = families::find("rolling-restart").expect("it is told");
         let stops = (0..12).flat_map(|seed| {
             let scenario = story.scenario(seed);
             let outcome = trial::perform(&scenario);

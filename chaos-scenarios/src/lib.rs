@@ -1,7 +1,7 @@
 //! Stories, the swarm generator, the checkers and the `chaos` command. This crate decides which
 //! promises are checked, on which runs.
 //!
-//! A [`sim::scenario::Scenario`] comes from a seed and from a [`stories::Story`], the
+//! A [`sim::scenario::Scenario`] comes from a seed and from a [`families::ScenarioFamily`], the
 //! [`generator`] or a [`scenario_file`]. The simulator runs it and records a history. [`model::Model`]
 //! reads the history, the [`checkers`] judge it, and [`situations`] counts which situations the run
 //! reached. A [`campaign`] does this for many seeds.
@@ -11,9 +11,9 @@
 //! [`trial::run`] does all of this for one scenario family and one seed:
 //!
 //! ```
-//! use chaos_scenarios::{stories, trial};
+//! use chaos_scenarios::{families, trial};
 //!
-//! let story = stories::find("lost-pubrel").expect("the scenario exists");
+//! let story = families::find("lost-pubrel").expect("the scenario exists");
 //! let trial = trial::run(story, 7);
 //! assert!(trial.messages > 0);
 //! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
@@ -24,20 +24,24 @@ pub mod campaign;
 pub mod case;
 pub mod checkers;
 pub mod compare;
+mod compat;
 pub mod coverage;
 pub mod deployment;
 pub mod diagram;
 pub mod engines;
 pub mod failover;
+pub mod families;
 pub mod generator;
-pub mod mistakes;
 pub mod model;
 pub mod regressions;
 pub mod report;
 pub mod scenario_file;
+pub mod seeded_bugs;
 pub mod shrink;
 pub mod situations;
-pub mod stories;
 pub mod trial;
 pub mod why;
 mod wire;
+
+#[doc(hidden)]
+pub use crate::compat::modules::*;

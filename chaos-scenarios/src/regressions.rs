@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn every_regression_is_of_a_known_story() {
         for regression in super::all() {
-            assert!(crate::stories::find(&regression.story).is_some(), "{}", regression.story);
+            assert!(crate::families::find(&regression.story).is_some(), "{}", regression.story);
             assert!(!regression.why.is_empty());
         }
     }

@@ -8,7 +8,7 @@ mod upgrades;
 
 pub use cluster::MIXED;
 
-use crate::model::{Copy, Model, Place};
+use crate::model::{Copy, Model, RecordIndex};
 use broker_core::event::{DropReason, Event};
 use sim::history::{NodeDown, Packet, Qos, What};
 use sim::scenario::FaultKind;
@@ -148,7 +148,7 @@ fn windows(model: &Model<'_>, wanted: impl Fn(&FaultKind) -> bool) -> usize {
 /// How often a node went down between a QoS 1 or 2 publish and its acknowledgement. `wanted` picks
 /// the reasons for going down.
 fn downs(model: &Model<'_>, wanted: impl Fn(&NodeDown) -> bool) -> usize {
-    let under_way = |place: Place| {
+    let under_way = |place: RecordIndex| {
         model
             .published
             .values()

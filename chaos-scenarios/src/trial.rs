@@ -1,11 +1,14 @@
 //! One run, with its judgement.
 
-use crate::checkers::{self, Because, CONVERGES, Verdict};
+#[doc(hidden)]
+pub use crate::compat::trial::*;
+
+use crate::checkers::{self, CONVERGES, Verdict, Violation};
 use crate::coverage::Coverage;
-use crate::mistakes::Mistake;
+use crate::families::ScenarioFamily;
 use crate::model::Model;
+use crate::seeded_bugs::SeededBug;
 use crate::situations;
-use crate::stories::Story;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
@@ -32,7 +35,7 @@ pub struct Trial {
     /// The faults that happened, by name, and how often.
     pub faults: BTreeMap<&'static str, u64>,
     /// The promises that were broken, in the order of their numbers.
-    pub broken: Vec<Broken>,
+    pub broken: Vec<ViolatedInvariant>,
     /// The message of the program under test, if it panicked or did not come to an end.
     pub crash: Option<String>,
     /// The situations that were reached, and how often.
@@ -43,13 +46,13 @@ pub struct Trial {
 
 /// A promise that was broken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Broken {
+pub struct ViolatedInvariant {
     /// Its number.
     pub number: u8,
     /// Its name.
     pub name: &'static str,
     /// Why.
-    pub because: Because,
+    pub because: Violation,
 }
 
 /// A cause of a failed run. Two runs with the same cause may differ in everything else.
@@ -76,7 +79,7 @@ pub enum Ending {
 
 impl Trial {
     /// The result of a run that left no history, and why.
-    pub fn broken_off(story: &Story, seed: u64, words: String) -> Self {
+    pub fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
         Trial {
             story: story.name,
             seed,
@@ -113,7 +116,7 @@ impl Trial {
     }
 
     /// The broken promise that belongs to the gravest cause. `None` for a crash.
-    pub fn finding(&self) -> Option<&Broken> {
+    pub fn finding(&self) -> Option<&ViolatedInvariant> {
         let promise = self.cause()?.promise?;
         self.broken.iter().find(|broken| broken.number == promise)
     }
@@ -139,10 +142,10 @@ impl Trial {
 }
 
 /// Runs `story` with `seed` and judges the run.
-pub fn run(story: &Story, seed: u64) -> Trial {
+pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
     let scenario = story.scenario(seed);
     let outcome = match story.mistake {
-        Mistake::None => perform(&scenario),
+        SeededBug::None => perform(&scenario),
         mistake => sim::run(&scenario, &mistake, RunOptions::default()),
     };
     judge(story, &scenario, &outcome)
@@ -154,7 +157,7 @@ pub fn perform(scenario: &Scenario) -> Outcome {
 }
 
 /// Judges a run of `scenario`, which is one of `story`.
-pub fn judge(story: &Story, scenario: &Scenario, outcome: &Outcome) -> Trial {
+pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> Trial {
     let model = Model::new(scenario, &outcome.history);
     let broken = checkers::judge(&model).into_iter().filter_map(|(checker, verdict)| {
         let because = match verdict {
@@ -165,7 +168,7 @@ pub fn judge(story: &Story, scenario: &Scenario, outcome: &Outcome) -> Trial {
             }
             Verdict::Unknown(why) => unjudged(&model, &why),
         };
-        Some(Broken { number: checker.number, name: checker.name, because })
+        Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
     });
     let mut situations = situations::reached(&model);
     let broken = broken.filter(|broken| {
@@ -175,7 +178,7 @@ pub fn judge(story: &Story, scenario: &Scenario, outcome: &Outcome) -> Trial {
         known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
         known.is_empty()
     });
-    let broken: Vec<Broken> = broken.collect();
+    let broken: Vec<ViolatedInvariant> = broken.collect();
     let mut faults = BTreeMap::new();
     for window in &model.ground.windows {
         *faults.entry(window.kind.name()).or_default() += 1;
@@ -197,7 +200,7 @@ pub fn judge(story: &Story, scenario: &Scenario, outcome: &Outcome) -> Trial {
 }
 
 /// The crash of a run. In a scenario file, the event limit may also mean that the scenario is too large.
-fn crash(story: &Story, outcome: &Outcome) -> Option<String> {
+fn crash(story: &ScenarioFamily, outcome: &Outcome) -> Option<String> {
     let (crash, events_max) = (outcome.crash.clone()?, RunOptions::default().events_max);
     if story.is_from_file() && outcome.stats.events > events_max {
         return Some(format!(
@@ -217,8 +220,8 @@ fn general(sentence: &str) -> String {
 }
 
 /// A promise that the history should decide and cannot. That is as bad as a broken promise.
-fn unjudged(model: &Model<'_>, why: &str) -> Because {
-    Because {
+fn unjudged(model: &Model<'_>, why: &str) -> Violation {
+    Violation {
         what: format!("the history cannot tell, and the story says that it can: {why}"),
         client: None,
         conn: None,

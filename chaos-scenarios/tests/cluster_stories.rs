@@ -3,8 +3,8 @@
 
 mod relay;
 
+use chaos_scenarios::families::{ScenarioFamily, cluster};
 use chaos_scenarios::situations;
-use chaos_scenarios::stories::{Story, cluster};
 use chaos_scenarios::trial::{self, Ending, Trial};
 use relay::Relayed;
 use sim::scenario::{FaultKind, Scenario};
@@ -32,7 +32,7 @@ const NEVER: [&str; 12] = [
 
 /// Whether the story needs another broker, which the stand-in does not have. It does if the broker
 /// may be lost for good, or if other nodes must lead in the end.
-fn needs_others(story: &Story, seed: u64) -> bool {
+fn needs_others(story: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = story.scenario(seed);
     phases.until_led
         || faults.iter().any(|fault| {
@@ -40,11 +40,11 @@ fn needs_others(story: &Story, seed: u64) -> bool {
         })
 }
 
-fn tell(story: &Story, seed: u64) -> Trial {
+fn tell(story: &ScenarioFamily, seed: u64) -> Trial {
     tell_of(&Relayed { acknowledges: false }, story, seed)
 }
 
-fn tell_of(cluster: &Relayed, story: &Story, seed: u64) -> Trial {
+fn tell_of(cluster: &Relayed, story: &ScenarioFamily, seed: u64) -> Trial {
     let scenario = story.scenario(seed);
     trial::judge(story, &scenario, &sim::run(&scenario, cluster, RunOptions::default()))
 }

@@ -1,7 +1,7 @@
 //! A run depends only on its scenario. Its trace is the same in this process, in another one, and
 //! on any number of threads.
 
-use chaos_scenarios::{campaign, stories, trial};
+use chaos_scenarios::{campaign, families, trial};
 use std::process::Command;
 
 /// Seeds that are replayed.
@@ -10,7 +10,7 @@ const SEEDS: u64 = 50;
 #[test]
 fn fifty_seeds_give_the_same_trace_in_this_process_and_in_another() {
     for seed in 0..SEEDS {
-        let story = stories::turn(seed);
+        let story = families::turn(seed);
         let scenario = story.scenario(seed);
         let trace = trial::perform(&scenario).trace;
         assert_eq!(trial::perform(&story.scenario(seed)).trace, trace, "{} {seed}", story.name);
@@ -49,7 +49,7 @@ fn the_command_says_what_scripts_rely_on() {
         (Some(0), Some("3 seeds, 0 violations, 0 liveness failures, 0 crashes"))
     );
     let (status, text) = chaos(&["list"]);
-    let known = stories::ALL.len() + stories::cluster::all().len();
+    let known = families::ALL.len() + families::cluster::all().len();
     assert_eq!((status, text.lines().count()), (Some(0), known));
     assert_eq!(chaos(&["run", "--scenario", "no-such-story"]).0, Some(2));
     assert_eq!(chaos(&["run", "--jobs", "0"]).0, Some(2));

@@ -10,7 +10,7 @@ use chaos_scenarios::checkers;
 use chaos_scenarios::compare;
 use chaos_scenarios::deployment;
 use chaos_scenarios::diagram;
-use chaos_scenarios::stories;
+use chaos_scenarios::families;
 use figures::Data;
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ fn the_page_of_invariants_lists_every_checker() {
 
 #[test]
 fn the_page_of_the_simulation_lists_every_fault() {
-    let stories = stories::ALL.iter().chain(stories::cluster::all());
+    let stories = families::ALL.iter().chain(families::cluster::all());
     let scenarios = stories.flat_map(|story| (0..60).map(|seed| story.scenario(seed)));
     let faults = scenarios.flat_map(|scenario| scenario.faults);
     let known: BTreeMap<&str, &str> = faults.map(|fault| (fault.kind.name(), fault.kind.about())).collect();
@@ -105,7 +105,7 @@ fn the_page_of_the_simulation_lists_every_fault() {
 #[test]
 fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
     let mut table = String::from("| story | what goes wrong in it | where it happened |\n|---|---|---|\n");
-    for story in stories::cluster::all().iter().filter(|story| !story.name.starts_with("cluster/")) {
+    for story in families::cluster::all().iter().filter(|story| !story.name.starts_with("cluster/")) {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
     hold("internals/simulation.md", "stories of a cluster", &table);
@@ -114,7 +114,7 @@ fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
 #[test]
 fn the_page_of_the_simulation_lists_every_story() {
     let mut table = String::from("| story | what goes wrong in it | where it happened |\n|---|---|---|\n");
-    for story in stories::ALL {
+    for story in families::ALL {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
     hold("internals/simulation.md", "stories", &table);

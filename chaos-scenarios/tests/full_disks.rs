@@ -3,8 +3,8 @@
 
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
+use chaos_scenarios::families;
 use chaos_scenarios::model::Model;
-use chaos_scenarios::stories;
 use chaos_scenarios::trial::{self, Ending};
 use sim::history::{History, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
@@ -14,7 +14,7 @@ const SEEDS: u64 = 12;
 
 /// Runs a story, and requires that every invariant holds.
 fn runs(name: &'static str, seeds: u64) -> impl Iterator<Item = (Scenario, History)> {
-    let story = stories::find(name).expect("the story exists");
+    let story = families::find(name).expect("the story exists");
     (0..seeds).map(move |seed| {
         let mut scenario = story.scenario(seed);
         // The story makes one disk small, but any federated node may hold the backlog.

@@ -4,7 +4,7 @@
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::engines::conformance::{SCRIPTS, difference, promised};
 use chaos_scenarios::engines::process::{self, Means, Watch};
-use chaos_scenarios::stories::Story;
+use chaos_scenarios::families::ScenarioFamily;
 use chaos_scenarios::trial;
 use sim::history::{History, What};
 use std::thread;
@@ -44,7 +44,7 @@ fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_
     }
 }
 
-fn play(script: &Story, means: &Means) {
+fn play(script: &ScenarioFamily, means: &Means) {
     let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("scripts are for every engine");
     let real = process::perform(&scenario, false, means);
     let trial = trial::judge(script, &scenario, &real);

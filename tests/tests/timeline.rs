@@ -1,9 +1,9 @@
 //! The page that explains a failure, as a browser shows it.
 
 use chaos_scenarios::case::Case;
-use chaos_scenarios::mistakes::Mistake;
 use chaos_scenarios::report::Report;
-use chaos_scenarios::{shrink, stories, trial};
+use chaos_scenarios::seeded_bugs::SeededBug;
+use chaos_scenarios::{families, shrink, trial};
 use sim::RunOptions;
 use std::fs::{self, File};
 use std::io::BufReader;
@@ -42,8 +42,8 @@ fn a_browser_draws_what_went_wrong() {
 
 /// The explanation of what a planted mistake leads to, and its verdict.
 fn a_page() -> (String, String) {
-    let story = stories::find("qos2-replay").expect("it is told");
-    let seeds = (0..100).map(|seed| Case::of(story, seed, Mistake::EarlyAcknowledgement));
+    let story = families::find("qos2-replay").expect("it is told");
+    let seeds = (0..100).map(|seed| Case::of(story, seed, SeededBug::EarlyAcknowledgement));
     let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}));
     let shrink::Shrunk { case, .. } = small.expect("a hundred seeds are enough for so grave a mistake");
     let outcome = case.perform(RunOptions { events: true, ..RunOptions::default() });

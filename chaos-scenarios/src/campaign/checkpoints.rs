@@ -185,11 +185,11 @@ fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{campaign, stories, trial};
+    use crate::{campaign, families, trial};
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn tasks() -> Vec<Task> {
-        campaign::unknown(campaign::tasks(0, 7, stories::find("pubcomp-without-delivery")))
+        campaign::unknown(campaign::tasks(0, 7, families::find("pubcomp-without-delivery")))
     }
 
     fn json(summary: &Summary) -> String {

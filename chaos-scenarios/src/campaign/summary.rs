@@ -157,15 +157,15 @@ impl Summary {
 mod tests {
     use super::*;
     use crate::campaign::{self, Task};
-    use crate::checkers::Because;
-    use crate::stories;
-    use crate::trial::Broken;
+    use crate::checkers::Violation;
+    use crate::families;
+    use crate::trial::ViolatedInvariant;
 
     #[test]
     fn the_last_line_names_the_first_failure() {
         let mut summary = Summary { seeds: 7, ..Summary::default() };
         assert_eq!(summary.line_until_failure(), "7 seeds, 0 violations, 0 liveness failures, 0 crashes");
-        let because = Because {
+        let because = Violation {
             what: "it did not come".to_owned(),
             client: None,
             conn: None,
@@ -173,7 +173,7 @@ mod tests {
             message: None,
             causes: Vec::new(),
         };
-        let broken = |number, name| Broken { number, name, because: because.clone() };
+        let broken = |number, name| ViolatedInvariant { number, name, because: because.clone() };
         summary.add(Trial {
             story: "cluster-swarm",
             seed: 6,
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn parts_in_files_come_to_the_whole() {
-        let tasks = campaign::unknown(campaign::tasks(0, 12, stories::find("lost-pubrel")));
+        let tasks = campaign::unknown(campaign::tasks(0, 12, families::find("lost-pubrel")));
         let folder = tempfile::tempdir().expect("there is room for a folder");
         let mut together = Summary::default();
         for part in 0..3 {

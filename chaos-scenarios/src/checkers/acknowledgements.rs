@@ -1,7 +1,7 @@
 //! Every answer belongs to a request (checkers 12, 14 and 40).
 
-use super::{Because, Checker, Verdict};
-use crate::model::{Conn, Life, Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use sim::history::{Packet, Qos, What};
 use std::collections::BTreeMap;
 
@@ -39,9 +39,9 @@ pub(super) const WELL_FORMED: Checker = Checker {
 };
 
 /// The first PUBREL for an exchange that the client had refused.
-fn nack_final(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
-    let mut refused: BTreeMap<u16, Place> = BTreeMap::new();
-    let mut places: Vec<Place> =
+fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    let mut refused: BTreeMap<u16, RecordIndex> = BTreeMap::new();
+    let mut places: Vec<RecordIndex> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
     for place in places {
@@ -58,7 +58,7 @@ fn nack_final(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             What::Received { packet: Packet::PubRel(ack), .. } => {
                 if let Some(refusal) = refused.get(&ack.id) {
                     let what = format!("PUBREL {} came although PUBREC had refused the message", ack.id);
-                    return Some(Because::at(model, place, what).after([*refusal]));
+                    return Some(Violation::at(model, place, what).after([*refusal]));
                 }
             }
             _ => {}
@@ -77,7 +77,7 @@ enum Awaited {
     UnsubAck,
 }
 
-fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     // For each kind and identifier: how many answers may still come, and how many filters the
     // request had.
     let mut awaited: BTreeMap<(Awaited, u16), (u32, usize)> = BTreeMap::new();
@@ -120,12 +120,12 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
                 else {
                     let what =
                         format!("{name} {id} came, and nothing that was sent on the connection waits for it");
-                    return Some(Because::at(model, place, what).after(conn.accepted()));
+                    return Some(Violation::at(model, place, what).after(conn.accepted()));
                 };
                 if reasons.is_some_and(|reasons| reasons != *filters) {
                     let what =
                         format!("{name} {id} has {} reasons for {filters} filters", reasons.unwrap_or(0));
-                    return Some(Because::at(model, place, what));
+                    return Some(Violation::at(model, place, what));
                 }
                 *count -= 1;
             }
@@ -138,10 +138,10 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
 fn well_formed(model: &Model<'_>) -> Verdict {
     let found = model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Undecodable { why, .. } => {
-            Some(Because::at(model, place, format!("the broker sent bytes that are no packet: {why}")))
+            Some(Violation::at(model, place, format!("the broker sent bytes that are no packet: {why}")))
         }
         What::Received { packet: Packet::Publish(publish), .. } if publish.topic.is_empty() => Some(
-            Because::at(model, place, "a PUBLISH has a topic alias that was never set".to_owned())
+            Violation::at(model, place, "a PUBLISH has a topic alias that was never set".to_owned())
                 .about(publish.tag()),
         ),
         _ => None,

@@ -3,8 +3,8 @@
 //! Checkers 4, 5, 21, 24 and 25 judge the same promise in the places where it is easiest to break.
 //! Checkers 45 and 47 judge clients that do not wait for answers.
 
-use super::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Conn, LifeNo, Missing, Model, Owed, Published, Sub};
+use super::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, Sub};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Qos, Tag};
@@ -22,7 +22,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
     name: "AckOwned",
     statement: "an acknowledged QoS 1 or 2 message reaches every session that was surely subscribed before it was sent, through any crash",
     clause: "MQTT-4.3.2-4, MQTT-4.3.3-8, MQTT-4.5.0-1",
-    check: |model| unless_forgetful(model, || lost(model, |_| true)),
+    check: |model| if_durable(model, || lost(model, |_| true)),
 };
 
 /// Exemptions:
@@ -56,7 +56,7 @@ pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     name: "Qos2NewAfterComp",
     statement: "a packet identifier used again after PUBCOMP names a new message, which is not swallowed",
     clause: "MQTT-4.3.3-12",
-    check: |model| unless_forgetful(model, || lost(model, |owed| reuses_id(model, owed, Qos::ExactlyOnce))),
+    check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::ExactlyOnce))),
 };
 
 /// Exemptions:
@@ -66,7 +66,7 @@ pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     name: "Qos1NewAfterAck",
     statement: "a packet identifier used again after PUBACK names a new message, whatever DUP says",
     clause: "MQTT-4.3.2-5",
-    check: |model| unless_forgetful(model, || lost(model, |owed| reuses_id(model, owed, Qos::AtLeastOnce))),
+    check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::AtLeastOnce))),
 };
 
 /// Exemptions:
@@ -78,7 +78,7 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
     statement: "the subscriptions of a resumed session are in force before CONNACK is sent",
     clause: "MQTT-3.1.2-5",
     check: |model| {
-        unless_forgetful(model, || {
+        if_durable(model, || {
             lost(model, |owed| connected_since(model, owed, false))
                 .or_else(|| lost_at_most_once(model, |conn, sub| sub.conn != conn.id && conn.resumed()))
         })
@@ -100,7 +100,7 @@ pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     statement: "from SUBACK on, matching messages are delivered (QoS 0 while nothing is at fault)",
     clause: "MQTT-3.8.4-1",
     check: |model| {
-        unless_forgetful(model, || {
+        if_durable(model, || {
             lost(model, |owed| connected_since(model, owed, true))
                 .or_else(|| lost_at_most_once(model, |conn, sub| sub.conn == conn.id))
         })
@@ -114,7 +114,7 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
     name: "ResubscribeNoLoss",
     statement: "replacing a subscription loses no message",
     clause: "MQTT-3.8.4-3, MQTT-3.8.4-4",
-    check: |model| unless_forgetful(model, || lost(model, |owed| while_resubscribing(model, owed))),
+    check: |model| if_durable(model, || lost(model, |owed| while_resubscribing(model, owed))),
 };
 
 /// Exemptions:
@@ -128,7 +128,7 @@ pub(super) const PACKETS_IN_TURN: Checker = Checker {
     name: "PacketsInTurn",
     statement: "what a client publishes behind its own SUBSCRIBE, or before its own UNSUBSCRIBE, comes back to it, also if it waits for no answer",
     clause: "MQTT-3.8.4-1, MQTT-4.6.0-6; ours for different topics",
-    check: |model| unless_forgetful(model, || out_of_turn(model)),
+    check: |model| if_durable(model, || out_of_turn(model)),
 };
 
 /// Exemptions:
@@ -141,12 +141,12 @@ pub(super) const HEARD_OUT: Checker = Checker {
     name: "HeardOut",
     statement: "what a client sends before it says goodbye is taken in, also if it waits for no answer, not even for CONNACK",
     clause: "MQTT-3.1.2-22, MQTT-3.14.4-1; ours",
-    check: |model| unless_forgetful(model, || missed(model, was_heard_out, |_, _, _| true)),
+    check: |model| if_durable(model, || missed(model, was_heard_out, |_, _, _| true)),
 };
 
 /// The first message that did not come back to its own connection, although the connection had
 /// subscribed before it sent the message, and nothing was at fault.
-fn out_of_turn(model: &Model<'_>) -> Option<Because> {
+fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
     let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
@@ -179,19 +179,19 @@ fn out_of_turn(model: &Model<'_>) -> Option<Because> {
                 "{} on '{}' did not come back to '{}', which had sent SUBSCRIBE '{}' before it",
                 message.tag, message.topic, life.client_id, sub.options.filter
             );
-            return Some(Because::at(model, first.place, what).about(message.tag).after([sub.requested]));
+            return Some(Violation::at(model, first.place, what).about(message.tag).after([sub.requested]));
         }
     }
     None
 }
 
 /// The first owed message that is missing without an excuse, among those that `concerned` picks.
-fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Because> {
+fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violation> {
     let missing = model.owed.iter().filter(|owed| owed.missing == Missing::Silently && !owed.excusable);
     missing.into_iter().find(|owed| concerned(owed)).map(|owed| tell(model, owed))
 }
 
-fn tell(model: &Model<'_>, owed: &Owed) -> Because {
+fn tell(model: &Model<'_>, owed: &Owed) -> Violation {
     let life = model.life(owed.life);
     let sub = &model.subs_of(owed.life)[owed.sub];
     let message = &model.published[&owed.tag];
@@ -205,7 +205,7 @@ fn tell(model: &Model<'_>, owed: &Owed) -> Because {
     );
     let answered = sub.granted().map(|(place, _)| place);
     let conn = &model.conns[life.conns.last().expect("a life has a connection")];
-    let mut because = Because::at(model, owed.acknowledged, what)
+    let mut because = Violation::at(model, owed.acknowledged, what)
         .about(owed.tag)
         .after(message.sent.iter().map(|sending| sending.place))
         .after(answered)
@@ -242,7 +242,10 @@ const CALM: Duration = Duration::from_secs(2);
 
 /// The first QoS 0 message that did not reach a subscription although nothing was at fault.
 /// `concerned` picks the subscriptions.
-fn lost_at_most_once(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Sub<'_>) -> bool) -> Option<Because> {
+fn lost_at_most_once(
+    model: &Model<'_>,
+    concerned: impl Fn(&Conn<'_>, &Sub<'_>) -> bool,
+) -> Option<Violation> {
     missed(model, was_taken_in, |conn, sub, qos| qos == Qos::AtMostOnce && concerned(conn, sub))
 }
 
@@ -253,7 +256,7 @@ fn missed(
     model: &Model<'_>,
     taken_in: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
     concerned: impl Fn(&Conn<'_>, &Sub<'_>, Qos) -> bool,
-) -> Option<Because> {
+) -> Option<Violation> {
     let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
@@ -286,7 +289,7 @@ fn missed(
                     "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although nothing was at fault",
                     message.tag, message.topic, life.client_id, sub.options.filter
                 );
-                let mut because = Because::at(model, first.place, what).about(message.tag);
+                let mut because = Violation::at(model, first.place, what).about(message.tag);
                 because = because.after(sub.granted().map(|(place, _)| place)).after(conn.accepted());
                 return Some(because);
             }
@@ -331,7 +334,7 @@ fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
 }
 
 /// Which life has received which message.
-fn arrivals(model: &Model<'_>) -> BTreeSet<(LifeNo, Tag)> {
+fn arrivals(model: &Model<'_>) -> BTreeSet<(LifetimeId, Tag)> {
     let of_lives = model.sessions().flat_map(|(life, _, deliveries)| {
         deliveries.iter().filter_map(|delivery| Some((life.no, delivery.tag?)))
     });
@@ -345,7 +348,7 @@ fn no_silent_drop(model: &Model<'_>) -> Verdict {
     if let Some(because) = super::reasons::first_false(model) {
         return Verdict::Violated(because);
     }
-    unless_forgetful(model, || {
+    if_durable(model, || {
         let silent = model.owed.iter().find(|owed| owed.missing == Missing::Silently);
         silent.map(|owed| tell(model, owed))
     })

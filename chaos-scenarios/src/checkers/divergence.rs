@@ -1,6 +1,6 @@
 //! Members never report that their histories differ, unless a disk has lost data (checker 49).
 
-use super::{Because, Checker, Verdict};
+use super::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::Event;
 use sim::history::What;
@@ -16,7 +16,7 @@ pub(super) const SINGLE_HISTORY: Checker = Checker {
     check: |model| Verdict::first(first_report(model)),
 };
 
-fn first_report(model: &Model<'_>) -> Option<Because> {
+fn first_report(model: &Model<'_>) -> Option<Violation> {
     let mut faults = model.scenario.faults.iter();
     let loses_data =
         faults.any(|fault| matches!(fault.kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }));
@@ -36,6 +36,6 @@ fn first_report(model: &Model<'_>) -> Option<Because> {
             }
             _ => return None,
         };
-        Some(Because::at(model, place, what))
+        Some(Violation::at(model, place, what))
     })
 }

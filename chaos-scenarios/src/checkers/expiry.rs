@@ -1,7 +1,7 @@
 //! Messages that expire (checkers 31 and 32).
 
-use super::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Conn, Copy, Delivery, Life, Model, Published};
+use super::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime};
 use broker_core::time::{Duration, Instant};
 use sim::history::Qos;
 
@@ -28,20 +28,20 @@ pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     clause: "MQTT-4.3.3-7, MQTT-4.3.3-13",
     check: |model| {
         let expires = |tag| model.published.get(&tag).is_some_and(|message| message.expiry_s.is_some());
-        unless_forgetful(model, || {
+        if_durable(model, || {
             super::qos2::unfinished(model, expires).or_else(|| super::resend::resend_unacked(model, expires))
         })
     },
 };
 
-fn message_expiry(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     for delivery in model.deliveries_of(life.no) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let Some(expiry_s) = message.expiry_s else { continue };
         let conn = &model.conns[&delivery.conn];
         let because = |what: String| {
             let sent = message.sent.iter().map(|sending| sending.place);
-            let because = Because::at(model, delivery.place, what).about(message.tag);
+            let because = Violation::at(model, delivery.place, what).about(message.tag);
             because.after(sent).after(message.acknowledged).after(conn.accepted())
         };
         // MQTT 3.1.1 has no expiry interval.
@@ -84,7 +84,7 @@ fn message_expiry(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
 /// does not expire.
 fn waited(
     model: &Model<'_>,
-    life: &Life<'_>,
+    life: &SessionLifetime<'_>,
     message: &Published<'_>,
     delivery: &Delivery<'_>,
     conn: &Conn<'_>,

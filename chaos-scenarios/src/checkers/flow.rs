@@ -1,7 +1,7 @@
 //! Packet identifiers and quotas of deliveries (checkers 13 and 33).
 
-use super::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Conn, Life, Model, Place};
+use super::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Conn, Model, RecordIndex, SessionLifetime};
 use bytestring::ByteString;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ pub(super) const ID_UNIQUE: Checker = Checker {
     name: "IdUnique",
     statement: "a packet identifier in flight means one message, across reconnects and wraps",
     clause: "MQTT-2.2.1-4",
-    check: |model| unless_forgetful(model, || model.lives.iter().find_map(|life| id_unique(model, life))),
+    check: |model| if_durable(model, || model.lives.iter().find_map(|life| id_unique(model, life))),
 };
 
 /// Exemptions:
@@ -27,11 +27,11 @@ pub(super) const RECEIVE_MAXIMUM: Checker = Checker {
     check: |model| Verdict::first(model.conns.values().find_map(|conn| receive_maximum(model, conn))),
 };
 
-fn id_unique(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     // What each identifier in flight stands for: its message, or its topic if the message has no
     // name.
-    let mut open: BTreeMap<u16, (Option<Tag>, &ByteString, Place)> = BTreeMap::new();
-    let mut places: Vec<Place> =
+    let mut open: BTreeMap<u16, (Option<Tag>, &ByteString, RecordIndex)> = BTreeMap::new();
+    let mut places: Vec<RecordIndex> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
     for place in places {
@@ -39,14 +39,14 @@ fn id_unique(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
                 if publish.id == 0 {
                     let what = "a PUBLISH with QoS 1 or 2 has identifier 0".to_owned();
-                    return Some(Because::at(model, place, what).about(publish.tag()));
+                    return Some(Violation::at(model, place, what).about(publish.tag()));
                 }
-                let same = |known: &(Option<Tag>, &ByteString, Place)| {
+                let same = |known: &(Option<Tag>, &ByteString, RecordIndex)| {
                     known.0 == publish.tag() && *known.1 == publish.topic
                 };
                 if let Some(known) = open.get(&publish.id).filter(|known| !same(known)) {
                     let what = format!("PUBLISH {} was sent for another message while in flight", publish.id);
-                    return Some(Because::at(model, place, what).about(publish.tag()).after([known.2]));
+                    return Some(Violation::at(model, place, what).about(publish.tag()).after([known.2]));
                 }
                 open.entry(publish.id).or_insert((publish.tag(), &publish.topic, place));
             }
@@ -62,17 +62,21 @@ fn id_unique(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
     None
 }
 
-fn receive_maximum(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn receive_maximum(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (place, tag, count) = beyond(model, conn, conn.receive_max())?;
     let what =
         format!("{count} messages are in flight, the client's Receive Maximum is {}", conn.receive_max());
-    let because = Because::at(model, place, what).about(tag);
+    let because = Violation::at(model, place, what).about(tag);
     Some(because.after(conn.connect.map(|(place, _, _)| place)))
 }
 
 /// The first PUBLISH that brings more than `most` QoS 1 and 2 messages in flight towards a client,
 /// and how many are in flight then.
-pub(super) fn beyond(model: &Model<'_>, conn: &Conn<'_>, most: u16) -> Option<(Place, Option<Tag>, usize)> {
+pub(super) fn beyond(
+    model: &Model<'_>,
+    conn: &Conn<'_>,
+    most: u16,
+) -> Option<(RecordIndex, Option<Tag>, usize)> {
     let mut in_flight: BTreeSet<u16> = BTreeSet::new();
     for &place in &conn.places {
         match &model.record(place).what {

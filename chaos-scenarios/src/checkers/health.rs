@@ -6,8 +6,8 @@
 //!
 //! A report may be wrong for [`LAG_MAX`] after each change.
 
-use super::{Because, Checker, Verdict};
-use crate::model::{Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -35,15 +35,15 @@ pub(super) const TRUE_HEALTH: Checker = Checker {
 const LAG_MAX: Duration = Duration::from_secs(4);
 
 /// The first wrong report that outlasts [`LAG_MAX`].
-fn lasting_error(model: &Model<'_>) -> Option<Because> {
+fn lasting_error(model: &Model<'_>) -> Option<Violation> {
     let mut truth = Truth::default();
-    let mut wrong: Option<(Place, String)> = None;
+    let mut wrong: Option<(RecordIndex, String)> = None;
     for (place, record) in model.history.records.iter().enumerate() {
         if let Some((since, what)) = &wrong
             && record.at.saturating_since(model.at(*since)) > LAG_MAX
         {
             if !is_delayed(model, *since, place) {
-                return Some(Because::at(model, *since, what.clone()));
+                return Some(Violation::at(model, *since, what.clone()));
             }
             wrong = None;
         }
@@ -60,15 +60,15 @@ fn lasting_error(model: &Model<'_>) -> Option<Because> {
 }
 
 /// A node that a peer refuses, and that does not report a problem by its next sample.
-fn unreported_refusal(model: &Model<'_>) -> Option<Because> {
-    let mut refused: BTreeMap<(NodeId, NodeId), Place> = BTreeMap::new();
+fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
+    let mut refused: BTreeMap<(NodeId, NodeId), RecordIndex> = BTreeMap::new();
     let mut reporting: BTreeSet<NodeId> = BTreeSet::new();
     for (place, record) in model.history.records.iter().enumerate() {
         for (&(node, peer), &since) in &refused {
             let is_due = record.at.saturating_since(model.at(since)) > 2 * HEALTH_SAMPLE_PERIOD;
             if is_due && !reporting.contains(&node) && !is_delayed(model, since, place) {
                 let what = format!("node {node} reported no problem, although node {peer} refused it");
-                return Some(Because::at(model, since, what));
+                return Some(Violation::at(model, since, what));
             }
         }
         match &record.what {
@@ -88,7 +88,7 @@ fn unreported_refusal(model: &Model<'_>) -> Option<Because> {
 }
 
 /// Whether a fault delayed frames, disks or timers between two records.
-fn is_delayed(model: &Model<'_>, from: Place, until: Place) -> bool {
+fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool {
     let windows = model.ground.windows.iter();
     windows.filter(|window| window.from <= model.at(until) && model.at(from) < window.until).any(|window| {
         matches!(

@@ -1,7 +1,7 @@
 //! Clusters whose members run different versions (checkers 42 and 44).
 
-use super::{Because, Checker, Verdict};
-use crate::model::{Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -35,7 +35,7 @@ pub(super) const UNDERSTOOD: Checker = Checker {
 /// What a member reported about its cluster.
 #[derive(Clone, Copy)]
 struct MemberReport<'a> {
-    place: Place,
+    place: RecordIndex,
     node: NodeId,
     level: FeatureLevel,
     members: &'a [NodeId],
@@ -43,7 +43,7 @@ struct MemberReport<'a> {
 
 /// A member that uses a level which another member does not know. Only members that it already knew
 /// before the level rose count.
-fn too_early(model: &Model<'_>) -> Option<Because> {
+fn too_early(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     for account in accounts(model) {
         let before = known.insert(account.node, account);
@@ -55,14 +55,14 @@ fn too_early(model: &Model<'_>) -> Option<Because> {
             let (node, level) = (account.node, account.level);
             let what =
                 format!("node {node} used level {level}, which the program of node {old} did not know");
-            return Some(Because::at(model, account.place, what).after([before.place]));
+            return Some(Violation::at(model, account.place, what).after([before.place]));
         }
     }
     None
 }
 
 /// A member that uses a lower level than before, although its disk kept all that it had written.
-fn falls_back(model: &Model<'_>) -> Option<Because> {
+fn falls_back(model: &Model<'_>) -> Option<Violation> {
     let mut known: BTreeMap<NodeId, MemberReport<'_>> = BTreeMap::new();
     accounts(model).filter(|account| !has_lost_its_disk(model, account.node)).find_map(|account| {
         let (node, level) = (account.node, account.level);
@@ -76,7 +76,7 @@ fn falls_back(model: &Model<'_>) -> Option<Because> {
             _ => true,
         });
         let what = format!("node {node} used level {level}, and level {} before", before.level);
-        (!may_fall).then(|| Because::at(model, account.place, what).after([before.place]))
+        (!may_fall).then(|| Violation::at(model, account.place, what).after([before.place]))
     })
 }
 
@@ -89,7 +89,7 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
 
 /// A member that does not use the newest level at the end, although all members could. After the
 /// heal all members run the same program.
-pub(super) fn left_behind(model: &Model<'_>, end: Place) -> Option<Because> {
+pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
     let is_up = |account: &&MemberReport<'_>| {
@@ -99,14 +99,14 @@ pub(super) fn left_behind(model: &Model<'_>, end: Place) -> Option<Because> {
     let (node, level, newest) = (behind.node, behind.level, FeatureLevel::NEWEST);
     let what =
         format!("when the time was up node {node} used level {level}, and all members could use {newest}");
-    Some(Because::at(model, end, what).after([behind.place]))
+    Some(Violation::at(model, end, what).after([behind.place]))
 }
 
-fn not_understood(model: &Model<'_>) -> Option<Because> {
+fn not_understood(model: &Model<'_>) -> Option<Violation> {
     model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Broker { node, event: Event::PeerFrameRefused { peer } } => {
             let what = format!("node {node} could not read what node {peer} said");
-            Some(Because::at(model, place, what))
+            Some(Violation::at(model, place, what))
         }
         _ => None,
     })

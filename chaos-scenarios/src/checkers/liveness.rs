@@ -1,8 +1,8 @@
 //! Nothing is stuck (checkers 37 and 38).
 
 use super::client::owners;
-use super::{Because, CONVERGES, Checker, Verdict, levels};
-use crate::model::{Conn, Model, Place, Window};
+use super::{CONVERGES, Checker, Verdict, Violation, levels};
+use crate::model::{Conn, Model, RecordIndex, Window};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -51,12 +51,12 @@ const TAKEN_OVER: u8 = 0x8e;
 /// Reason code 0x8D: Keep Alive timeout.
 const KEEP_ALIVE_TIMEOUT: u8 = 0x8d;
 
-fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (_, _, connect) = conn.connect?;
     let (accepted, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason == 0)?;
     let keep_alive_s = connack.keep_alive_s.unwrap_or(connect.keep_alive_s);
     let limit = Duration::from_millis(1_500 * u64::from(keep_alive_s));
-    let sent: Vec<Place> = conn
+    let sent: Vec<RecordIndex> = conn
         .places
         .iter()
         .copied()
@@ -80,7 +80,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
                 silent.as_secs_f64(),
                 dismissed.reason
             );
-            return Some(Because::at(model, place, what).after([before, accepted]));
+            return Some(Violation::at(model, place, what).after([before, accepted]));
         }
     }
     if keep_alive_s == 0 {
@@ -104,7 +104,7 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
     let silent_s = until.saturating_since(model.at(from)).as_secs_f64();
     let what =
         format!("a client was silent for {silent_s:.1} s and kept; its keep alive is {keep_alive_s} s");
-    Some(Because::at(model, from, what).after([accepted]))
+    Some(Violation::at(model, from, what).after([accepted]))
 }
 
 /// A client that was silent for longer than `limit` and was answered afterwards, so the broker had
@@ -113,9 +113,9 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
 fn served_after_silence(
     model: &Model<'_>,
     conn: &Conn<'_>,
-    sent: &[Place],
+    sent: &[RecordIndex],
     limit: Duration,
-) -> Option<Because> {
+) -> Option<Violation> {
     let until = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
     let holds_up = |window: &&Window<'_>| match window.kind {
         FaultKind::Stall { client, direction } => *client == conn.client && *direction != Direction::ToClient,
@@ -150,11 +150,11 @@ fn served_after_silence(
     let silent_s = kept.1.saturating_since(kept.0).as_secs_f64();
     let what =
         format!("a client that had been silent for {silent_s:.1} s was answered, instead of being closed");
-    Some(Because::at(model, accepted, what).after(conn.places.last().copied()))
+    Some(Violation::at(model, accepted, what).after(conn.places.last().copied()))
 }
 
 /// Whether no node went down during that time.
-fn up_from(model: &Model<'_>, from: Place, until: Instant) -> bool {
+fn up_from(model: &Model<'_>, from: RecordIndex, until: Instant) -> bool {
     !model.ground.downs.iter().any(|down| down.place > from && down.at <= until)
 }
 
@@ -177,7 +177,7 @@ fn converges(model: &Model<'_>) -> Verdict {
             return Verdict::Unknown(format!("node {node} refused its damaged disk, as it must: {why}"));
         }
         let what = format!("node {node} could not start from its disk: {why}");
-        return Verdict::Violated(Because::at(model, place, what));
+        return Verdict::Violated(Violation::at(model, place, what));
     }
     let Some(end) = model.ground.end else {
         return Verdict::Unknown("the history has no end".to_owned());
@@ -188,7 +188,7 @@ fn converges(model: &Model<'_>) -> Verdict {
         .find(|down| !model.ground.ups.iter().any(|(place, node)| *place > down.place && *node == down.node));
     if let Some(down) = stays_down.filter(|down| !matches!(down.why, NodeDown::Panicked(_))) {
         let what = format!("node {} went down and did not come back", down.node);
-        return Verdict::Violated(Because::at(model, down.place, what));
+        return Verdict::Violated(Violation::at(model, down.place, what));
     }
     let What::End { restless } = &model.record(end).what else { return Verdict::Holds };
     let excused = |client: ClientNo| is_shut_out(model, client) || is_replaced_unseen(model, client);
@@ -207,7 +207,7 @@ fn converges(model: &Model<'_>) -> Verdict {
             "what was queued for '{}' was still being delivered when the time was up",
             conn.client_id().unwrap_or_default()
         );
-        let mut because = Because::at(model, end, what).after(conn.accepted());
+        let mut because = Violation::at(model, end, what).after(conn.accepted());
         because.client = Some(conn.client);
         return Verdict::Violated(because);
     }
@@ -215,11 +215,11 @@ fn converges(model: &Model<'_>) -> Verdict {
 }
 
 /// A shard with the wrong leader at the end of a run that waited for the right ones.
-fn misled(model: &Model<'_>, end: Place) -> Option<Because> {
+fn misled(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     if !model.scenario.phases.until_led {
         return None;
     }
-    let mut leaders: BTreeMap<ShardId, (Place, NodeId)> = BTreeMap::new();
+    let mut leaders: BTreeMap<ShardId, (RecordIndex, NodeId)> = BTreeMap::new();
     for (place, record) in model.history.records.iter().enumerate() {
         if let What::Broker { node, event: Event::Leading { shard, .. } } = &record.what {
             leaders.insert(*shard, (place, *node));
@@ -231,7 +231,7 @@ fn misled(model: &Model<'_>, end: Place) -> Option<Because> {
         let what =
             format!("when the time was up {who} led shard {shard}, which node {wanted} should have led");
         let wrong = led.is_none_or(|(_, node)| *node != wanted);
-        wrong.then(|| Because::at(model, end, what).after(led.map(|(place, _)| *place)))
+        wrong.then(|| Violation::at(model, end, what).after(led.map(|(place, _)| *place)))
     };
     model.scenario.leaders().into_iter().find_map(wrong)
 }
@@ -309,15 +309,15 @@ fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
     })
 }
 
-fn restlessness(model: &Model<'_>, end: Place, client: ClientNo, count: usize) -> Because {
+fn restlessness(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
     let (client_id, waits_for) = last_words(model, client);
     let clients = if count == 1 { "client" } else { "clients" };
     let what = format!("{count} {clients} did not come to rest, first {client} ('{client_id}'), {waits_for}");
-    let mut because = Because::at(model, end, what);
+    let mut because = Violation::at(model, end, what);
     because.client = Some(client);
     let own =
         model.history.records.iter().enumerate().filter(|(_, record)| record.what.client() == Some(client));
-    let last: Vec<Place> = own.map(|(place, _)| place).collect();
+    let last: Vec<RecordIndex> = own.map(|(place, _)| place).collect();
     because.after(last.iter().rev().take(8).copied())
 }
 

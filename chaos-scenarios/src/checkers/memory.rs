@@ -1,8 +1,8 @@
 //! Limits on what the broker holds for a client (checker 39).
 
 use super::flow::beyond;
-use super::{Because, Checker, Verdict};
-use crate::model::{Conn, Grant, Life, Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Conn, Grant, Model, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};
 use std::collections::BTreeSet;
@@ -39,13 +39,13 @@ fn bounded(model: &Model<'_>) -> Verdict {
     Verdict::first(by_conn.or_else(by_life).or_else(|| connections(model, limits)))
 }
 
-fn in_flight(model: &Model<'_>, conn: &Conn<'_>, limits: &Limits) -> Option<Because> {
+fn in_flight(model: &Model<'_>, conn: &Conn<'_>, limits: &Limits) -> Option<Violation> {
     let (place, _, count) = beyond(model, conn, limits.inflight_max)?;
     let what = format!("{count} messages are in flight, inflight_max is {}", limits.inflight_max);
-    Some(Because::at(model, place, what))
+    Some(Violation::at(model, place, what))
 }
 
-fn packet_size(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn packet_size(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (_, _, connect) = conn.connect?;
     let largest = connect.packet_bytes_max?;
     conn.places.iter().find_map(|place| match &model.record(*place).what {
@@ -55,14 +55,14 @@ fn packet_size(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
             let least = publish.payload.len() + topic;
             (least as u64 > u64::from(largest)).then(|| {
                 let what = format!("a PUBLISH of more than {least} bytes came, the client takes {largest}");
-                Because::at(model, *place, what).about(publish.tag())
+                Violation::at(model, *place, what).about(publish.tag())
             })
         }
         _ => None,
     })
 }
 
-fn subscriptions(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<Because> {
+fn subscriptions(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let granted =
         subs.iter().filter(|sub| !sub.carried && matches!(sub.answered, Some((_, Grant::Granted(_)))));
@@ -74,12 +74,12 @@ fn subscriptions(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<
         filters.len(),
         limits.subscriptions_max
     );
-    Some(Because::at(model, last.requested, what))
+    Some(Violation::at(model, last.requested, what))
 }
 
 /// Checks the queue by the messages that were accepted while the client was away and delivered
 /// after. All of them were queued at once.
-fn queue(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<Because> {
+fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Option<Violation> {
     // In a cluster a session has a queue in each shard.
     let most = limits.queue_messages_max as usize * model.scenario.shards();
     if model.deliveries_of(life.no).len() <= most {
@@ -99,15 +99,15 @@ fn queue(model: &Model<'_>, life: &Life<'_>, limits: &Limits) -> Option<Because>
                     && delivery.begins()
             })
         });
-        let places: Vec<Place> = waiting.map(|delivery| delivery.place).collect();
+        let places: Vec<RecordIndex> = waiting.map(|delivery| delivery.place).collect();
         (places.len() > most).then(|| {
             let what = format!("{} messages were queued at once, {most} is the most", places.len(),);
-            Because::at(model, places[places.len() - 1], what).after([asked])
+            Violation::at(model, places[places.len() - 1], what).after([asked])
         })
     })
 }
 
-fn connections(model: &Model<'_>, limits: &Limits) -> Option<Because> {
+fn connections(model: &Model<'_>, limits: &Limits) -> Option<Violation> {
     let accepted: Vec<&Conn<'_>> = model.conns.values().filter(|conn| conn.accepted().is_some()).collect();
     accepted.iter().find_map(|conn| {
         let place = conn.accepted()?;
@@ -121,7 +121,7 @@ fn connections(model: &Model<'_>, limits: &Limits) -> Option<Because> {
         (count > limits.connections_max as usize).then(|| {
             let what =
                 format!("{count} connections were open, connections_max is {}", limits.connections_max);
-            Because::at(model, place, what)
+            Violation::at(model, place, what)
         })
     })
 }

@@ -26,9 +26,12 @@ mod shared;
 mod waiting;
 
 #[cfg(test)]
-pub(crate) mod tale;
+pub(crate) mod history_builder;
 
-use crate::model::{Model, Place};
+#[doc(hidden)]
+pub use crate::compat::checkers::*;
+
+use crate::model::{Model, RecordIndex};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -56,14 +59,14 @@ pub enum Verdict {
     /// The history does not contradict the promise.
     Holds,
     /// The history contradicts the promise.
-    Violated(Because),
+    Violated(Violation),
     /// The history cannot tell.
     Unknown(String),
 }
 
 /// Why a promise is broken.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Because {
+pub struct Violation {
     /// What is wrong, in one sentence.
     pub what: String,
     /// The client that saw it.
@@ -75,7 +78,7 @@ pub struct Because {
     /// The message that it is about.
     pub message: Option<Tag>,
     /// Places in the history that led to it, rising.
-    pub causes: Vec<Place>,
+    pub causes: Vec<RecordIndex>,
 }
 
 /// The number of the promise in [`liveness`] that is counted apart. Its violation means that
@@ -140,11 +143,11 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
     ALL.iter().map(|checker| (checker, (checker.check)(model))).collect()
 }
 
-impl Because {
+impl Violation {
     /// A finding that the record at `place` shows.
-    fn at(model: &Model<'_>, place: Place, what: String) -> Self {
+    fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
         let record = model.record(place);
-        Because {
+        Violation {
             what,
             client: record.what.client(),
             conn: record.what.conn(),
@@ -161,7 +164,7 @@ impl Because {
     }
 
     /// Adds records that led to the finding.
-    fn after(mut self, places: impl IntoIterator<Item = Place>) -> Self {
+    fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
         self.causes.extend(places);
         self.causes.sort_unstable();
         self.causes.dedup();
@@ -171,12 +174,12 @@ impl Because {
 
 impl Verdict {
     /// `Violated` if something was found, else `Holds`.
-    fn first(found: Option<Because>) -> Self {
+    fn first(found: Option<Violation>) -> Self {
         found.map_or(Verdict::Holds, Verdict::Violated)
     }
 
     /// Why the promise is broken, if it is.
-    pub fn violation(&self) -> Option<&Because> {
+    pub fn violation(&self) -> Option<&Violation> {
         match self {
             Verdict::Violated(because) => Some(because),
             Verdict::Holds | Verdict::Unknown(_) => None,
@@ -184,7 +187,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Because {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.what)
     }
@@ -192,7 +195,7 @@ impl fmt::Display for Because {
 
 /// `Unknown` if this run cannot demand that acknowledged data stayed on disk. Otherwise the verdict
 /// is what `judge` finds.
-fn unless_forgetful(model: &Model<'_>, judge: impl FnOnce() -> Option<Because>) -> Verdict {
+fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
     match model.ground.forgetful() {
         Some(why) => Verdict::Unknown(why.to_owned()),
         None => Verdict::first(judge()),

@@ -1,7 +1,7 @@
 //! The order of deliveries (checker 15).
 
-use super::{Because, Checker, unless_forgetful};
-use crate::model::{Copy, Delivery, Life, Model, Published};
+use super::{Checker, Violation, if_durable};
+use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
@@ -20,10 +20,10 @@ pub(super) const ORDER: Checker = Checker {
     name: "Order",
     statement: "first deliveries keep the order of sending per publisher, topic and quality of service, and no retained message comes behind a later one",
     clause: "MQTT-4.6.0-5, MQTT-4.6.0-6",
-    check: |model| unless_forgetful(model, || order(model)),
+    check: |model| if_durable(model, || order(model)),
 };
 
-fn order(model: &Model<'_>) -> Option<Because> {
+fn order(model: &Model<'_>) -> Option<Violation> {
     for (life, subs, deliveries) in model.sessions() {
         let mut last: BTreeMap<Ordered<'_>, (&Delivery<'_>, &Published<'_>)> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.copy == Copy::First) {
@@ -55,7 +55,7 @@ fn order(model: &Model<'_>) -> Option<Because> {
                         "{} on '{topic}' was delivered after {}, which was sent later",
                         message.tag, later.tag
                     );
-                    let because = Because::at(model, delivery.place, what).about(message.tag);
+                    let because = Violation::at(model, delivery.place, what).about(message.tag);
                     return Some(because.after([other.place, message.first().place, later.first().place]));
                 }
                 Some((_, later)) if message.tag.number < later.tag.number => {}
@@ -95,7 +95,7 @@ fn entirely_before(model: &Model<'_>, message: &Published<'_>, later: &Published
 /// learn of subscriptions late, so there the rule covers only QoS 2, which is accepted once.
 fn first_sending_counts(
     model: &Model<'_>,
-    life: &Life<'_>,
+    life: &SessionLifetime<'_>,
     delivery: &Delivery<'_>,
     message: &Published<'_>,
     later: &Published<'_>,

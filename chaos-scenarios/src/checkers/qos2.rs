@@ -1,7 +1,7 @@
 //! Exactly-once delivery (checkers 3, 6 and 7).
 
-use super::{Because, Checker, unless_forgetful};
-use crate::model::{Delivery, Life, Model, Place, Published, Sub};
+use super::{Checker, Violation, if_durable};
+use crate::model::{Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Qos, Tag, What};
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     name: "Qos2NoDuplicate",
     statement: "a QoS 2 message is not delivered twice to a session, however often it was replayed",
     clause: "MQTT-4.3.3-10",
-    check: |model| unless_forgetful(model, || no_duplicate(model)),
+    check: |model| if_durable(model, || no_duplicate(model)),
 };
 
 /// Exemptions:
@@ -28,7 +28,7 @@ pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
     name: "NoPublishAfterRel",
     statement: "once PUBREL was sent for an identifier, its PUBLISH is not sent again",
     clause: "MQTT-4.3.3-6",
-    check: |model| unless_forgetful(model, || no_publish_after_rel(model)),
+    check: |model| if_durable(model, || no_publish_after_rel(model)),
 };
 
 /// Exemptions:
@@ -40,10 +40,10 @@ pub(super) const OWED_PUBREL: Checker = Checker {
     name: "OwedPubrel",
     statement: "a PUBREL that is owed after a reconnect is sent with its identifier",
     clause: "MQTT-4.4.0-1",
-    check: |model| unless_forgetful(model, || unfinished(model, |_| true)),
+    check: |model| if_durable(model, || unfinished(model, |_| true)),
 };
 
-fn no_duplicate(model: &Model<'_>) -> Option<Because> {
+fn no_duplicate(model: &Model<'_>) -> Option<Violation> {
     for (life, subs, deliveries) in model.sessions() {
         let mut live: BTreeMap<Tag, Vec<&Delivery<'_>>> = BTreeMap::new();
         for delivery in deliveries.iter().filter(|delivery| delivery.begins() && !delivery.retained) {
@@ -63,7 +63,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Because> {
                     life.client_id
                 );
                 return Some(
-                    Because::at(model, last.place, what)
+                    Violation::at(model, last.place, what)
                         .about(tag)
                         .after([first.place])
                         .after(message.sent.iter().map(|sending| sending.place))
@@ -77,7 +77,7 @@ fn no_duplicate(model: &Model<'_>) -> Option<Because> {
 
 /// How many copies of a live message may reach a session: one for all its own subscriptions
 /// together, and one for each of its groups.
-fn routes(subs: &[Sub<'_>], message: &Published<'_>, until: Place) -> usize {
+fn routes(subs: &[Sub<'_>], message: &Published<'_>, until: RecordIndex) -> usize {
     let matching = subs.iter().filter(|sub| sub.matches(&message.topic) && sub.requested < until);
     let (shared, own): (Vec<_>, Vec<_>) = matching.partition(|sub| sub.is_shared());
     let mut groups: Vec<&str> = shared.iter().map(|sub| &sub.options.filter[..]).collect();
@@ -86,11 +86,11 @@ fn routes(subs: &[Sub<'_>], message: &Published<'_>, until: Place) -> usize {
     groups.len() + usize::from(!own.is_empty())
 }
 
-fn no_publish_after_rel(model: &Model<'_>) -> Option<Because> {
+fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
     for (life, _, _) in model.sessions() {
         // The last PUBLISH of an identifier, and its PUBREL.
-        let mut published: BTreeMap<u16, (Option<Tag>, Place)> = BTreeMap::new();
-        let mut released: BTreeMap<u16, Place> = BTreeMap::new();
+        let mut published: BTreeMap<u16, (Option<Tag>, RecordIndex)> = BTreeMap::new();
+        let mut released: BTreeMap<u16, RecordIndex> = BTreeMap::new();
         for (place, packet) in received_in(model, life) {
             match packet {
                 Packet::PubRel(rel) => {
@@ -104,7 +104,7 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Because> {
                         && publish.dup
                     {
                         let what = format!("PUBLISH {} was sent again after its PUBREL", publish.id);
-                        let because = Because::at(model, place, what).about(publish.tag());
+                        let because = Violation::at(model, place, what).about(publish.tag());
                         return Some(because.after([*sent, rel]));
                     }
                     published.insert(publish.id, (publish.tag(), place));
@@ -117,16 +117,19 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Because> {
 }
 
 /// Packets that the connections of a life processed, in order.
-fn received_in<'a>(model: &Model<'a>, life: &Life<'_>) -> impl Iterator<Item = (Place, &'a Packet)> {
+fn received_in<'a>(
+    model: &Model<'a>,
+    life: &SessionLifetime<'_>,
+) -> impl Iterator<Item = (RecordIndex, &'a Packet)> {
     packets(model, life).filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
 }
 
 /// Packets of a life in order: place, whether the client sent it, connection, packet.
 fn packets<'a>(
     model: &Model<'a>,
-    life: &Life<'_>,
-) -> impl Iterator<Item = (Place, bool, ConnId, &'a Packet)> {
-    let mut places: Vec<Place> =
+    life: &SessionLifetime<'_>,
+) -> impl Iterator<Item = (RecordIndex, bool, ConnId, &'a Packet)> {
+    let mut places: Vec<RecordIndex> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
     places.into_iter().filter_map(|place| match &model.record(place).what {
@@ -140,18 +143,18 @@ fn packets<'a>(
 #[derive(Clone, Copy)]
 struct Qos2Exchange {
     tag: Option<Tag>,
-    published: Place,
+    published: RecordIndex,
     /// Where the client sent PUBREC.
-    received: Option<Place>,
+    received: Option<RecordIndex>,
     /// Where PUBREL came, and on which connection.
-    released: Option<(Place, ConnId)>,
+    released: Option<(RecordIndex, ConnId)>,
     /// Whether the client sent PUBCOMP.
     completed: bool,
 }
 
 /// The first QoS 2 exchange that the broker left unfinished with a client at rest, among the
 /// messages that `concerned` picks.
-pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Because> {
+pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
     for life in model.lives.iter().filter(|life| life.at_rest) {
         let last = &model.conns[life.conns.last().expect("a life has a connection")];
         let accepted = last.accepted().expect("a connection of a life is accepted");
@@ -165,7 +168,7 @@ pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> 
                         "PUBREL {id} was not sent again after the reconnect, its PUBCOMP was never sent"
                     ),
                 };
-                let mut because = Because::at(model, exchange.published, what).about(exchange.tag);
+                let mut because = Violation::at(model, exchange.published, what).about(exchange.tag);
                 because = because.after(exchange.received).after(exchange.released.map(|(place, _)| place));
                 return Some(because.after([accepted]));
             }
@@ -174,7 +177,7 @@ pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> 
     None
 }
 
-fn exchanges(model: &Model<'_>, life: &Life<'_>) -> BTreeMap<u16, Qos2Exchange> {
+fn exchanges(model: &Model<'_>, life: &SessionLifetime<'_>) -> BTreeMap<u16, Qos2Exchange> {
     let mut open: BTreeMap<u16, Qos2Exchange> = BTreeMap::new();
     for (place, sent, conn, packet) in packets(model, life) {
         match (sent, packet) {

@@ -1,21 +1,21 @@
 //! Whether a recorded reason for not delivering a message can be true.
 
-use super::Because;
-use crate::model::{Grant, Model, Place, Published, Sub};
+use super::Violation;
+use crate::model::{Grant, Model, Published, RecordIndex, Sub};
 use broker_core::event::DropReason;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, What};
 use std::collections::BTreeSet;
 
 /// The first recorded reason that cannot be true.
-pub(super) fn first_false(model: &Model<'_>) -> Option<Because> {
+pub(super) fn first_false(model: &Model<'_>) -> Option<Violation> {
     let sent = sent(model);
     for ((client_id, tag), list) in &model.drops {
         let (Some(client_id), Some(message)) = (*client_id, model.published.get(tag)) else { continue };
         for (place, reason) in list {
             if let Some(why) = contradiction(model, &sent, client_id, message, *place, *reason) {
                 let what = format!("{tag} was dropped for '{client_id}' as {reason:?}, but {why}");
-                return Some(Because::at(model, *place, what).about(*tag).after([message.first().place]));
+                return Some(Violation::at(model, *place, what).about(*tag).after([message.first().place]));
             }
         }
     }
@@ -24,7 +24,7 @@ pub(super) fn first_false(model: &Model<'_>) -> Option<Because> {
 
 fn contradiction(
     model: &Model<'_>,
-    sent: &[Place],
+    sent: &[RecordIndex],
     client_id: &str,
     message: &Published<'_>,
     place: usize,
@@ -96,7 +96,7 @@ fn contradiction(
 /// How many messages can have been queued for a client by `place`. Each sent message counts once
 /// for the client's own subscriptions and once for each of its groups. Each SUBSCRIBE adds every
 /// retained message.
-fn most_queued(model: &Model<'_>, sent: &[Place], client_id: &str, place: Place) -> u64 {
+fn most_queued(model: &Model<'_>, sent: &[RecordIndex], client_id: &str, place: RecordIndex) -> u64 {
     let lives = model.lives.iter().filter(|life| life.client_id == client_id);
     let subs: Vec<&Sub<'_>> =
         lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.requested < place).collect();
@@ -107,7 +107,7 @@ fn most_queued(model: &Model<'_>, sent: &[Place], client_id: &str, place: Place)
 }
 
 /// Where messages were sent, wills among them, in order.
-fn sent(model: &Model<'_>) -> Vec<Place> {
+fn sent(model: &Model<'_>) -> Vec<RecordIndex> {
     let sends = |what: &What| match what {
         What::Sent { packet: Packet::Connect(connect), .. } => connect.will.is_some(),
         What::Sent { packet: Packet::Publish(_), .. } => true,

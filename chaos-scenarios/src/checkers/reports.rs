@@ -1,7 +1,7 @@
 //! What nodes report about themselves (checker 41).
 
-use super::{Because, Checker, Verdict};
-use crate::model::{Life, Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Model, RecordIndex, SessionLifetime};
 use broker_core::ids::NodeId;
 use sim::history::{Packet, Publish, Qos, What};
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ pub(super) const NODES_TELL: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| nodes_tell(model, life))),
 };
 
-fn nodes_tell(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
-    let mut places: Vec<Place> =
+fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    let mut places: Vec<RecordIndex> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
     // For each node: the uptime that it reported last, and how often its uptime fell.
@@ -28,7 +28,7 @@ fn nodes_tell(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             continue;
         };
         let Some(rest) = publish.topic.strip_prefix("$SYS/") else { continue };
-        let wrong = |what: String| Some(Because::at(model, place, what));
+        let wrong = |what: String| Some(Violation::at(model, place, what));
         if publish.qos != Qos::AtMostOnce {
             return wrong(format!("{} came with a QoS above 0", publish.topic));
         }

@@ -1,7 +1,7 @@
 //! What the broker must send again, and what it must not (checkers 8 to 11).
 
-use super::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Conn, Copy, Delivery, Life, Model, Place, Published};
+use super::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::ids::ConnId;
 use sim::history::{Packet, Publish, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,7 @@ pub(super) const RESEND_UNACKED: Checker = Checker {
     name: "ResendUnacked",
     statement: "after a reconnect what was not acknowledged is sent again: same identifier, DUP=1, in the original order",
     clause: "MQTT-4.4.0-1, MQTT-3.3.1-1",
-    check: |model| unless_forgetful(model, || resend_unacked(model, |_| true)),
+    check: |model| if_durable(model, || resend_unacked(model, |_| true)),
 };
 
 /// Exemptions:
@@ -61,18 +61,18 @@ pub(super) const FIRST_SEND_DUP0: Checker = Checker {
 #[derive(Clone, Copy)]
 struct Unanswered<'a> {
     /// Where it was received last.
-    place: Place,
+    place: RecordIndex,
     /// Where it was received first. A lost answer does not change its place in the order.
-    first: Place,
+    first: RecordIndex,
     publish: &'a Publish,
     tag: Tag,
 }
 
 /// The first message that was not sent again as it must be, among those that `concerned` picks.
-pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Because> {
+pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
     model.lives.iter().find_map(|life| {
         let mut unanswered: Vec<Unanswered<'_>> = Vec::new();
-        let mut firsts: BTreeMap<(u16, Tag), Place> = BTreeMap::new();
+        let mut firsts: BTreeMap<(u16, Tag), RecordIndex> = BTreeMap::new();
         for (position, id) in life.conns.iter().enumerate() {
             let conn = &model.conns[id];
             if position > 0
@@ -91,7 +91,7 @@ fn note_deliveries<'a>(
     model: &Model<'a>,
     conn: &Conn<'a>,
     unanswered: &mut Vec<Unanswered<'a>>,
-    firsts: &mut BTreeMap<(u16, Tag), Place>,
+    firsts: &mut BTreeMap<(u16, Tag), RecordIndex>,
 ) {
     for &place in &conn.places {
         match &model.record(place).what {
@@ -117,14 +117,14 @@ fn note_deliveries<'a>(
 /// Judges the resends on a connection that resumed a session with `unanswered` deliveries.
 fn resends_on(
     model: &Model<'_>,
-    life: &Life<'_>,
+    life: &SessionLifetime<'_>,
     conn: &Conn<'_>,
     unanswered: &[Unanswered<'_>],
     concerned: &impl Fn(Tag) -> bool,
-) -> Option<Because> {
+) -> Option<Violation> {
     let accepted = conn.accepted()?;
     let mut answered_blindly: BTreeSet<u16> = BTreeSet::new();
-    let mut again: BTreeSet<Place> = BTreeSet::new();
+    let mut again: BTreeSet<RecordIndex> = BTreeSet::new();
     let mut last: BTreeMap<(&str, Qos), &Unanswered<'_>> = BTreeMap::new();
     for &place in &conn.places {
         let publish = match &model.record(place).what {
@@ -157,7 +157,7 @@ fn resends_on(
             before.map(|before| format!("was sent again after {}, which it preceded", before.tag))
         };
         if let Some(wrong) = wrong {
-            let because = Because::at(model, place, format!("{} {wrong}", open.tag)).about(open.tag);
+            let because = Violation::at(model, place, format!("{} {wrong}", open.tag)).about(open.tag);
             return Some(because.after([open.place, accepted]));
         }
         again.insert(open.place);
@@ -174,11 +174,11 @@ fn resends_on(
         "{} was not answered and, after the reconnect, PUBLISH {} was not sent again",
         forgotten.tag, forgotten.publish.id
     );
-    Some(Because::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
+    Some(Violation::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
 }
 
 /// Whether a message may reach the life in several ways at once, each with its own identifier.
-fn by_several_ways(model: &Model<'_>, life: &Life<'_>, open: &Unanswered<'_>) -> bool {
+fn by_several_ways(model: &Model<'_>, life: &SessionLifetime<'_>, open: &Unanswered<'_>) -> bool {
     let copies = model
         .deliveries_of(life.no)
         .iter()
@@ -188,11 +188,11 @@ fn by_several_ways(model: &Model<'_>, life: &Life<'_>, open: &Unanswered<'_>) ->
     copies.count() > 1 || shared || republished
 }
 
-fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     // For each identifier: the last message sent with it, and whether the client has answered that
     // message on this connection.
-    let mut sent: BTreeMap<u16, (Option<Tag>, Place, bool)> = BTreeMap::new();
-    let mut released: BTreeMap<u16, Place> = BTreeMap::new();
+    let mut sent: BTreeMap<u16, (Option<Tag>, RecordIndex, bool)> = BTreeMap::new();
+    let mut released: BTreeMap<u16, RecordIndex> = BTreeMap::new();
     for &place in &conn.places {
         match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.qos != Qos::AtMostOnce => {
@@ -203,7 +203,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
                     && (publish.dup || !answered)
                 {
                     let what = format!("PUBLISH {} was sent twice on one connection", publish.id);
-                    return Some(Because::at(model, place, what).about(tag).after([*first]));
+                    return Some(Violation::at(model, place, what).about(tag).after([*first]));
                 }
                 sent.insert(publish.id, (tag, place, false));
                 released.remove(&publish.id);
@@ -212,7 +212,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
                 if let Some(first) = released.insert(ack.id, place) {
                     let what = format!("PUBREL {} was sent twice on one connection", ack.id);
                     let tag = sent.get(&ack.id).and_then(|(tag, _, _)| *tag);
-                    return Some(Because::at(model, place, what).about(tag).after([first]));
+                    return Some(Violation::at(model, place, what).about(tag).after([first]));
                 }
             }
             What::Sent {
@@ -235,7 +235,7 @@ fn no_other_resend(model: &Model<'_>, conn: &Conn<'_>) -> Option<Because> {
 
 /// The first delivery with DUP of a message that its publisher sent only after the connection had
 /// begun. No earlier connection can have carried that message. `concerned` picks the messages.
-fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Because> {
+fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool) -> Option<Violation> {
     let deliveries = model.deliveries.iter().flatten().filter(|delivery| delivery.copy == Copy::First);
     for delivery in deliveries.filter(|delivery| delivery.publish.dup) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
@@ -243,7 +243,7 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
         // A shard that did not know of the connection yet may have sent the message to the previous
         // connection.
         let sent = message.first().place;
-        let known = |accepted: Place| {
+        let known = |accepted: RecordIndex| {
             accepted < sent
                 && model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent))
         };
@@ -254,20 +254,20 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
             );
             let sent = message.sent.iter().map(|sending| sending.place);
             return Some(
-                Because::at(model, delivery.place, what).about(message.tag).after(sent).after(accepted),
+                Violation::at(model, delivery.place, what).about(message.tag).after(sent).after(accepted),
             );
         }
     }
     None
 }
 
-fn dup_at_most_once(model: &Model<'_>) -> Option<Because> {
+fn dup_at_most_once(model: &Model<'_>) -> Option<Violation> {
     let wrong = |delivery: &&Delivery<'_>| delivery.publish.dup && delivery.publish.qos == Qos::AtMostOnce;
     let delivery = model.deliveries.iter().flatten().find(wrong)?;
     let what = "a PUBLISH with QoS 0 had DUP set".to_owned();
-    Some(Because::at(model, delivery.place, what).about(delivery.tag))
+    Some(Violation::at(model, delivery.place, what).about(delivery.tag))
 }
 
-fn accepted(model: &Model<'_>, conn: ConnId) -> Option<Place> {
+fn accepted(model: &Model<'_>, conn: ConnId) -> Option<RecordIndex> {
     model.conns[&conn].accepted()
 }

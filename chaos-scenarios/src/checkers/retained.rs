@@ -1,7 +1,7 @@
 //! Retained messages (checkers 27 and 28).
 
-use super::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Copy, Delivery, Life, Model, Place, Published, Sub, Write};
+use super::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::time::Duration;
@@ -29,7 +29,7 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
     statement: "a new subscription is given the last retained message that was acknowledged, and none after a delete",
     clause: "MQTT-3.3.1-5, MQTT-3.3.1-6, MQTT-3.3.1-7",
     check: |model| {
-        unless_forgetful(model, || {
+        if_durable(model, || {
             model.lives.iter().find_map(|life| stale(model, life).or_else(|| absent(model, life)))
         })
     },
@@ -53,13 +53,13 @@ pub(super) const RETAIN_HANDLING: Checker = Checker {
         if let Some(because) = model.lives.iter().find_map(|life| flags_and_counts(model, life)) {
             return Verdict::Violated(because);
         }
-        unless_forgetful(model, || model.lives.iter().find_map(|life| gap(model, life)))
+        if_durable(model, || model.lives.iter().find_map(|life| gap(model, life)))
     },
 };
 
 /// The first retained message that was delivered although it had surely been replaced or deleted
 /// before any subscription asked for it.
-fn stale(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn stale(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let retained = model.deliveries_of(life.no).iter().filter(|delivery| delivery.retained);
     for delivery in retained {
@@ -74,7 +74,7 @@ fn stale(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
         };
         let Some(write) = writes.iter().find(|write| write.tag == Some(tag)) else { continue };
         let replaced =
-            |by: Place| writes.iter().find(|other| write.surely_before(other) && other.surely_done(by));
+            |by: RecordIndex| writes.iter().find(|other| write.surely_before(other) && other.surely_done(by));
         let newer = asking.iter().map(|sub| replaced(sub.requested)).collect::<Option<Vec<_>>>();
         if let Some(newer) = newer.as_ref().and_then(|newer| newer.first())
             && delivery.copy == Copy::First
@@ -83,7 +83,7 @@ fn stale(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             let what =
                 format!("{tag} on '{topic}' was given as the retained message after it had been {how}");
             return Some(
-                Because::at(model, delivery.place, what)
+                Violation::at(model, delivery.place, what)
                     .about(tag)
                     .after([asking[0].requested, newer.first()]),
             );
@@ -93,13 +93,17 @@ fn stale(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
 }
 
 /// The subscriptions that may have asked for retained messages of `topic` before `until`.
-fn asking<'s, 'a>(subs: &'s [Sub<'a>], topic: &TopicName, until: Place) -> impl Iterator<Item = &'s Sub<'a>> {
+fn asking<'s, 'a>(
+    subs: &'s [Sub<'a>],
+    topic: &TopicName,
+    until: RecordIndex,
+) -> impl Iterator<Item = &'s Sub<'a>> {
     let matching = subs.iter().filter(move |sub| sub.requested < until && sub.matches(topic));
     matching.filter(|sub| !sub.is_shared() && sub.options.retain_handling != 2)
 }
 
 /// The first retained message that a new subscription must have been given, and was not.
-fn absent(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn absent(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     for sub in model.subs_of(life.no) {
         let Some((answered, granted)) = sub.granted().filter(|_| must_be_given(model, life, sub)) else {
             continue;
@@ -126,7 +130,7 @@ fn absent(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
                     "{name} was retained on '{topic}' when '{}' subscribed to '{}', which was given nothing",
                     life.client_id, sub.options.filter
                 );
-                let because = Because::at(model, answered, what).about(tag);
+                let because = Violation::at(model, answered, what).about(tag);
                 return Some(because.after([sub.requested, write.first()]).after(write.acknowledged));
             }
         }
@@ -134,7 +138,7 @@ fn absent(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
     None
 }
 
-fn must_be_given(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>) -> bool {
+fn must_be_given(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>) -> bool {
     let before = model.subs_of(life.no).iter().filter(|other| other.requested < sub.requested);
     let fresh = !before.into_iter().any(|other| other.options.filter == sub.options.filter);
     let asks = sub.options.retain_handling == 0 || (sub.options.retain_handling == 1 && fresh);
@@ -143,12 +147,12 @@ fn must_be_given(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>) -> bool {
     asks && !sub.is_shared() && !sub.carried && sub.unsubscribing.is_none() && !limited
 }
 
-fn may_receive(model: &Model<'_>, life: &Life<'_>, topic: &str) -> bool {
+fn may_receive(model: &Model<'_>, life: &SessionLifetime<'_>, topic: &str) -> bool {
     life.conns.iter().all(|conn| model.allowed(&model.conns[conn], Action::Subscribe, topic) == Some(true))
 }
 
 /// Whether No Local keeps a session's own message from it. \[MQTT-3.8.3-3\]
-fn is_kept_back(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>, write: &Write) -> bool {
+fn is_kept_back(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>, write: &Write) -> bool {
     let own = |conn| model.conns[conn].client_id() == Some(life.client_id);
     sub.options.no_local && write.sent.iter().any(|(_, conn)| own(conn))
 }
@@ -158,8 +162,8 @@ fn is_kept_back(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>, write: &Write
 fn surely_held<'w>(
     model: &Model<'_>,
     writes: &'w [Write],
-    asked: Place,
-    answered: Place,
+    asked: RecordIndex,
+    answered: RecordIndex,
 ) -> Option<(&'w Write, Vec<&'w Write>)> {
     let lasts = |write: &Write| {
         write.expiry_s.is_none_or(|expiry_s| {
@@ -178,7 +182,13 @@ fn surely_held<'w>(
 
 /// Whether the life, after it asked, received any message that was written to the topic before
 /// `answered`. A recorded reason for not delivering one counts too.
-fn was_given(model: &Model<'_>, life: &Life<'_>, writes: &[Write], sub: &Sub<'_>, answered: Place) -> bool {
+fn was_given(
+    model: &Model<'_>,
+    life: &SessionLifetime<'_>,
+    writes: &[Write],
+    sub: &Sub<'_>,
+    answered: RecordIndex,
+) -> bool {
     let early = |tag: Tag| writes.iter().any(|write| write.tag == Some(tag) && write.first() < answered);
     let since = model.deliveries_of(life.no).iter().filter(|delivery| delivery.place > sub.requested);
     let given = since.filter_map(|delivery| delivery.tag).any(early);
@@ -190,7 +200,7 @@ fn was_given(model: &Model<'_>, life: &Life<'_>, writes: &[Write], sub: &Sub<'_>
 }
 
 /// Whether nothing was at fault around a SUBSCRIBE, and its connection stayed open.
-fn calm_around(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>, answered: Place) -> bool {
+fn calm_around(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>, answered: RecordIndex) -> bool {
     let conn = &model.conns[&sub.conn];
     let until = model.at(answered) + Duration::from_secs(2);
     let open_until = conn.kept_until;
@@ -201,7 +211,7 @@ fn calm_around(model: &Model<'_>, life: &Life<'_>, sub: &Sub<'_>, answered: Plac
         && model.ground.calm(model.at(sub.requested), until)
 }
 
-fn flags_and_counts(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let mut given: BTreeMap<Tag, usize> = BTreeMap::new();
     for delivery in
@@ -213,7 +223,9 @@ fn flags_and_counts(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
         let Some(message) = model.published.get(&tag) else { continue };
         if !message.retain {
             let what = format!("{tag} came with RETAIN, and was published without");
-            return Some(Because::at(model, delivery.place, what).about(tag).after([message.first().place]));
+            return Some(
+                Violation::at(model, delivery.place, what).about(tag).after([message.first().place]),
+            );
         }
         let count = given.entry(tag).or_insert(0);
         *count += 1;
@@ -223,7 +235,7 @@ fn flags_and_counts(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
                 "{tag} on '{topic}' was given as a retained message {count} times, {allowed} at most were asked for"
             );
             let asked = subs.iter().filter(|sub| sub.matches(&topic)).map(|sub| sub.requested);
-            return Some(Because::at(model, delivery.place, what).about(tag).after(asked));
+            return Some(Violation::at(model, delivery.place, what).about(tag).after(asked));
         }
     }
     both_ways(model, life)
@@ -236,7 +248,7 @@ fn retained_copies_allowed(
     subs: &[Sub<'_>],
     topic: &TopicName,
     message: &Published<'_>,
-    until: Place,
+    until: RecordIndex,
 ) -> usize {
     let known = |sub: &Sub<'_>| {
         subs.iter().any(|other| {
@@ -261,7 +273,7 @@ fn retained_copies_allowed(
 
 /// The first message that came both live and retained, although the life subscribed to it only
 /// once.
-fn both_ways(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn both_ways(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let mut live: BTreeMap<Tag, &Delivery<'_>> = BTreeMap::new();
     let mut retained: BTreeMap<Tag, &Delivery<'_>> = BTreeMap::new();
@@ -280,12 +292,12 @@ fn both_ways(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
             return None;
         }
         let what = format!("{tag} came both as the retained message and live, by one SUBSCRIBE");
-        Some(Because::at(model, retained.place, what).about(tag).after([live.place, only.requested]))
+        Some(Violation::at(model, retained.place, what).about(tag).after([live.place, only.requested]))
     })
 }
 
 /// The first retained message, sent around a SUBSCRIBE, that came neither as retained nor live.
-fn gap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     if !life.at_rest {
         return None;
     }
@@ -325,7 +337,7 @@ fn gap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
                         "{tag} was retained while '{}' subscribed, and came neither retained nor live",
                         life.client_id
                     );
-                    let because = Because::at(model, answered, what).about(tag);
+                    let because = Violation::at(model, answered, what).about(tag);
                     return Some(because.after([sub.requested, write.first(), done]));
                 }
             }

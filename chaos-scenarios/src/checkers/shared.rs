@@ -1,7 +1,7 @@
 //! Shared subscriptions (checker 34).
 
-use super::{Because, Checker, unless_forgetful};
-use crate::model::{Began, Delivery, Life, LifeNo, Model, Place, Published, Sub};
+use super::{Checker, Violation, if_durable};
+use crate::model::{Began, Delivery, LifetimeId, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicFilter;
 use broker_core::auth::Action;
 use sim::history::{Packet, Qos, Tag, What};
@@ -21,15 +21,15 @@ pub(super) const SHARED_ONCE: Checker = Checker {
     statement: "one member of a group gets each message; another only if the first left, or lost the right to read it, without having acknowledged it, and never with QoS 2",
     clause: "MQTT-4.8.2-4, MQTT-4.8.2-5, MQTT-4.8.2-6",
     check: |model| {
-        unless_forgetful(model, || {
+        if_durable(model, || {
             groups(model).into_iter().find_map(|(filter, members)| shared_once(model, filter, &members))
         })
     },
 };
 
 /// The groups, each with the lives that ever asked to be a member.
-fn groups<'m>(model: &'m Model<'_>) -> BTreeMap<&'m TopicFilter, BTreeSet<LifeNo>> {
-    let mut groups: BTreeMap<&TopicFilter, BTreeSet<LifeNo>> = BTreeMap::new();
+fn groups<'m>(model: &'m Model<'_>) -> BTreeMap<&'m TopicFilter, BTreeSet<LifetimeId>> {
+    let mut groups: BTreeMap<&TopicFilter, BTreeSet<LifetimeId>> = BTreeMap::new();
     for (life, subs, _) in model.sessions() {
         for sub in subs.iter().filter(|sub| sub.is_shared()) {
             groups.entry(&sub.filter).or_default().insert(life.no);
@@ -38,8 +38,8 @@ fn groups<'m>(model: &'m Model<'_>) -> BTreeMap<&'m TopicFilter, BTreeSet<LifeNo
     groups
 }
 
-fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<LifeNo>) -> Option<Because> {
-    let mut had: BTreeMap<Tag, Vec<(LifeNo, &Delivery<'_>)>> = BTreeMap::new();
+fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<LifetimeId>) -> Option<Violation> {
+    let mut had: BTreeMap<Tag, Vec<(LifetimeId, &Delivery<'_>)>> = BTreeMap::new();
     for life in members {
         for delivery in model.deliveries_of(*life).iter().filter(|delivery| delivery.begins()) {
             let Some(tag) = delivery.tag else { continue };
@@ -71,20 +71,22 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<LifeN
                     model.life(*first_life).client_id,
                     model.life(*second_life).client_id
                 );
-                Because::at(model, second.place, what).about(tag).after([first.place, message.first().place])
+                Violation::at(model, second.place, what)
+                    .about(tag)
+                    .after([first.place, message.first().place])
             })
         })
     })
 }
 
 /// Whether a life can have received a message only through this group.
-fn only_by_group(model: &Model<'_>, life: LifeNo, filter: &TopicFilter, message: &Published<'_>) -> bool {
+fn only_by_group(model: &Model<'_>, life: LifetimeId, filter: &TopicFilter, message: &Published<'_>) -> bool {
     let mut matching = model.subs_of(life).iter().filter(|sub| sub.matches(&message.topic)).peekable();
     matching.peek().is_some() && matching.all(|sub: &Sub<'_>| sub.filter == *filter)
 }
 
 /// Whether the second life may be the same session as the first.
-fn is_perhaps_the_same(one: &Life<'_>, other: &Life<'_>) -> bool {
+fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -> bool {
     one.client_id == other.client_id && other.began == Began::Perhaps
 }
 
@@ -93,7 +95,7 @@ fn is_perhaps_the_same(one: &Life<'_>, other: &Life<'_>) -> bool {
 /// to the topic, before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
 fn may_give_back(
     model: &Model<'_>,
-    life: &Life<'_>,
+    life: &SessionLifetime<'_>,
     filter: &TopicFilter,
     given: &Delivery<'_>,
     anew: &Delivery<'_>,
@@ -125,7 +127,7 @@ fn may_give_back(
 /// Whether the broker surely processed what the client sent at `place`, and kept it. The broker
 /// must have answered something that was sent later. No crash may have followed, since the broker
 /// writes this progress to disk lazily.
-fn stays_processed(model: &Model<'_>, delivery: &Delivery<'_>, place: Place) -> bool {
+fn stays_processed(model: &Model<'_>, delivery: &Delivery<'_>, place: RecordIndex) -> bool {
     let answered = model.conns[&delivery.conn].alive_at > model.at(place);
     let crashed = model.ground.crashes().any(|down| down.place > delivery.place);
     answered && !crashed && !model.ground.disturbed(model.at(delivery.place), model.ground.last_at)

@@ -1,7 +1,7 @@
 //! Nobody waits for long while nothing is at fault (checker 46).
 
-use super::{Because, Checker, Verdict};
-use crate::model::{Conn, Model, Place};
+use super::{Checker, Verdict, Violation};
+use crate::model::{Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
 use std::collections::BTreeMap;
@@ -64,10 +64,10 @@ impl Request {
 }
 
 /// A request on an accepted connection that was answered late, or never.
-fn unanswered(model: &Model<'_>) -> Option<Because> {
+fn unanswered(model: &Model<'_>) -> Option<Violation> {
     for conn in model.conns.values() {
         let Some(accepted) = conn.accepted().filter(|_| !is_garbled(model, conn)) else { continue };
-        let mut waiting: BTreeMap<Request, Place> = BTreeMap::new();
+        let mut waiting: BTreeMap<Request, RecordIndex> = BTreeMap::new();
         let mut late = None;
         // Requests take effect in order. A client that sends seventy at once waits for seventy
         // answers.
@@ -81,7 +81,8 @@ fn unanswered(model: &Model<'_>) -> Option<Because> {
                 }
                 What::Received { packet, .. } => {
                     let answered = Request::answered_by(packet).and_then(|request| waiting.remove(&request));
-                    let is_late = |asked: &Place| waited(model, conn, (*asked, answered_at), model.at(place));
+                    let is_late =
+                        |asked: &RecordIndex| waited(model, conn, (*asked, answered_at), model.at(place));
                     late = late.or(answered.filter(is_late));
                     if answered.is_some() {
                         answered_at = model.at(place);
@@ -95,7 +96,7 @@ fn unanswered(model: &Model<'_>) -> Option<Because> {
             .or_else(|| waiting.into_values().find(|asked| waited(model, conn, (*asked, answered_at), end)));
         if let Some(asked) = late {
             let what = "a request was not answered within 3 s, although nothing was at fault".to_owned();
-            return Some(Because::at(model, asked, what).after([accepted]));
+            return Some(Violation::at(model, asked, what).after([accepted]));
         }
     }
     None
@@ -113,7 +114,7 @@ fn is_garbled(model: &Model<'_>, conn: &Conn<'_>) -> bool {
 fn waited(
     model: &Model<'_>,
     conn: &Conn<'_>,
-    (asked, answered_at): (Place, Instant),
+    (asked, answered_at): (RecordIndex, Instant),
     until: Instant,
 ) -> bool {
     let from = model.at(asked).max(answered_at);
@@ -130,7 +131,7 @@ fn all_is_well(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instant
 }
 
 /// A client that tried to connect again and again, and was not let in.
-fn shut_out(model: &Model<'_>) -> Option<Because> {
+fn shut_out(model: &Model<'_>) -> Option<Violation> {
     let mut attempts: BTreeMap<_, Vec<&Conn<'_>>> = BTreeMap::new();
     for conn in model.conns.values().filter(|conn| conn.connect.is_some()) {
         attempts.entry(conn.client).or_default().push(conn);
@@ -168,7 +169,7 @@ fn shut_out(model: &Model<'_>) -> Option<Because> {
                     "{client} tried to connect for {waited_s:.1} s and was not let in, although nothing was at fault"
                 );
                 let tries = meanwhile.iter().map(|conn| conn.opened);
-                return Some(Because::at(model, first.opened, what).after(tries));
+                return Some(Violation::at(model, first.opened, what).after(tries));
             }
         }
     }

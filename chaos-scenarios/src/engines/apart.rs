@@ -4,7 +4,7 @@
 use super::Engine;
 use super::conformance::promised;
 use crate::campaign::Task;
-use crate::stories::Story;
+use crate::families::ScenarioFamily;
 use crate::trial::{self, Trial};
 use sim::Outcome;
 use sim::scenario::Scenario;
@@ -30,7 +30,7 @@ pub struct Account {
 
 impl Account {
     /// The account of a run of `story`.
-    pub fn of(story: &Story, scenario: &Scenario, outcome: Outcome) -> Self {
+    pub fn of(story: &ScenarioFamily, scenario: &Scenario, outcome: Outcome) -> Self {
         Account {
             trial: trial::judge(story, scenario, &outcome),
             promised: promised(&outcome.history),
@@ -59,7 +59,13 @@ impl Account {
 ///
 /// # Errors
 /// If the process cannot be started, or if it breaks off, which is a bug in the engine.
-pub fn run(program: &Path, engine: Engine, story: &Story, seed: u64, lines: bool) -> Result<Account, String> {
+pub fn run(
+    program: &Path,
+    engine: Engine,
+    story: &ScenarioFamily,
+    seed: u64,
+    lines: bool,
+) -> Result<Account, String> {
     let lines: &[&OsStr] = if lines { &["--lines".as_ref()] } else { &[] };
     run_with(program, engine, story, seed, lines)
 }
@@ -71,7 +77,7 @@ pub fn run(program: &Path, engine: Engine, story: &Story, seed: u64, lines: bool
 pub fn run_with(
     program: &Path,
     engine: Engine,
-    story: &Story,
+    story: &ScenarioFamily,
     seed: u64,
     more: &[&OsStr],
 ) -> Result<Account, String> {

@@ -2,7 +2,7 @@
 //! must reach the same result in everything that the protocol promises. An engine that gives wrong
 //! results is worse than none.
 
-use crate::stories::Story;
+use crate::families::ScenarioFamily;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, History, Packet, Qos, Subscription, Tag, Version, What};
@@ -18,30 +18,35 @@ const READY_MS: u64 = 4_000;
 const FAULT_MS: (u64, u64) = (7_000, 5_000);
 
 /// The scripts. They are judged like stories, but no campaign runs them.
-pub const SCRIPTS: [Story; 4] = [
-    Story::new(
+pub const SCRIPTS: [ScenarioFamily; 4] = [
+    ScenarioFamily::new(
         "script/node-dies",
         "the node of a subscriber dies, and its session goes on",
         "ours",
         node_dies,
     )
     .of_one_version(),
-    Story::new(
+    ScenarioFamily::new(
         "script/leader-cut-off",
         "the leader of a shard is cut off for a while",
         "ours",
         leader_cut_off,
     )
     .of_one_version(),
-    Story::new(
+    ScenarioFamily::new(
         "script/wills-and-retained",
         "who subscribes late, and who is gone",
         "ours",
         wills_and_retained,
     )
     .of_one_version(),
-    Story::new("script/session-moves", "a session is taken over from node to node", "ours", session_moves)
-        .of_one_version(),
+    ScenarioFamily::new(
+        "script/session-moves",
+        "a session is taken over from node to node",
+        "ours",
+        session_moves,
+    )
+    .of_one_version(),
 ];
 
 /// The node of a subscriber dies while messages are published. The session continues on another

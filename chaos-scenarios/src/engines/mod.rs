@@ -28,7 +28,7 @@ pub mod torture;
 #[cfg(not(madsim))]
 mod turmoil;
 
-use crate::stories::Story;
+use crate::families::ScenarioFamily;
 use crate::trial::Trial;
 use sim::scenario::Scenario;
 use sim::{Outcome, Production, RunOptions};
@@ -83,7 +83,7 @@ impl Engine {
     }
 
     /// Whether this engine can play `story` with `seed`.
-    pub fn plays(self, story: &Story, seed: u64) -> bool {
+    pub fn plays(self, story: &ScenarioFamily, seed: u64) -> bool {
         self.adapted(story.scenario(seed)).is_some()
     }
 

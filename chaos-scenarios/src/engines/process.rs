@@ -22,7 +22,7 @@ use super::encrypted::{Certificates, EncryptedNet, is_encrypted};
 use super::loopback::{self, free_net};
 use super::stage::{SharedStage, Stage};
 use crate::campaign::Task;
-use crate::stories;
+use crate::families;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -110,9 +110,9 @@ pub fn left_out() -> Vec<&'static str> {
 pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
     let story = |seed: u64| match seed % 4 {
         0 => {
-            stories::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
+            families::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
         }
-        _ => stories::cluster::turn(seed),
+        _ => families::cluster::turn(seed),
     };
     let seeds = from..from.saturating_add(seeds);
     seeds.map(|seed| Task { story: story(seed), seed, regression: false }).collect()

@@ -11,9 +11,9 @@ use super::loopback::{self, free_net};
 use super::process;
 use super::stage::{SharedStage, Stage};
 use crate::checkers::CONVERGES;
+use crate::families::{self, ScenarioFamily};
 use crate::report::Report;
 use crate::shrink::with_nodes;
-use crate::stories::{self, Story};
 use crate::trial::{self, Trial};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -61,17 +61,17 @@ const STORIES: [&str; 7] = [
 const OURS_ONLY: [u8; 5] = [2, 33, 36, 39, 41];
 
 /// The story that `seed` selects.
-pub fn turn(recipe: &Recipe, seed: u64) -> &'static Story {
+pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
     let names: Vec<&str> = recipe.stories().collect();
     let name = names[usize::try_from(seed % names.len() as u64).expect("below a length")];
     let found =
-        if recipe.nodes > 1 { stories::find(&format!("cluster/{name}")) } else { stories::find(name) };
+        if recipe.nodes > 1 { families::find(&format!("cluster/{name}")) } else { families::find(name) };
     found.expect("it is told")
 }
 
 /// The scenario of a seed, adapted to a foreign broker. Returns `None` if the broker cannot play
 /// it.
-fn scenario(recipe: &Recipe, story: &Story, seed: u64, faults: bool) -> Option<Scenario> {
+fn scenario(recipe: &Recipe, story: &ScenarioFamily, seed: u64, faults: bool) -> Option<Scenario> {
     let scenario = story.scenario(seed);
     let nodes = usize::from(recipe.nodes);
     // A scenario for more nodes is reduced to the nodes that there are.
@@ -123,7 +123,7 @@ impl Attempt {
 ///
 /// # Errors
 /// If the broker cannot play the scenario or does not start. The error is a readable message.
-pub fn torture(recipe: &Recipe, story: &Story, seed: u64, faults: bool) -> Result<Attempt, String> {
+pub fn torture(recipe: &Recipe, story: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
     let scenario = scenario(recipe, story, seed, faults).ok_or("this story cannot be told to this broker")?;
     let outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
     let mut trial = trial::judge(story, &scenario, &outcome);

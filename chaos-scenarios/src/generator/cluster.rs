@@ -5,7 +5,6 @@ pub(crate) mod faults;
 pub(crate) mod members;
 pub(crate) mod upgrades;
 
-use crate::stories::Story;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
@@ -15,14 +14,6 @@ use sim::scenario::{
     Architecture, ClientSpec, Fault, NodeSpec, PeerRoads, Phases, Roams, Scenario, Span, When,
 };
 
-/// The swarm on several nodes, as a story.
-pub(crate) const CLUSTER_SWARM: Story = Story::new(
-    "cluster-swarm",
-    "anything may happen to anybody, and to what nodes say to each other",
-    "ours",
-    swarm,
-);
-
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
 const START_MS: u64 = 3_000;
 /// In the swarm everything lasts this many times as long as on one node, since a failover takes
@@ -30,7 +21,7 @@ const START_MS: u64 = 3_000;
 const STRETCH: u64 = 2;
 
 /// The scenario of `seed`.
-fn swarm(seed: u64) -> Scenario {
+pub(crate) fn swarm(seed: u64) -> Scenario {
     let mut rng = Rng::from_seed(seed).fork("cluster swarm");
     let mut scenario = super::scenario(seed);
     stretch(&mut scenario);

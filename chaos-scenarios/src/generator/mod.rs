@@ -8,7 +8,6 @@ pub(crate) mod cluster;
 mod faults;
 mod rights;
 
-use crate::stories::Story;
 use broker_core::internal::base::rng::mix;
 use broker_core::limits::Limits;
 use clients::{Habits, client, habits};
@@ -18,9 +17,6 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use sim::history::FaultId;
 use sim::scenario::{Fault, NodeSpec, Phases, Scenario, Span};
-
-/// The swarm as a story.
-pub(crate) const SWARM: Story = Story::new("swarm", "anything may happen to anybody", "ours", scenario);
 
 /// The length of the safety phase, in milliseconds.
 const SAFETY_MS: u64 = 5_000;
@@ -43,7 +39,7 @@ fn liveness_ms(latency_us: Span) -> u64 {
 ///
 /// # Panics
 /// If the strategy rejects, which it never does.
-fn scenario(seed: u64) -> Scenario {
+pub(crate) fn scenario(seed: u64) -> Scenario {
     let mut bytes = [0; 32];
     for (place, chunk) in bytes.chunks_mut(8).enumerate() {
         chunk.copy_from_slice(&mix(seed.wrapping_add(mix(place as u64 + 1))).to_le_bytes());

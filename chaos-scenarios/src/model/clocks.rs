@@ -1,6 +1,6 @@
 //! How far the wrong clocks of a run may have shifted what expires.
 
-use super::ground::Ground;
+use super::fault_timeline::FaultTimeline;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -17,7 +17,7 @@ const STEP_MS: u64 = 100;
 
 /// How much the nodes' clocks may be wrong over the whole run. Only errors that affect expiry
 /// count.
-pub(super) fn slack(ground: &Ground<'_>, history: &History, scenario: &Scenario) -> Duration {
+pub(super) fn slack(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Duration {
     let slack_ms = ground.windows.iter().map(|window| {
         let lasted_ms = window.until.as_millis().saturating_sub(window.from.as_millis());
         match window.kind {
@@ -33,7 +33,7 @@ pub(super) fn slack(ground: &Ground<'_>, history: &History, scenario: &Scenario)
 }
 
 /// The total length of all pauses. A paused node acts late, although its clock keeps running.
-pub(super) fn paused(ground: &Ground<'_>) -> Duration {
+pub(super) fn paused(ground: &FaultTimeline<'_>) -> Duration {
     let pauses = ground.windows.iter().filter(|window| matches!(window.kind, FaultKind::Pause { .. }));
     Duration::from_millis(
         pauses.map(|pause| pause.until.as_millis().saturating_sub(pause.from.as_millis())).sum(),
@@ -44,7 +44,7 @@ pub(super) fn paused(ground: &Ground<'_>) -> Duration {
 /// shard was down, its next leader goes by that leader's own clock. A leader that has been a member
 /// of the shard for a while knows how far its clock is from the shard's time. If all nodes know
 /// that, at most `STEP_MS` remains.
-fn apart_ms(ground: &Ground<'_>, history: &History, scenario: &Scenario) -> u64 {
+fn apart_ms(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> u64 {
     let nodes = &scenario.topology.nodes;
     let walls = nodes.iter().map(|node| node.wall_ms);
     let apart_ms = walls.clone().max().unwrap_or(0) - walls.min().unwrap_or(0);
@@ -58,7 +58,7 @@ fn apart_ms(ground: &Ground<'_>, history: &History, scenario: &Scenario) -> u64 
 
 /// Whether the node was up and able to write for long enough after `at` to notice that its wall
 /// clock was set.
-fn is_noticed(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant) -> bool {
+fn is_noticed(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> bool {
     let Some(able_at) = able_at(ground, history, node, at) else { return false };
     let until = able_at + NOTICED_AFTER;
     let hindered = ground.windows.iter().any(|window| {
@@ -76,7 +76,7 @@ fn is_noticed(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant)
 
 /// The first time at which a node that is up at `at` can record its clock. Its program must be able
 /// to do that, and its cluster must have reached the level for it.
-fn able_at(ground: &Ground<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
+fn able_at(ground: &FaultTimeline<'_>, history: &History, node: NodeId, at: Instant) -> Option<Instant> {
     if !ground.is_cluster() {
         return (ground.program(node, at) >= FeatureLevel::OWNED_SESSIONS).then_some(at);
     }

@@ -1,6 +1,6 @@
 //! What each life received: first copies, resends, and further copies.
 
-use super::{LifeNo, Model, Place};
+use super::{LifetimeId, Model, RecordIndex};
 use broker_core::ids::ConnId;
 use sim::history::{ClientNo, Packet, Publish, Qos, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug)]
 pub struct Delivery<'a> {
     /// Where the client processed it.
-    pub place: Place,
+    pub place: RecordIndex,
     /// The connection that it came on.
     pub conn: ConnId,
     /// The client of the scenario that received it.
@@ -34,13 +34,13 @@ pub enum Copy {
     /// QoS 1 or 2, and the exchange was not seen to end.
     Resend {
         /// Where the exchange began.
-        of: Place,
+        of: RecordIndex,
     },
     /// A further copy of a message that this life already had. It is neither the first copy nor a
     /// resend.
     Further {
         /// Where the first was.
-        of: Place,
+        of: RecordIndex,
     },
 }
 
@@ -53,7 +53,7 @@ impl Delivery<'_> {
 
 impl<'a> Model<'a> {
     /// What a life received.
-    pub fn deliveries_of(&self, life: LifeNo) -> &[Delivery<'a>] {
+    pub fn deliveries_of(&self, life: LifetimeId) -> &[Delivery<'a>] {
         &self.deliveries[life.0]
     }
 }
@@ -65,18 +65,18 @@ pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Delivery<'a>>> {
 /// An exchange that the broker began with a client.
 struct Exchange {
     tag: Option<Tag>,
-    place: Place,
+    place: RecordIndex,
     /// The connection on which the client sent its last acknowledgement, if it has sent one. On
     /// another connection a resend is still right.
     over_on: Option<ConnId>,
 }
 
 fn read_life<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
-    let mut places: Vec<Place> =
+    let mut places: Vec<RecordIndex> =
         conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
     places.sort_unstable();
     let mut deliveries = Vec::new();
-    let mut firsts: BTreeMap<(Tag, bool), Place> = BTreeMap::new();
+    let mut firsts: BTreeMap<(Tag, bool), RecordIndex> = BTreeMap::new();
     let mut exchanges: BTreeMap<u16, Exchange> = BTreeMap::new();
     let mut seen_on: BTreeSet<(ConnId, u16, Option<Tag>)> = BTreeSet::new();
     for place in places {

@@ -6,23 +6,26 @@
 //! never becomes clear later. Each derived fact therefore says which of the two readings it is for.
 
 mod clocks;
-mod conns;
+mod connections;
 mod deliveries;
-mod ground;
-mod lives;
+mod fault_timeline;
 mod owed;
 mod publishes;
+mod session_lifetimes;
 mod subscriptions;
 mod writes;
 
-pub use conns::{Conn, TAKEN_OVER};
+pub use connections::{Conn, TAKEN_OVER};
 pub use deliveries::{Copy, Delivery};
-pub use ground::{Down, Ground, LATE_DETACH, SETTLING, Window};
-pub use lives::{Began, Expectation, Gone, Life, seconds_between};
+pub use fault_timeline::{Down, FaultTimeline, LATE_DETACH, SETTLING, Window};
 pub use owed::{Missing, Owed};
 pub use publishes::{Published, Sending};
+pub use session_lifetimes::{Began, Expectation, Gone, SessionLifetime, seconds_between};
 pub use subscriptions::{Grant, Sub};
 pub use writes::Write;
+
+#[doc(hidden)]
+pub use crate::compat::model::*;
 
 use broker_core::TopicName;
 use broker_core::auth::Action;
@@ -35,16 +38,16 @@ use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 
 /// A place in `History::records`: earlier places happened before later ones.
-pub type Place = usize;
+pub type RecordIndex = usize;
 
 /// A place in [`Model::lives`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LifeNo(pub usize);
+pub struct LifetimeId(pub usize);
 
 /// The recorded reasons for not delivering a message, by client identifier and message. The client
 /// identifier `None` stands for all clients: the message reached no session, or it did not reach
 /// another node.
-pub type Drops<'a> = BTreeMap<(Option<&'a str>, Tag), Vec<(Place, DropReason)>>;
+pub type Drops<'a> = BTreeMap<(Option<&'a str>, Tag), Vec<(RecordIndex, DropReason)>>;
 
 /// A history, with all that is derived from it.
 #[derive(Debug)]
@@ -54,15 +57,15 @@ pub struct Model<'a> {
     /// What happened.
     pub history: &'a History,
     /// Faults, crashes, and how far clocks can be trusted.
-    pub ground: Ground<'a>,
+    pub ground: FaultTimeline<'a>,
     /// All connections.
     pub conns: BTreeMap<ConnId, Conn<'a>>,
     /// Connections by MQTT client identifier, in the order of their CONNECT.
     pub by_client_id: BTreeMap<&'a str, Vec<ConnId>>,
     /// Lives of sessions, those of one identifier together and in order.
-    pub lives: Vec<Life<'a>>,
+    pub lives: Vec<SessionLifetime<'a>>,
     /// The life each accepted connection belongs to.
-    pub life_of: BTreeMap<ConnId, LifeNo>,
+    pub life_of: BTreeMap<ConnId, LifetimeId>,
     /// Subscriptions of each life, in the order of their requests.
     pub subs: Vec<Vec<Sub<'a>>>,
     /// Messages by name, wills included.
@@ -83,11 +86,11 @@ pub struct Model<'a> {
 impl<'a> Model<'a> {
     /// Reads `history`, which is a run of `scenario`.
     pub fn new(scenario: &'a Scenario, history: &'a History) -> Self {
-        let ground = Ground::new(scenario, history);
-        let mut conns = conns::read(history, ground.is_cluster());
-        let by_client_id = lives::by_client_id(&conns);
-        conns::note_goodbyes(&ground, &mut conns, &by_client_id);
-        let lives = lives::read(history, &ground, &conns, &by_client_id);
+        let ground = FaultTimeline::new(scenario, history);
+        let mut conns = connections::read(history, ground.is_cluster());
+        let by_client_id = session_lifetimes::by_client_id(&conns);
+        connections::note_goodbyes(&ground, &mut conns, &by_client_id);
+        let lives = session_lifetimes::read(history, &ground, &conns, &by_client_id);
         let life_of = lives.iter().flat_map(|life| life.conns.iter().map(|conn| (*conn, life.no))).collect();
         let mut model = Model {
             scenario,
@@ -127,27 +130,27 @@ impl<'a> Model<'a> {
     }
 
     /// The record at `place`.
-    pub fn record(&self, place: Place) -> &'a Record {
+    pub fn record(&self, place: RecordIndex) -> &'a Record {
         &self.history.records[place]
     }
 
     /// When the record at `place` was made.
-    pub fn at(&self, place: Place) -> Instant {
+    pub fn at(&self, place: RecordIndex) -> Instant {
         self.history.records[place].at
     }
 
     /// The lives with their subscriptions and deliveries.
-    pub fn sessions(&self) -> impl Iterator<Item = (&Life<'a>, &[Sub<'a>], &[Delivery<'a>])> {
+    pub fn sessions(&self) -> impl Iterator<Item = (&SessionLifetime<'a>, &[Sub<'a>], &[Delivery<'a>])> {
         self.lives.iter().map(|life| (life, &self.subs[life.no.0][..], &self.deliveries[life.no.0][..]))
     }
 
     /// One life.
-    pub fn life(&self, no: LifeNo) -> &Life<'a> {
+    pub fn life(&self, no: LifetimeId) -> &SessionLifetime<'a> {
         &self.lives[no.0]
     }
 
     /// The connection of a life that was accepted last before `place`.
-    pub fn conn_before(&self, life: &Life<'_>, place: Place) -> Option<&Conn<'a>> {
+    pub fn conn_before(&self, life: &SessionLifetime<'_>, place: RecordIndex) -> Option<&Conn<'a>> {
         let conns = life.conns.iter().rev().map(|conn| &self.conns[conn]);
         conns.into_iter().find(|conn| conn.accepted().is_some_and(|accepted| accepted < place))
     }
@@ -156,7 +159,7 @@ impl<'a> Model<'a> {
     pub fn expectation(&self, conn: &Conn<'_>) -> Expectation {
         let list = conn.client_id().and_then(|client_id| self.by_client_id.get(client_id));
         list.map_or(Expectation::Either, |list| {
-            lives::expectation(self.history, &self.ground, &self.conns, list, conn)
+            session_lifetimes::expectation(self.history, &self.ground, &self.conns, list, conn)
         })
     }
 
@@ -215,13 +218,13 @@ impl<'a> Model<'a> {
     }
 
     /// The recorded reasons why `tag` did not reach `client_id`.
-    pub fn reasons(&self, client_id: &'a str, tag: Tag) -> impl Iterator<Item = (Place, DropReason)> {
+    pub fn reasons(&self, client_id: &'a str, tag: Tag) -> impl Iterator<Item = (RecordIndex, DropReason)> {
         let own = self.drops.get(&(Some(client_id), tag)).into_iter().flatten();
         own.chain(self.drops.get(&(None, tag)).into_iter().flatten()).copied()
     }
 
     /// The client of the scenario that used `life` last.
-    pub fn client_of(&self, life: &Life<'_>) -> ClientNo {
+    pub fn client_of(&self, life: &SessionLifetime<'_>) -> ClientNo {
         self.conns[life.conns.last().expect("a life has a connection")].client
     }
 }

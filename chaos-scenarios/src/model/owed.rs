@@ -3,7 +3,7 @@
 
 use super::publishes::Published;
 use super::subscriptions::Sub;
-use super::{Life, LifeNo, Model, Place};
+use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::DropReason;
@@ -20,15 +20,15 @@ pub struct Owed {
     /// The message.
     pub tag: Tag,
     /// The life that it is owed to.
-    pub life: LifeNo,
+    pub life: LifetimeId,
     /// The subscription that it is owed for: a place in `Model::subs_of(life)`.
     pub sub: usize,
     /// The share group, if the subscription is shared. The message may go to any member.
     pub group: Option<String>,
     /// Where the message was sent first.
-    pub sent: Place,
+    pub sent: RecordIndex,
     /// Where it was acknowledged.
-    pub acknowledged: Place,
+    pub acknowledged: RecordIndex,
     /// Whether the message may lawfully be missing: it may expire, or the client may lack the right
     /// to it or be unable to take it.
     pub excusable: bool,
@@ -42,13 +42,13 @@ pub enum Missing {
     /// It arrived.
     No,
     /// It did not arrive, and the broker recorded why.
-    Excused(Place, DropReason),
+    Excused(RecordIndex, DropReason),
     /// It did not arrive, and the broker recorded no reason.
     Silently,
 }
 
 pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
-    let mut received: BTreeMap<Tag, BTreeSet<LifeNo>> = BTreeMap::new();
+    let mut received: BTreeMap<Tag, BTreeSet<LifetimeId>> = BTreeMap::new();
     for (life, _, deliveries) in model.sessions() {
         for tag in deliveries.iter().filter_map(|delivery| delivery.tag) {
             received.entry(tag).or_default().insert(life.no);
@@ -68,7 +68,7 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
 
 /// A subscription to a topic, with what is the same for all messages of that topic.
 struct Subscriber<'m, 'a> {
-    life: &'m Life<'a>,
+    life: &'m SessionLifetime<'a>,
     /// The place of `sub` among the subscriptions of `life`.
     place: usize,
     sub: &'m Sub<'a>,
@@ -128,7 +128,7 @@ fn is_binding(model: &Model<'_>, message: &Published<'_>) -> bool {
 fn debt(
     model: &Model<'_>,
     message: &Published<'_>,
-    receivers: &BTreeSet<LifeNo>,
+    receivers: &BTreeSet<LifetimeId>,
     &Subscriber { life, place, sub, no_local, is_restricted, may_always_read }: &Subscriber<'_, '_>,
 ) -> Option<Owed> {
     let no = life.no;
@@ -146,7 +146,7 @@ fn debt(
         return None;
     }
     // A message that this member may not read waits for another member, which may never come back.
-    let is_absent_member = |other: &Life<'_>| {
+    let is_absent_member = |other: &SessionLifetime<'_>| {
         !other.at_rest && model.subs_of(other.no).iter().any(|theirs| theirs.filter == sub.filter)
     };
     if sub.is_shared() && !may_always_read && model.lives.iter().any(is_absent_member) {
@@ -182,7 +182,7 @@ fn any_reason(
     message: &Published<'_>,
     sub: &Sub<'_>,
     may_always_read: bool,
-) -> Option<(Place, DropReason)> {
+) -> Option<(RecordIndex, DropReason)> {
     let with_qos2 = |other: &Sub<'_>| other.filter == sub.filter && other.options.qos == Qos::ExactlyOnce;
     let stays = message.qos == Qos::ExactlyOnce && model.subs.iter().flatten().any(with_qos2);
     let has_old_programs =

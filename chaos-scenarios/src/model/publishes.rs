@@ -1,7 +1,7 @@
 //! Messages by name: where each was sent, resent, acknowledged or refused. Wills are included, as
 //! messages that the broker publishes.
 
-use super::{Model, Place};
+use super::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::ids::ConnId;
 use sim::history::{Ack, ClientNo, Packet, Publish, Qos, Tag, What};
@@ -27,11 +27,11 @@ pub struct Published<'a> {
     /// Where it was sent, in order (for a will: the CONNECT). At least one.
     pub sent: Vec<Sending>,
     /// Where PUBACK or PUBREC with a reason below 0x80 was processed first.
-    pub acknowledged: Option<Place>,
+    pub acknowledged: Option<RecordIndex>,
     /// Where PUBACK or PUBREC with a reason of 0x80 or more was processed, and the reason.
-    pub refused: Option<(Place, u8)>,
+    pub refused: Option<(RecordIndex, u8)>,
     /// Where PUBACK or PUBCOMP ended the exchange.
-    pub completed: Option<Place>,
+    pub completed: Option<RecordIndex>,
     /// The message that used its packet identifier before, if that exchange was completed.
     pub reuses_id_of: Option<Tag>,
 }
@@ -40,7 +40,7 @@ pub struct Published<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Sending {
     /// Where it was sent.
-    pub place: Place,
+    pub place: RecordIndex,
     /// The connection that it was sent on.
     pub conn: ConnId,
     /// Its packet identifier; 0 with QoS 0.
@@ -95,7 +95,7 @@ struct Reader<'m, 'a> {
 }
 
 impl<'a> Reader<'_, 'a> {
-    fn sent(&mut self, place: Place, client: ClientNo, conn: ConnId, packet: &'a Packet) {
+    fn sent(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, packet: &'a Packet) {
         match packet {
             Packet::Publish(publish) => self.publish(place, client, conn, publish),
             Packet::Connect(connect) => {
@@ -116,7 +116,7 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    fn publish(&mut self, place: Place, client: ClientNo, conn: ConnId, publish: &'a Publish) {
+    fn publish(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, publish: &'a Publish) {
         let Some(tag) = publish.tag() else {
             // A message without a name takes the identifier too. From here on the answers are for
             // it, and not for an earlier message.
@@ -160,7 +160,7 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    fn received(&mut self, place: Place, client: ClientNo, packet: &Packet) {
+    fn received(&mut self, place: RecordIndex, client: ClientNo, packet: &Packet) {
         match packet {
             Packet::PubAck(ack) => self.answered(place, client, *ack, true),
             Packet::PubRec(ack) => self.answered(place, client, *ack, ack.is_error()),
@@ -175,7 +175,7 @@ impl<'a> Reader<'_, 'a> {
         }
     }
 
-    fn answered(&mut self, place: Place, client: ClientNo, ack: Ack, ends: bool) {
+    fn answered(&mut self, place: RecordIndex, client: ClientNo, ack: Ack, ends: bool) {
         let Some(tag) = self.open.get(&(client, ack.id)).copied() else { return };
         let message = self.messages.get_mut(&tag).expect("open messages are known");
         if ack.is_error() {

@@ -1,7 +1,7 @@
 //! The subscriptions of each life, with the places where each was requested, answered and given up.
 
-use super::lives::Began;
-use super::{LifeNo, Model, Place};
+use super::session_lifetimes::Began;
+use super::{LifetimeId, Model, RecordIndex};
 use broker_core::ids::ConnId;
 use broker_core::{TopicFilter, TopicName};
 use sim::history::{Granted, Packet, Qos, Subscription, Unsubscribe, What};
@@ -19,14 +19,14 @@ pub struct Sub<'a> {
     /// The connection that it was requested on.
     pub conn: ConnId,
     /// Where it was requested.
-    pub requested: Place,
+    pub requested: RecordIndex,
     /// Where SUBACK was processed, and what it said. `None` if no SUBACK was processed: the
     /// subscription may or may not exist.
-    pub answered: Option<(Place, Grant)>,
+    pub answered: Option<(RecordIndex, Grant)>,
     /// Where the first UNSUBSCRIBE after the request was sent.
-    pub unsubscribing: Option<Place>,
+    pub unsubscribing: Option<RecordIndex>,
     /// Where an UNSUBACK that ends it was processed.
-    pub unsubscribed: Option<Place>,
+    pub unsubscribed: Option<RecordIndex>,
     /// Whether it comes from an earlier life that may be the same session. The subscription may
     /// exist, but nothing is demanded of it.
     pub carried: bool,
@@ -70,7 +70,7 @@ impl Sub<'_> {
     }
 
     /// The quality of service that was granted, and where the client learned of it.
-    pub fn granted(&self) -> Option<(Place, Qos)> {
+    pub fn granted(&self) -> Option<(RecordIndex, Qos)> {
         match self.answered {
             Some((place, Grant::Granted(qos))) => Some((place, qos)),
             _ => None,
@@ -78,7 +78,7 @@ impl Sub<'_> {
     }
 
     /// Whether it may have been in force at any time from `from` to `until`.
-    pub fn perhaps(&self, from: Place, until: Place) -> bool {
+    pub fn perhaps(&self, from: RecordIndex, until: RecordIndex) -> bool {
         let refused = matches!(self.answered, Some((_, Grant::Refused(_))));
         self.requested < until && !refused && self.unsubscribed.is_none_or(|ended| from < ended)
     }
@@ -86,14 +86,20 @@ impl Sub<'_> {
 
 impl<'a> Model<'a> {
     /// The subscriptions of a life.
-    pub fn subs_of(&self, life: LifeNo) -> &[Sub<'a>] {
+    pub fn subs_of(&self, life: LifetimeId) -> &[Sub<'a>] {
         &self.subs[life.0]
     }
 
     /// The lowest quality of service that `life` surely had through the filter of `sub` from `from`
     /// to `until`. The message was first sent at `from` and accepted at `until`. `None` if the
     /// subscription was not surely in force, or if the client has unsubscribed since.
-    pub fn surely(&self, life: LifeNo, sub: &Sub<'a>, from: Place, until: Place) -> Option<Qos> {
+    pub fn surely(
+        &self,
+        life: LifetimeId,
+        sub: &Sub<'a>,
+        from: RecordIndex,
+        until: RecordIndex,
+    ) -> Option<Qos> {
         let (since, granted) = sub.granted()?;
         if sub.carried || since >= from || sub.unsubscribing.is_some() {
             return None;
@@ -119,7 +125,7 @@ pub(super) fn read<'a>(model: &Model<'a>) -> Vec<Vec<Sub<'a>>> {
             (Began::Perhaps, Some(previous)) => all[previous.0].iter().map(carried).collect(),
             _ => Vec::new(),
         };
-        let mut places: Vec<Place> =
+        let mut places: Vec<RecordIndex> =
             life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
         places.sort_unstable();
         read_life(model, &places, &mut subs);
@@ -132,7 +138,7 @@ fn carried<'a>(sub: &Sub<'a>) -> Sub<'a> {
     Sub { carried: true, ..sub.clone() }
 }
 
-fn read_life<'a>(model: &Model<'a>, places: &[Place], subs: &mut Vec<Sub<'a>>) {
+fn read_life<'a>(model: &Model<'a>, places: &[RecordIndex], subs: &mut Vec<Sub<'a>>) {
     // For each filter the index of its subscription; a filter that cannot be parsed has none.
     let mut subscribing: BTreeMap<(ConnId, u16), Vec<Option<usize>>> = BTreeMap::new();
     let mut unsubscribing: BTreeMap<(ConnId, u16), (&'a Unsubscribe, usize)> = BTreeMap::new();
@@ -169,7 +175,7 @@ fn read_life<'a>(model: &Model<'a>, places: &[Place], subs: &mut Vec<Sub<'a>>) {
 
 /// The subscription that one filter of a SUBSCRIBE asks for. A filter that cannot be parsed matches
 /// nothing, so the model leaves it out.
-fn requested(conn: ConnId, place: Place, id: Option<u32>, options: &Subscription) -> Option<Sub<'_>> {
+fn requested(conn: ConnId, place: RecordIndex, id: Option<u32>, options: &Subscription) -> Option<Sub<'_>> {
     let filter = TopicFilter::parse(&options.filter).ok()?;
     Some(Sub {
         filter,
@@ -184,7 +190,13 @@ fn requested(conn: ConnId, place: Place, id: Option<u32>, options: &Subscription
     })
 }
 
-fn answer(subs: &mut [Sub<'_>], asked: &[Option<usize>], place: Place, granted: &Granted, in_cluster: bool) {
+fn answer(
+    subs: &mut [Sub<'_>],
+    asked: &[Option<usize>],
+    place: RecordIndex,
+    granted: &Granted,
+    in_cluster: bool,
+) {
     // With one reason too few or too many, nobody can tell which filter was granted. `AckIdMatches`
     // judges that.
     if asked.len() == granted.reasons.len() {
@@ -196,7 +208,7 @@ fn answer(subs: &mut [Sub<'_>], asked: &[Option<usize>], place: Place, granted: 
     }
 }
 
-fn end(subs: &mut [Sub<'_>], unsubscribe: &Unsubscribe, place: Place, granted: &Granted) {
+fn end(subs: &mut [Sub<'_>], unsubscribe: &Unsubscribe, place: RecordIndex, granted: &Granted) {
     for (index, filter) in unsubscribe.filters.iter().enumerate() {
         let refused = granted.reasons.get(index).is_some_and(|reason| *reason >= 0x80);
         if !refused {

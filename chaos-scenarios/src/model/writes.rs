@@ -1,6 +1,6 @@
 //! Writes of retained messages, and which of them surely came before which.
 
-use super::Place;
+use super::RecordIndex;
 use broker_core::ids::ConnId;
 use sim::history::{ClientNo, History, Packet, Qos, Tag, What};
 use std::collections::BTreeMap;
@@ -17,9 +17,9 @@ pub struct Write {
     /// The client that sent it.
     pub client: ClientNo,
     /// Where and on which connections it was sent, in order. For a will: the CONNECT.
-    pub sent: Vec<(Place, ConnId)>,
+    pub sent: Vec<(RecordIndex, ConnId)>,
     /// Where it was acknowledged; never for QoS 0 and wills.
-    pub acknowledged: Option<Place>,
+    pub acknowledged: Option<RecordIndex>,
     /// Whether it was refused with a reason code, or its sender may not be allowed to publish it.
     pub refused: bool,
     /// Whether it is a will.
@@ -28,7 +28,7 @@ pub struct Write {
 
 impl Write {
     /// Where it was sent first.
-    pub fn first(&self) -> Place {
+    pub fn first(&self) -> RecordIndex {
         self.sent[0].0
     }
 
@@ -49,7 +49,7 @@ impl Write {
     }
 
     /// Whether it surely took effect before `place`.
-    pub fn surely_done(&self, place: Place) -> bool {
+    pub fn surely_done(&self, place: RecordIndex) -> bool {
         self.acknowledged.is_some_and(|done| done < place) && !self.refused
     }
 }

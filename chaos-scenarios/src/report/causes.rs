@@ -1,6 +1,6 @@
 //! Selects the few records that explain a finding to a reader.
 
-use crate::model::{Model, Place};
+use crate::model::{Model, RecordIndex};
 use crate::trial::Trial;
 use broker_core::event::Event;
 use sim::history::{ClientNo, Packet, Tag, What};
@@ -10,7 +10,7 @@ const CAUSES_MAX: usize = 10;
 
 /// The records that led to the gravest finding of a run, in the order of time. Without a finding,
 /// the last records of the run.
-pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<Place> {
+pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     let records = model.history.records.len();
     let Some(finding) = trial.finding() else {
         return (records.saturating_sub(CAUSES_MAX)..records).collect();
@@ -37,7 +37,7 @@ pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<Place> {
 }
 
 /// The records that opened the connections of the records at `places`.
-fn openings(model: &Model<'_>, places: &[Place]) -> Vec<Place> {
+fn openings(model: &Model<'_>, places: &[RecordIndex]) -> Vec<RecordIndex> {
     let conns: Vec<_> = places.iter().filter_map(|place| model.record(*place).what.conn()).collect();
     let records = model.history.records.iter().enumerate();
     let opened = records.filter(|(_, record)| match &record.what {
@@ -47,7 +47,7 @@ fn openings(model: &Model<'_>, places: &[Place]) -> Vec<Place> {
     opened.map(|(place, _)| place).collect()
 }
 
-fn take(chosen: &mut Vec<Place>, places: impl IntoIterator<Item = Place>) {
+fn take(chosen: &mut Vec<RecordIndex>, places: impl IntoIterator<Item = RecordIndex>) {
     for place in places {
         if chosen.len() < CAUSES_MAX && !chosen.contains(&place) {
             chosen.push(place);
@@ -56,7 +56,7 @@ fn take(chosen: &mut Vec<Place>, places: impl IntoIterator<Item = Place>) {
 }
 
 /// The first and the last places, if there are too many.
-fn ends(places: &[Place]) -> Vec<Place> {
+fn ends(places: &[RecordIndex]) -> Vec<RecordIndex> {
     let skipped = places.len().saturating_sub(CAUSES_MAX);
     let (head, tail) = places.split_at(places.len().min(CAUSES_MAX / 2));
     head.iter().chain(&tail[skipped.min(tail.len())..]).copied().collect()
@@ -64,7 +64,7 @@ fn ends(places: &[Place]) -> Vec<Place> {
 
 /// The records that show how a message was sent, answered and delivered, and what `client` had
 /// subscribed to.
-fn of_message(model: &Model<'_>, tag: Tag, client: Option<ClientNo>) -> Vec<Place> {
+fn of_message(model: &Model<'_>, tag: Tag, client: Option<ClientNo>) -> Vec<RecordIndex> {
     let mut places = Vec::new();
     let mut sending = None;
     for (place, record) in model.history.records.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! Draws a run as a page for a browser: what passed between clients and nodes, over time.
 
 use super::{Report, causes};
-use crate::model::{Model, Place};
+use crate::model::{Model, RecordIndex};
 use crate::wire::Framing;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
@@ -100,17 +100,17 @@ impl Lanes {
 struct Drawing<'a> {
     report: &'a Report<'a>,
     model: &'a Model<'a>,
-    places: &'a [Place],
+    places: &'a [RecordIndex],
     lanes: Lanes,
 }
 
 impl Drawing<'_> {
     /// The place of a record among the causes.
-    fn cause(&self, place: Place) -> Option<usize> {
+    fn cause(&self, place: RecordIndex) -> Option<usize> {
         self.places.iter().position(|cause| *cause == place)
     }
 
-    fn records(&self) -> impl Iterator<Item = (Place, &Record)> {
+    fn records(&self) -> impl Iterator<Item = (RecordIndex, &Record)> {
         self.report.outcome.history.records.iter().enumerate()
     }
 
@@ -196,7 +196,7 @@ impl Drawing<'_> {
         let what = told(&sent.bytes)?;
         let message = self.report.trial.finding().and_then(|finding| finding.because.message);
         let message = message.filter(|tag| mentions(&sent.bytes, tag.to_string().as_bytes()));
-        let before = |place: &&Place| self.model.at(**place) <= sent.at;
+        let before = |place: &&RecordIndex| self.model.at(**place) <= sent.at;
         let cause = message.and_then(|_| self.places.iter().take_while(before).count().checked_sub(1));
         Some(Arrow {
             from,

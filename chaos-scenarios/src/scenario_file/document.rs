@@ -6,9 +6,9 @@ use super::limits::{LIST_MAX, PHASE_MS_MAX};
 use super::numbers::{COUNT, MILLIS, NANOS};
 use super::values::{ClientRef, Flag, NodeRef, Optional, Text};
 use super::{clients, load, steps, topology};
+use crate::families::Template;
 use crate::generator::LIVENESS_MS;
-use crate::mistakes::Mistake;
-use crate::stories::Template;
+use crate::seeded_bugs::SeededBug;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
 use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario, Span};
@@ -23,13 +23,13 @@ const ACCESS_ACTIONS: [(&str, AccessAction); 2] =
 #[derive(Clone, Debug)]
 pub(super) struct Document {
     pub(super) scenario: Scenario,
-    pub(super) mistake: Mistake,
+    pub(super) mistake: SeededBug,
     /// One entry for each fault, which overrides the fault's times. Empty if all times are final.
     timings: Vec<Timing>,
 }
 
 impl Document {
-    pub(super) fn new(scenario: Scenario, mistake: Mistake) -> Self {
+    pub(super) fn new(scenario: Scenario, mistake: SeededBug) -> Self {
         Document { scenario, mistake, timings: Vec::new() }
     }
 
@@ -38,8 +38,8 @@ impl Document {
         let scenario = &mut self.scenario;
         fields.visit("name", &mut scenario.name, true, &Text::Name);
         fields.optional("seed", &mut scenario.seed, 0, &COUNT);
-        let mistakes = Mistake::ALL.map(|mistake| (mistake.name(), mistake));
-        fields.optional("mistake", &mut self.mistake, Mistake::None, &Choice(&mistakes));
+        let mistakes = SeededBug::ALL.map(|mistake| (mistake.name(), mistake));
+        fields.optional("mistake", &mut self.mistake, SeededBug::None, &Choice(&mistakes));
         let nodes = topology::visit_cluster(fields, scenario);
         let (phases, length) = (&mut scenario.phases, MILLIS.at_most(PHASE_MS_MAX));
         fields.optional("duration", &mut phases.safety_ms, DURATION_MS, &length);

@@ -32,8 +32,8 @@ mod tests;
 mod topology;
 mod values;
 
-use crate::mistakes::Mistake;
-use crate::stories::{Story, Template as _};
+use crate::families::{ScenarioFamily, Template as _};
+use crate::seeded_bugs::SeededBug;
 use broker_core::Durability;
 use diagnostic::{Diagnostic, excerpt};
 use document::Document;
@@ -91,7 +91,7 @@ impl ScenarioFile {
         })?;
         let name =
             path.file_stem().map_or_else(|| "scenario".to_owned(), |stem| excerpt(&stem.to_string_lossy()));
-        let mut document = Document::new(Scenario::single_node(&name, 0), Mistake::None);
+        let mut document = Document::new(Scenario::single_node(&name, 0), SeededBug::None);
         let mut fields = Fields::reader(table.get_ref(), 0);
         document.visit(&mut fields);
         fields.ensure(!table.get_ref().is_empty(), "client", || {
@@ -104,7 +104,7 @@ impl ScenarioFile {
     }
 
     /// Wraps a scenario that was loaded from a file of another format.
-    pub(crate) fn from_scenario(path: &Path, scenario: Scenario, mistake: Mistake) -> Self {
+    pub(crate) fn from_scenario(path: &Path, scenario: Scenario, mistake: SeededBug) -> Self {
         let document = Document::new(scenario, mistake);
         ScenarioFile { argument: shell_argument(path), document, warnings: Vec::new() }
     }
@@ -115,7 +115,7 @@ impl ScenarioFile {
     }
 
     /// The seeded bug that the file enables.
-    pub fn mistake(&self) -> Mistake {
+    pub fn mistake(&self) -> SeededBug {
         self.document.mistake
     }
 
@@ -133,12 +133,12 @@ impl ScenarioFile {
     ///
     /// All invariants apply, except those that the architecture cannot keep. Invariants about
     /// acknowledged data may stay undecided if the file configures a way to lose such data.
-    pub fn into_story(self) -> &'static Story {
+    pub fn into_story(self) -> &'static ScenarioFamily {
         let Document { scenario, mistake, .. } = &self.document;
         let shortcomings = topology::named_architecture(scenario.architecture).shortcomings;
         let (may_lose_data, mistake) = (may_lose_data(scenario), *mistake);
         let template = Box::leak(Box::new(self.document));
-        Box::leak(Box::new(Story::from_template(
+        Box::leak(Box::new(ScenarioFamily::from_template(
             self.argument.leak(),
             template,
             mistake,
@@ -152,7 +152,7 @@ impl ScenarioFile {
 ///
 /// # Errors
 /// If the text would not load back as the same scenario, for example because it exceeds a limit.
-pub fn to_toml(scenario: &Scenario, mistake: Mistake) -> Result<String, String> {
+pub fn to_toml(scenario: &Scenario, mistake: SeededBug) -> Result<String, String> {
     let mut fields = Fields::writer();
     Document::new(scenario.clone(), mistake).visit(&mut fields);
     let text = fields.text();

@@ -3,8 +3,8 @@
 use super::faults::{Targets, kinds, visit_kind};
 use super::values::{ClientRef, NodeRef, SubscriptionWith};
 use super::{Document, Fields, ScenarioFile, shell_argument, steps, to_toml};
-use crate::mistakes::Mistake;
-use crate::stories::{self, Story};
+use crate::families::{self, ScenarioFamily};
+use crate::seeded_bugs::SeededBug;
 use crate::trial::{self, Ending};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
@@ -23,8 +23,8 @@ fn parse(text: &str) -> Result<ScenarioFile, String> {
     ScenarioFile::parse(Path::new("a.toml"), text)
 }
 
-fn all_stories() -> impl Iterator<Item = &'static Story> {
-    stories::ALL.iter().chain(stories::cluster::all()).chain(stories::by_architecture::all())
+fn all_stories() -> impl Iterator<Item = &'static ScenarioFamily> {
+    families::ALL.iter().chain(families::cluster::all()).chain(families::by_architecture::all())
 }
 
 fn json(scenario: &Scenario) -> String {
@@ -37,7 +37,7 @@ fn scenarios_of_all_stories_load_back_unchanged_under_the_same_rules() {
     for story in all_stories() {
         for seed in 0..if story.name.ends_with("swarm") { 20 } else { 2 } {
             let scenario = story.scenario(seed);
-            let file = match to_toml(&scenario, Mistake::None).and_then(|text| parse(&text)) {
+            let file = match to_toml(&scenario, SeededBug::None).and_then(|text| parse(&text)) {
                 Ok(file) => file,
                 Err(error) => {
                     failures.push(format!("{} {seed}: {error}", story.name));
@@ -73,14 +73,14 @@ fn unusual_scenarios_load_back_unchanged() {
         scenario.step(When::At(Instant::from_nanos(1_000_000_001)), ClientNo(2), Action::Misdeed(violation));
     }
     scenario.fault(20, 10, FaultKind::WallJump { node: NodeId(2), by_ms: -1_500 });
-    let file = parse(&to_toml(&scenario, Mistake::PassedOn).unwrap()).unwrap();
-    assert_eq!((json(&file.scenario(file.seed())), file.mistake()), (json(&scenario), Mistake::PassedOn));
+    let file = parse(&to_toml(&scenario, SeededBug::PassedOn).unwrap()).unwrap();
+    assert_eq!((json(&file.scenario(file.seed())), file.mistake()), (json(&scenario), SeededBug::PassedOn));
 }
 
 #[test]
 fn defaults_are_not_written() {
     let scenario = parse(EXAMPLES[0]).unwrap().scenario(0);
-    let text = to_toml(&scenario, Mistake::None).unwrap();
+    let text = to_toml(&scenario, SeededBug::None).unwrap();
     let keys: Vec<&str> = text.lines().filter_map(|line| Some(line.split_once(" = ")?.0)).collect();
     let expected = "name nodes name publish qos every name qos subscribe kind node at for";
     assert_eq!(keys.join(" "), expected, "{text}");
@@ -317,7 +317,7 @@ fn the_reference_page_lists_every_key_fault_and_action() {
         keys.extend(keys_of(&mut |fields| steps::visit_action(fields, &mut action, targets.nodes)));
     }
     for story in all_stories() {
-        keys.extend(keys_of(&mut |fields| Document::new(story.scenario(0), Mistake::None).visit(fields)));
+        keys.extend(keys_of(&mut |fields| Document::new(story.scenario(0), SeededBug::None).visit(fields)));
     }
     // The configuration reference documents the broker's limits.
     let limits = serde_json::to_value(broker_core::limits::Limits::default()).unwrap();

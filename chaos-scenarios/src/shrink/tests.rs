@@ -1,17 +1,17 @@
 use super::{Shrunk, shrink, shrink_while, written};
 use crate::case::Case;
-use crate::mistakes::Mistake;
-use crate::stories;
+use crate::families;
+use crate::seeded_bugs::SeededBug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-fn case(seed: u64, mistake: Mistake) -> Case {
-    Case::of(stories::find("qos2-replay").expect("it is told"), seed, mistake)
+fn case(seed: u64, mistake: SeededBug) -> Case {
+    Case::of(families::find("qos2-replay").expect("it is told"), seed, mistake)
 }
 
 /// A case that reveals acknowledgements before the disk write. It does so by a crash that needs few
 /// messages before it.
 fn failing() -> Case {
-    let mut cases = (100..200).map(|seed| case(seed, Mistake::EarlyAcknowledgement));
+    let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
     cases.find(|case| case.trial().cause().is_some()).expect("it is noticed soon")
 }
 
@@ -34,7 +34,7 @@ fn the_number_of_threads_makes_no_difference() {
 
 #[test]
 fn a_run_that_holds_has_nothing_to_explain() {
-    assert!(shrink(&case(0, Mistake::None), 1, &|_, _| {}).is_none());
+    assert!(shrink(&case(0, SeededBug::None), 1, &|_, _| {}).is_none());
 }
 
 #[test]

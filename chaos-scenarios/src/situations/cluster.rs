@@ -1,7 +1,7 @@
 //! Situations that only a cluster can reach.
 
 use super::{Situation, upgrades, windows};
-use crate::model::{Conn, Model, Place};
+use crate::model::{Conn, Model, RecordIndex};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
@@ -127,7 +127,7 @@ fn downs_while_moving(model: &Model<'_>) -> usize {
 
 /// Reports of a node about itself that reached a client on another node.
 fn heard_of_elsewhere(model: &Model<'_>) -> usize {
-    let is_told = |conn: &Conn<'_>, place: &Place| match &model.record(*place).what {
+    let is_told = |conn: &Conn<'_>, place: &RecordIndex| match &model.record(*place).what {
         What::Received { packet: Packet::Publish(publish), .. } => publish
             .topic
             .strip_prefix("$SYS/brokers/")
@@ -174,7 +174,7 @@ fn leaders_down(model: &Model<'_>) -> usize {
     count
 }
 
-fn is_under_way(model: &Model<'_>, place: Place) -> bool {
+fn is_under_way(model: &Model<'_>, place: RecordIndex) -> bool {
     let reliable = model.published.values().filter(|message| message.qos != Qos::AtMostOnce);
     reliable.filter(|message| message.will_of.is_none()).any(|message| {
         message.first().place < place && message.acknowledged.is_none_or(|acknowledged| acknowledged > place)
@@ -227,9 +227,9 @@ fn resumed_on_another_version(model: &Model<'_>) -> usize {
 }
 
 fn resumed_while_down(model: &Model<'_>) -> usize {
-    let is_down = |node: NodeId, place: Place| {
+    let is_down = |node: NodeId, place: RecordIndex| {
         let down = model.ground.downs.iter().rfind(|down| down.node == node && down.place < place);
-        let up = |since: Place| {
+        let up = |since: RecordIndex| {
             model.ground.ups.iter().any(|(at, which)| *which == node && (since..place).contains(at))
         };
         down.is_some_and(|down| !up(down.place))

@@ -1,6 +1,6 @@
 //! Situations that come from programs of different versions.
 
-use crate::model::{Model, Place};
+use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Whether the process of `node` that ran at `place` was of an older program. `None` if the node
 /// had not started yet.
-pub(super) fn is_old(model: &Model<'_>, node: NodeId, place: Place) -> Option<bool> {
+pub(super) fn is_old(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option<bool> {
     let up = model.ground.ups.iter().rfind(|(up, which)| *which == node && *up <= place);
     up.map(|(up, _)| model.ground.starts_older(node, model.at(*up)))
 }
@@ -84,8 +84,8 @@ pub(super) fn downs_while_rising(model: &Model<'_>) -> usize {
 }
 
 /// Where the first member began to use the newest level, and where the last one did.
-fn rise(model: &Model<'_>) -> Option<(Place, Place)> {
-    let mut begun: BTreeMap<NodeId, Place> = BTreeMap::new();
+fn rise(model: &Model<'_>) -> Option<(RecordIndex, RecordIndex)> {
+    let mut begun: BTreeMap<NodeId, RecordIndex> = BTreeMap::new();
     for (place, record) in model.history.records.iter().enumerate() {
         if let What::Cluster { node, level: FeatureLevel::NEWEST, .. } = &record.what {
             begun.entry(*node).or_insert(place);

@@ -3,7 +3,7 @@
 use chaos_scenarios::campaign::{self, Task};
 use chaos_scenarios::engines::conformance::{SCRIPTS, difference};
 use chaos_scenarios::engines::{Engine, apart};
-use chaos_scenarios::stories::{Story, cluster};
+use chaos_scenarios::families::{ScenarioFamily, cluster};
 use std::path::Path;
 
 /// The `chaos` of this build.
@@ -47,7 +47,7 @@ pub(crate) fn runs_repeat(engine: Engine, count: usize) {
 
 /// Checks that each script gives its clients the same as in the simulator.
 pub(crate) fn agrees_with_the_simulator(engine: Engine) {
-    let account = |engine, script: &Story| {
+    let account = |engine, script: &ScenarioFamily| {
         let account = apart::run(program(), engine, script, 1, false).expect("it gives an account");
         assert!(
             account.trial.broken.is_empty(),

@@ -2,7 +2,7 @@
 
 use chaos_scenarios::architectures;
 use chaos_scenarios::engines::{Engine, apart};
-use chaos_scenarios::mistakes::Mistake;
+use chaos_scenarios::seeded_bugs::SeededBug;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command, value_parser};
 use clap_complete::Shell;
@@ -93,7 +93,7 @@ fn mistake() -> Arg {
     Arg::new("mistake")
         .long("mistake")
         .value_name("MISTAKE")
-        .value_parser(PossibleValuesParser::new(Mistake::ALL.map(Mistake::name)))
+        .value_parser(PossibleValuesParser::new(SeededBug::ALL.map(SeededBug::name)))
         .help("Plants this mistake in every node, to see how it is found; `none` removes the one in a file")
 }
 

@@ -4,7 +4,7 @@ use super::print::print;
 use broker_core::time::Duration;
 use chaos_scenarios::failover::{Failover, failovers_after, percentile};
 use chaos_scenarios::model::Model;
-use chaos_scenarios::{stories, trial};
+use chaos_scenarios::{families, trial};
 use clap::ArgMatches;
 use sim::history::NodeDown;
 use std::fmt::Write as _;
@@ -41,7 +41,7 @@ impl Waited {
 
 pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
     let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(0);
-    let story = stories::find("leader-killed").expect("it is told");
+    let story = families::find("leader-killed").expect("it is told");
     let (mut killed, mut without_power) = (Waited::default(), Waited::default());
     let (mut crashes, mut simulated_ms) = (0, 0);
     let from = number("from");

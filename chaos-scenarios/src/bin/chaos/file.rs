@@ -4,19 +4,19 @@ use super::print::note;
 use chaos_scenarios::case::Case;
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::engines::conformance::SCRIPTS;
+use chaos_scenarios::families::{self, ScenarioFamily};
 use chaos_scenarios::scenario_file::ScenarioFile;
-use chaos_scenarios::stories::{self, Story};
 use std::path::Path;
 
 /// Whether `name` is a path rather than the name of a built-in scenario.
 pub(crate) fn is_path(name: &str) -> bool {
-    let is_built_in = stories::find(name).is_some() || SCRIPTS.iter().any(|script| script.name == name);
+    let is_built_in = families::find(name).is_some() || SCRIPTS.iter().any(|script| script.name == name);
     !is_built_in && (has_extension(name, "toml") || has_extension(name, "json") || Path::new(name).is_file())
 }
 
 /// Loads a file for a campaign.
-pub(crate) fn story(name: &str, engine: Engine) -> Result<&'static Story, String> {
-    if stories::find(name).is_some() {
+pub(crate) fn story(name: &str, engine: Engine) -> Result<&'static ScenarioFamily, String> {
+    if families::find(name).is_some() {
         return Err(format!("{name} is a built-in scenario; use `chaos run --scenario {name}`"));
     }
     if engine != Engine::Des {

@@ -25,8 +25,8 @@ use chaos_scenarios::engines::conformance::SCRIPTS;
 #[cfg(not(madsim))]
 use chaos_scenarios::engines::process::{self, Means, Watch};
 use chaos_scenarios::engines::{Engine, apart};
-use chaos_scenarios::mistakes::Mistake;
-use chaos_scenarios::stories;
+use chaos_scenarios::families;
+use chaos_scenarios::seeded_bugs::SeededBug;
 use chaos_scenarios::trial::Ending;
 use clap::ArgMatches;
 use clap_complete::Shell;
@@ -126,18 +126,18 @@ fn elsewhere(matches: &ArgMatches) -> Option<Result<u8, String>> {
 }
 
 fn list() -> Result<u8, String> {
-    let stories = stories::ALL.iter().chain(stories::cluster::all());
+    let stories = families::ALL.iter().chain(families::cluster::all());
     let lines = stories.map(|story| format!("{:24} {} ({})\n", story.name, story.about, story.source));
     print::print(&lines.collect::<String>()).map(|()| 0)
 }
 
 /// The story that an argument names.
-fn story(options: &ArgMatches) -> Result<Option<&'static stories::Story>, String> {
+fn story(options: &ArgMatches) -> Result<Option<&'static families::ScenarioFamily>, String> {
     if let Ok(Some(path)) = options.try_get_one::<String>("file") {
         return file::story(path, engine(options)?).map(Some);
     }
     let Some(name) = options.get_one::<String>("scenario") else { return Ok(None) };
-    let found = stories::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
+    let found = families::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
     found.map(Some).ok_or_else(|| format!("there is no scenario '{name}'; `chaos list` names them all"))
 }
 
@@ -149,7 +149,7 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
         (None, false) => return Err(format!("which seed of {name}?")),
         (Some(seed), false) => {
             let story = story(options)?.ok_or("a scenario is required")?;
-            Case::of(story, *seed, Mistake::None)
+            Case::of(story, *seed, SeededBug::None)
         }
     };
     if let Some(mistake) = mistake(options) {
@@ -159,9 +159,9 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
 }
 
 /// The mistake to plant.
-fn mistake(options: &ArgMatches) -> Option<Mistake> {
+fn mistake(options: &ArgMatches) -> Option<SeededBug> {
     let name = options.try_get_one::<String>("mistake").ok()??;
-    Mistake::ALL.into_iter().find(|mistake| mistake.name() == name)
+    SeededBug::ALL.into_iter().find(|mistake| mistake.name() == name)
 }
 
 /// How many runs are made at the same time. The default is one for each core.

@@ -2,8 +2,8 @@
 
 use super::print::print;
 use chaos_scenarios::engines::torture::{Attempt, Recipe, torture as attempt, turn};
+use chaos_scenarios::families::ScenarioFamily;
 use chaos_scenarios::report::history;
-use chaos_scenarios::stories::Story;
 use chaos_scenarios::trial::Ending;
 use clap::ArgMatches;
 use indicatif::{ProgressBar, ProgressStyle};
@@ -37,7 +37,7 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
     let jobs = number("jobs").map_or(JOBS, |jobs| usize::try_from(jobs).unwrap_or(JOBS)).max(1);
     let story = super::story(options)?;
     // Each seed twice: with its faults, and without any.
-    let runs: Vec<(&'static Story, u64, bool)> = (from..from.saturating_add(seeds))
+    let runs: Vec<(&'static ScenarioFamily, u64, bool)> = (from..from.saturating_add(seeds))
         .flat_map(|seed| {
             [true, false].map(|faults| (story.unwrap_or_else(|| turn(&recipe, seed)), seed, faults))
         })

@@ -1,6 +1,6 @@
 //! Access lists (checker 36).
 
-use crate::checkers::{Because, Checker, Verdict};
+use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::auth::Action;
 
@@ -17,7 +17,7 @@ pub(in crate::checkers) const ACL_ON_REPLAY: Checker = Checker {
     check: |model| Verdict::first(denied(model)),
 };
 
-fn denied(model: &Model<'_>) -> Option<Because> {
+fn denied(model: &Model<'_>) -> Option<Violation> {
     if model.scenario.acl.is_empty() {
         return None;
     }
@@ -31,7 +31,9 @@ fn denied(model: &Model<'_>) -> Option<Because> {
         let there = (sent_at.max(connected_at), received_at);
         if model.allowed_between(conn.client, Action::Subscribe, topic, there) == Some(false) {
             let what = format!("a message on '{topic}' was delivered to a client that may not receive it");
-            return Some(Because::at(model, delivery.place, what).about(delivery.tag).after(conn.accepted()));
+            return Some(
+                Violation::at(model, delivery.place, what).about(delivery.tag).after(conn.accepted()),
+            );
         }
         let message = message?;
         let denied = message.sent.iter().all(|sending| {
@@ -42,7 +44,7 @@ fn denied(model: &Model<'_>) -> Option<Because> {
         denied.then(|| {
             let what =
                 format!("{} on '{topic}' was delivered, and its sender may not publish there", message.tag);
-            Because::at(model, delivery.place, what).about(message.tag).after([message.first().place])
+            Violation::at(model, delivery.place, what).about(message.tag).after([message.first().place])
         })
     })
 }

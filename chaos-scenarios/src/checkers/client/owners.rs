@@ -1,7 +1,7 @@
 //! Sessions belong to users (checker 43).
 
-use crate::checkers::{Because, Checker, Verdict};
-use crate::model::{Conn, Model, Place};
+use crate::checkers::{Checker, Verdict, Violation};
+use crate::model::{Conn, Model, RecordIndex};
 use broker_core::FeatureLevel;
 use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, CleanStart, ClientSpec};
@@ -21,10 +21,10 @@ pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
 };
 
 /// A client that was given the session of another user.
-fn taken_by_another(model: &Model<'_>) -> Option<Because> {
-    let mut owners: BTreeMap<&str, (Place, ClientNo)> = BTreeMap::new();
+fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
+    let mut owners: BTreeMap<&str, (RecordIndex, ClientNo)> = BTreeMap::new();
     let accepted = model.conns.values().filter_map(|conn| Some((conn.accepted()?, conn)));
-    let mut accepted: Vec<(Place, &Conn<'_>)> = accepted.collect();
+    let mut accepted: Vec<(RecordIndex, &Conn<'_>)> = accepted.collect();
     accepted.sort_by_key(|(place, _)| *place);
     for (place, conn) in accepted {
         let Some(client_id) = conn.client_id() else { continue };
@@ -33,7 +33,7 @@ fn taken_by_another(model: &Model<'_>) -> Option<Because> {
         {
             let what =
                 format!("{} was given the session {client_id:?}, which is that of {owner}", conn.client);
-            return Some(Because::at(model, place, what).after([*earlier]));
+            return Some(Violation::at(model, place, what).after([*earlier]));
         }
         if lives_on(spec(model, conn.client)) && belongs(model, conn) {
             owners.insert(client_id, (place, conn.client));

@@ -1,8 +1,8 @@
 //! Sessions begin, are resumed, and end (checkers 18, 19, 20, 22 and 23).
 
 use super::subscriptions::{Unsolicited, unsolicited};
-use crate::checkers::{Because, Checker, Verdict, unless_forgetful};
-use crate::model::{Began, Conn, Expectation, Gone, Life, Missing, Model, Place};
+use crate::checkers::{Checker, Verdict, Violation, if_durable};
+use crate::model::{Began, Conn, Expectation, Gone, Missing, Model, RecordIndex, SessionLifetime};
 use broker_core::event::{DropReason, Event};
 use sim::history::{Packet, What};
 use std::collections::BTreeSet;
@@ -34,7 +34,7 @@ pub(in crate::checkers) const RESUME: Checker = Checker {
     name: "Resume",
     statement: "a session that exists is resumed",
     clause: "MQTT-3.1.2-5",
-    check: |model| unless_forgetful(model, || not_resumed(model, |_, _| true)),
+    check: |model| if_durable(model, || not_resumed(model, |_, _| true)),
 };
 
 /// Exemptions:
@@ -59,9 +59,7 @@ pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     name: "KeepUntilExpiry",
     statement: "a session is kept, with what is queued for it, while its client is away and until its expiry",
     clause: "MQTT-4.1.0-1, MQTT-3.1.2-23",
-    check: |model| {
-        unless_forgetful(model, || not_resumed(model, was_away).or_else(|| lost_while_away(model)))
-    },
+    check: |model| if_durable(model, || not_resumed(model, was_away).or_else(|| lost_while_away(model))),
 };
 
 /// Exemptions:
@@ -86,7 +84,7 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
 
 /// A delivery that only a subscription of an earlier life explains. `clean` picks the lives that
 /// began with a clean start, or the others.
-fn leftover(model: &Model<'_>, clean: bool) -> Option<Because> {
+fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
     let lives = model.lives.iter().filter(|life| life.began == Began::Anew);
     lives.filter(|life| began_clean(model, life) == clean).find_map(|life| {
         let found = unsolicited(model, life)?;
@@ -95,7 +93,7 @@ fn leftover(model: &Model<'_>, clean: bool) -> Option<Because> {
     })
 }
 
-fn began_clean(model: &Model<'_>, life: &Life<'_>) -> bool {
+fn began_clean(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
     let first = &model.conns[life.conns.first().expect("a life has a connection")];
     first.connect.is_some_and(|(_, _, connect)| connect.clean_start)
 }
@@ -104,10 +102,10 @@ fn began_clean(model: &Model<'_>, life: &Life<'_>) -> bool {
 /// The broker may drop a message that was perhaps sent on a lost connection and may not be sent
 /// again. It records the reason and still sends the PUBREL that ends the exchange, even to a client
 /// that never saw the message.
-fn stray_pubrel(model: &Model<'_>) -> Option<Because> {
+fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
     for life in model.lives.iter().filter(|life| life.began == Began::Anew) {
         let mut begun: BTreeSet<u16> = BTreeSet::new();
-        let mut places: Vec<Place> =
+        let mut places: Vec<RecordIndex> =
             life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
         places.sort_unstable();
         let mut strays = 0;
@@ -131,7 +129,7 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Because> {
                     }
                     let what =
                         format!("PUBREL {} came, and no PUBLISH of this session had that identifier", ack.id);
-                    return Some(Because::at(model, place, what).after(first.accepted()));
+                    return Some(Violation::at(model, place, what).after(first.accepted()));
                 }
                 _ => {}
             }
@@ -142,7 +140,7 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Because> {
 
 /// How many messages the broker recorded between two places as withheld from a client, because the
 /// client may not have them or cannot take them.
-fn withheld(model: &Model<'_>, client: &str, between: Range<Place>) -> usize {
+fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usize {
     let records = &model.history.records[between];
     let withheld = records.iter().filter(|record| match &record.what {
         What::Broker { event: Event::Dropped { client_id: Some(whose), reason, .. }, .. } => {
@@ -153,7 +151,7 @@ fn withheld(model: &Model<'_>, client: &str, between: Range<Place>) -> usize {
     withheld.count()
 }
 
-fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bool) -> Option<Because> {
+fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bool) -> Option<Violation> {
     let fresh = model.conns.values().filter(|conn| conn.accepted().is_some() && !conn.resumed());
     fresh.into_iter().find_map(|conn| match model.expectation(conn) {
         Expectation::Held { by } if concerned(&model.conns[&by], conn) => {
@@ -161,7 +159,7 @@ fn not_resumed(model: &Model<'_>, concerned: impl Fn(&Conn<'_>, &Conn<'_>) -> bo
             let client_id = conn.client_id().unwrap_or_default();
             let what = format!("the session of '{client_id}' exists and was not resumed");
             let closed = holder.closed.map(|(place, _, _)| place);
-            Some(Because::at(model, conn.accepted()?, what).after(holder.accepted()).after(closed))
+            Some(Violation::at(model, conn.accepted()?, what).after(holder.accepted()).after(closed))
         }
         _ => None,
     })
@@ -172,7 +170,7 @@ fn was_away(holder: &Conn<'_>, conn: &Conn<'_>) -> bool {
     holder.closed.is_some_and(|(place, _, _)| place < conn.opened)
 }
 
-fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Option<Because> {
+fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Option<Violation> {
     model.conns.values().filter(|conn| conn.resumed()).find_map(|conn| match model.expectation(conn) {
         Expectation::Gone(gone) if concerned(gone) => {
             let why = match gone {
@@ -186,14 +184,14 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
             let earlier = model.by_client_id.get(client_id).into_iter().flatten().map(|id| &model.conns[id]);
             let closed = earlier.filter(|other| other.id < conn.id).filter_map(|other| other.closed);
             let closed = closed.map(|(place, _, _)| place).max();
-            Some(Because::at(model, conn.accepted()?, what).after(closed))
+            Some(Violation::at(model, conn.accepted()?, what).after(closed))
         }
         _ => None,
     })
 }
 
 /// A message that was sent while the session had no connection, and is missing.
-fn lost_while_away(model: &Model<'_>) -> Option<Because> {
+fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
     let missing = model.owed.iter().filter(|owed| owed.missing == Missing::Silently && !owed.excusable);
     let away = missing.into_iter().find(|owed| {
         let conn = model.conn_before(model.life(owed.life), owed.sent);
@@ -203,5 +201,5 @@ fn lost_while_away(model: &Model<'_>) -> Option<Because> {
     let what =
         format!("{} was acknowledged while '{}' was away, and did not reach it", away.tag, life.client_id);
     let back = model.conns[life.conns.last().expect("a life has a connection")].accepted();
-    Some(Because::at(model, away.acknowledged, what).about(away.tag).after([away.sent]).after(back))
+    Some(Violation::at(model, away.acknowledged, what).about(away.tag).after([away.sent]).after(back))
 }

@@ -1,7 +1,7 @@
 //! The broker delivers only what was asked for (checkers 26 and 35).
 
-use crate::checkers::{Because, Checker, Verdict};
-use crate::model::{Began, Copy, Delivery, Grant, Life, Model, Place, Published, Sub};
+use crate::checkers::{Checker, Verdict, Violation};
+use crate::model::{Began, Copy, Delivery, Grant, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;
 use sim::history::{Qos, Tag};
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,15 +37,18 @@ pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::checkers) enum Unsolicited {
     /// The session had unsubscribed. The client processed UNSUBACK here.
-    Unsubscribed(Place),
+    Unsubscribed(RecordIndex),
     /// An earlier session of the same client identifier had asked for it here.
-    OfEarlierLife(Place),
+    OfEarlierLife(RecordIndex),
     /// No session with this client identifier ever asked for it.
     NeverAsked,
 }
 
 /// The first delivery to `life` that none of its subscriptions explains.
-pub(in crate::checkers) fn unsolicited(model: &Model<'_>, life: &Life<'_>) -> Option<(Because, Unsolicited)> {
+pub(in crate::checkers) fn unsolicited(
+    model: &Model<'_>,
+    life: &SessionLifetime<'_>,
+) -> Option<(Violation, Unsolicited)> {
     // This life may go on with an earlier session that the model does not know. It may have any
     // subscription of that session.
     if life.began == Began::Perhaps && life.previous.is_none() {
@@ -79,16 +82,16 @@ pub(in crate::checkers) fn unsolicited(model: &Model<'_>, life: &Life<'_>) -> Op
             Unsolicited::NeverAsked => "it never subscribed to it",
         };
         let what = format!("a message on '{topic}' was delivered to '{}', but {because}", life.client_id);
-        Some((Because::at(model, delivery.place, what).about(delivery.tag).after(cause), why))
+        Some((Violation::at(model, delivery.place, what).about(delivery.tag).after(cause), why))
     })
 }
 
-fn unasked(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn unasked(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let (because, why) = unsolicited(model, life)?;
     (!matches!(why, Unsolicited::OfEarlierLife(_))).then_some(because)
 }
 
-fn overlap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
+fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let mut copies: BTreeMap<Tag, Vec<&Delivery<'_>>> = BTreeMap::new();
     for delivery in model.deliveries_of(life.no) {
         if let Some(tag) = delivery.tag.filter(|_| !delivery.retained) {
@@ -105,7 +108,7 @@ fn overlap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
         if subs.iter().all(|sub| sub.options.no_local) && message.client_id == Some(life.client_id) {
             let what =
                 format!("{tag} came back to its publisher, which has only subscriptions with No Local to it");
-            return Some(Because::at(model, first.place, what).about(tag));
+            return Some(Violation::at(model, first.place, what).about(tag));
         }
         let heard: Vec<&&Sub<'_>> = subs
             .iter()
@@ -117,14 +120,14 @@ fn overlap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
         let places = heard.iter().map(|sub| sub.requested);
         if got != due {
             let what = format!("{tag} was delivered with QoS {}, and not {}", got as u8, due as u8);
-            return Some(Because::at(model, first.place, what).about(tag).after(places));
+            return Some(Violation::at(model, first.place, what).about(tag).after(places));
         }
         let ids: BTreeSet<u32> = heard.iter().filter_map(|sub| sub.id).collect();
         let seen: BTreeSet<u32> =
             copies.iter().flat_map(|delivery| delivery.publish.subscription_ids.iter().copied()).collect();
         if ids != seen && model.conns[&first.conn].is_v5() {
             let what = format!("{tag} came with subscription identifiers {seen:?}, and not {ids:?}");
-            return Some(Because::at(model, first.place, what).about(tag).after(places));
+            return Some(Violation::at(model, first.place, what).about(tag).after(places));
         }
         None
     })
@@ -134,9 +137,9 @@ fn overlap(model: &Model<'_>, life: &Life<'_>) -> Option<Because> {
 /// until its delivery. `None` if one was shared or may have changed.
 fn settled<'m, 'a>(
     model: &'m Model<'a>,
-    life: &Life<'_>,
+    life: &SessionLifetime<'_>,
     message: &Published<'_>,
-    delivered: Place,
+    delivered: RecordIndex,
 ) -> Option<Vec<&'m Sub<'a>>> {
     let sent = message.first().place;
     let matching = model.subs_of(life.no).iter().filter(|sub| sub.matches(&message.topic));

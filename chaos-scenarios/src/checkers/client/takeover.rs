@@ -1,7 +1,7 @@
 //! One connection for each client identifier (checkers 16 and 17).
 
-use crate::checkers::{Because, Checker, Verdict};
-use crate::model::{Conn, Model, Place, Published, TAKEN_OVER};
+use crate::checkers::{Checker, Verdict, Violation};
+use crate::model::{Conn, Model, Published, RecordIndex, TAKEN_OVER};
 use broker_core::time::{Duration, Instant};
 use sim::history::{Closer, Packet, What};
 use sim::scenario::{Architecture, FaultKind};
@@ -73,7 +73,7 @@ fn pairs<'m, 'a>(model: &'m Model<'a>) -> Vec<(&'m Conn<'a>, &'m Conn<'a>)> {
     pairs
 }
 
-fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
     let asked = new.connect.map_or(taken, |(place, _, _)| place);
     if let Some((place, dismissed)) = old.dismissed.filter(|(place, _)| *place > taken) {
@@ -88,18 +88,18 @@ fn one_connection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<B
         {
             let what =
                 format!("the older connection was closed with 0x{:02X} instead of 0x8E", dismissed.reason);
-            return Some(Because::at(model, place, what).after([asked, taken]));
+            return Some(Violation::at(model, place, what).after([asked, taken]));
         }
     }
     let silent_link = model.ground.half_open(old.client, old.opened_at, model.ground.last_at);
     if old.closed.is_none() && !silent_link && model.ground.end.is_some() && model.ground.healed.is_some() {
         let what = "the older connection is still open at the end".to_owned();
-        return Some(Because::at(model, taken, what).after(old.accepted()));
+        return Some(Violation::at(model, taken, what).after(old.accepted()));
     }
     match old.closed {
         Some((place, _, Closer::Broker)) if old.is_v5() && old.dismissed.is_none() && old.left.is_none() => {
             let what = "the older connection was closed without a DISCONNECT".to_owned();
-            Some(Because::at(model, place, what).after([asked, taken]))
+            Some(Violation::at(model, place, what).after([asked, taken]))
         }
         _ => None,
     }
@@ -134,7 +134,7 @@ fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
 
 /// An old connection that is still open at the end of its gateway's lease. Simulated clients ignore
 /// a connection that was taken over, so its end is all that their histories show.
-fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let (ground, taken) = (&model.ground, new.accepted()?);
     let due_at = lease_end(model, model.at(taken))? + ground.healthy_delay();
     let open_until = old.closed.map_or(ground.last_at, |(_, at, _)| at);
@@ -146,7 +146,7 @@ fn outlives_lease(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<B
     (open_until > due_at && would_notice()).then(|| {
         let open_s = open_until.saturating_since(model.at(taken)).as_secs_f64();
         let what = format!("a connection was still open {open_s:.1} s after its session had been taken over");
-        Because::at(model, taken, what).after(old.accepted())
+        Violation::at(model, taken, what).after(old.accepted())
     })
 }
 
@@ -174,10 +174,10 @@ fn lease_end(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     Some(end)
 }
 
-fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because> {
+fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Violation> {
     let taken = new.accepted()?;
     let fenced_at = fenced_at(model, model.at(taken))?;
-    let later: Vec<Place> = old.places.iter().copied().filter(|place| *place > taken).collect();
+    let later: Vec<RecordIndex> = old.places.iter().copied().filter(|place| *place > taken).collect();
     for &place in &later {
         let What::Received { packet, .. } = &model.record(place).what else { continue };
         if let Packet::Publish(publish) = packet {
@@ -191,7 +191,9 @@ fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because>
                     message.tag
                 );
                 return Some(
-                    Because::at(model, place, what).about(message.tag).after([taken, message.first().place]),
+                    Violation::at(model, place, what)
+                        .about(message.tag)
+                        .after([taken, message.first().place]),
                 );
             }
             continue;
@@ -201,13 +203,13 @@ fn fencing(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> Option<Because>
         let request = later.iter().find(|at| **at < place && is_answered_by(model, **at, packet));
         if let (false, Some(request)) = (earlier_request, request) {
             let what = "a request was answered on a connection whose session had been taken over".to_owned();
-            return Some(Because::at(model, place, what).after([taken, *request]));
+            return Some(Violation::at(model, place, what).after([taken, *request]));
         }
     }
     None
 }
 
-fn is_answered_by(model: &Model<'_>, place: Place, answer: &Packet) -> bool {
+fn is_answered_by(model: &Model<'_>, place: RecordIndex, answer: &Packet) -> bool {
     let What::Sent { packet, .. } = &model.record(place).what else { return false };
     match (packet, answer) {
         (Packet::Publish(request), Packet::PubAck(ack) | Packet::PubRec(ack)) => request.id == ack.id,

@@ -1,7 +1,7 @@
 //! Wills (checkers 29 and 30).
 
-use crate::checkers::{Because, Checker, unless_forgetful};
-use crate::model::{Conn, LATE_DETACH, Life, Model, Place, Published};
+use crate::checkers::{Checker, Violation, if_durable};
+use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Disconnect, Qos};
@@ -28,7 +28,7 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     statement: "after an abnormal close, a crash of the node included, the will is published when its delay is over, and once only",
     clause: "MQTT-3.1.2-8",
     check: |model| {
-        unless_forgetful(model, || {
+        if_durable(model, || {
             let judge = |(will, conn)| {
                 twice(model, will).or_else(|| unsent(model, will, conn)).or_else(|| late(model, will, conn))
             };
@@ -50,7 +50,7 @@ pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     statement: "the will is not published after a refused CONNECT or DISCONNECT 0x00, nor if the session goes on within the delay",
     clause: "MQTT-3.1.2-7, MQTT-3.14.4-3, MQTT-3.1.3-9",
     check: |model| {
-        unless_forgetful(model, || wills(model).find_map(|(will, conn)| wrongly_sent(model, will, conn)))
+        if_durable(model, || wills(model).find_map(|(will, conn)| wrongly_sent(model, will, conn)))
     },
 };
 
@@ -61,9 +61,9 @@ fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a
     model.published.values().filter_map(|message| Some((message, &model.conns[&message.will_of?])))
 }
 
-fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Because> {
+fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
     for (life, subs, deliveries) in model.sessions() {
-        let copies: Vec<Place> = deliveries
+        let copies: Vec<RecordIndex> = deliveries
             .iter()
             .filter(|delivery| delivery.tag == Some(will.tag) && delivery.begins() && !delivery.retained)
             .map(|delivery| delivery.place)
@@ -72,7 +72,7 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Because> {
         if copies.len() > 1 + groups {
             let what =
                 format!("the will {} was delivered {} times to '{}'", will.tag, copies.len(), life.client_id);
-            return Some(Because::at(model, copies[copies.len() - 1], what).about(will.tag).after(copies));
+            return Some(Violation::at(model, copies[copies.len() - 1], what).about(will.tag).after(copies));
         }
     }
     None
@@ -130,7 +130,7 @@ const LATENESS_MAX: Duration = Duration::from_secs(2);
 const IDLE: Duration = Duration::from_secs(1);
 
 /// A will that came to an idle subscriber long after it was due.
-fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn)?;
     for life in &model.lives {
         let Some(place) = got(model, life, will) else { continue };
@@ -159,14 +159,14 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Beca
                 format!("the will {} on '{}' came {late_s:.1} s after it was due", will.tag, will.topic);
             let closed = conn.closed.map(|(place, _, _)| place);
             return Some(
-                Because::at(model, place, what).about(will.tag).after([will.first().place]).after(closed),
+                Violation::at(model, place, what).about(will.tag).after([will.first().place]).after(closed),
             );
         }
     }
     None
 }
 
-fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at)?;
     let sent = will.first().place;
     for life in model.lives.iter().filter(|life| life.at_rest) {
@@ -194,14 +194,14 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Be
             sub.options.filter
         );
         let closed = conn.closed.map(|(place, _, _)| place);
-        let because = Because::at(model, closed.unwrap_or(sent), what).about(will.tag);
+        let because = Violation::at(model, closed.unwrap_or(sent), what).about(will.tag);
         return Some(because.after([sent]).after(sub.granted().map(|(place, _)| place)));
     }
     None
 }
 
 /// Whether nothing lawful keeps the will from the session.
-fn may_have(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> bool {
+fn may_have(model: &Model<'_>, life: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
     let allowed = life.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
         let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
@@ -210,24 +210,24 @@ fn may_have(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> bool {
     allowed && model.reasons(life.client_id, will.tag).next().is_none()
 }
 
-fn got(model: &Model<'_>, life: &Life<'_>, will: &Published<'_>) -> Option<Place> {
+fn got(model: &Model<'_>, life: &SessionLifetime<'_>, will: &Published<'_>) -> Option<RecordIndex> {
     let mut deliveries = model.deliveries_of(life.no).iter();
     deliveries.find(|delivery| delivery.tag == Some(will.tag)).map(|delivery| delivery.place)
 }
 
-fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Because> {
+fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (life, place) = model.lives.iter().find_map(|life| Some((life, got(model, life, will)?)))?;
     let (why, cause) = suppressed(model, conn, place)?;
     let what = format!(
         "the will {} on '{}' was delivered to '{}', although {why}",
         will.tag, will.topic, life.client_id
     );
-    Some(Because::at(model, place, what).about(will.tag).after([will.first().place, cause]))
+    Some(Violation::at(model, place, what).about(will.tag).after([will.first().place, cause]))
 }
 
 /// Why the will of `conn` must not have been published, with the place that shows it. A subscriber
 /// received the will at `seen`.
-fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: Place) -> Option<(&'static str, Place)> {
+fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(&'static str, RecordIndex)> {
     if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
         return Some(("its CONNECT was refused", place));
     }

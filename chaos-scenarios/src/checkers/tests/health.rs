@@ -1,4 +1,4 @@
-use crate::checkers::tale::Tale;
+use crate::checkers::history_builder::HistoryBuilder;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -19,30 +19,30 @@ fn report(node: NodeId, linked: &[NodeId], leader: Option<NodeId>) -> Health {
     health
 }
 
-fn reports(tale: &mut Tale, health: Health) {
-    tale.push(What::Health(Box::new(health)));
+fn reports(builder: &mut HistoryBuilder, health: Health) {
+    builder.push(What::Health(Box::new(health)));
 }
 
 /// Three linked nodes, which all report that the first one leads.
-fn healthy() -> Tale {
-    let mut tale = Tale::of_cluster();
+fn healthy() -> HistoryBuilder {
+    let mut builder = HistoryBuilder::of_cluster();
     for node in NODES {
-        tale.push(What::Cluster { node, level: FeatureLevel::NEWEST, members: NODES.to_vec() });
+        builder.push(What::Cluster { node, level: FeatureLevel::NEWEST, members: NODES.to_vec() });
         for peer in NODES.into_iter().filter(|peer| *peer != node) {
-            tale.push(What::PeerUp { node, peer });
+            builder.push(What::PeerUp { node, peer });
         }
-        reports(&mut tale, report(node, &NODES, Some(LEADER)));
+        reports(&mut builder, report(node, &NODES, Some(LEADER)));
     }
     for group in report(LEADER, &NODES, None).groups {
-        tale.push(What::Broker { node: LEADER, event: Event::Leading { shard: group.group, term: 1 } });
+        builder.push(What::Broker { node: LEADER, event: Event::Leading { shard: group.group, term: 1 } });
     }
-    tale
+    builder
 }
 
-fn after_ms(mut tale: Tale, ms: u64) -> Tale {
-    tale.wait_ms(ms);
-    tale.push(What::End { restless: Vec::new() });
-    tale
+fn after_ms(mut builder: HistoryBuilder, ms: u64) -> HistoryBuilder {
+    builder.wait_ms(ms);
+    builder.push(What::End { restless: Vec::new() });
+    builder
 }
 
 #[test]
@@ -53,9 +53,9 @@ fn true_reports_hold() {
 #[test]
 fn a_leader_that_stepped_down_may_be_reported_only_briefly() {
     let stepped_down = || {
-        let mut tale = healthy();
-        reports(&mut tale, report(LEADER, &NODES, None));
-        tale
+        let mut builder = healthy();
+        reports(&mut builder, report(LEADER, &NODES, None));
+        builder
     };
     after_ms(stepped_down(), 3_900).holds(&[48]);
     let what = after_ms(stepped_down(), 4_100).violation(48).what;
@@ -67,21 +67,21 @@ fn a_dead_node_that_is_still_reported_or_counted_is_found() {
     for (is_reported, expected) in
         [(true, "reported links to"), (false, "reported a tolerance of Some((1, 1))")]
     {
-        let mut tale = healthy();
-        tale.push(What::NodeDown { node: NODES[2], why: NodeDown::Killed });
+        let mut builder = healthy();
+        builder.push(What::NodeDown { node: NODES[2], why: NodeDown::Killed });
         if !is_reported {
             let mut health = report(LEADER, &NODES, Some(LEADER));
             health.reachable.remove(&NODES[2]);
-            reports(&mut tale, health);
+            reports(&mut builder, health);
         }
-        assert!(after_ms(tale, 5_000).violation(48).what.contains(expected));
+        assert!(after_ms(builder, 5_000).violation(48).what.contains(expected));
     }
 }
 
 #[test]
 fn a_refused_node_that_reports_no_problem_is_found() {
-    let mut tale = healthy();
+    let mut builder = healthy();
     let event = Event::TakenForStranger { peer: LEADER, why: IdentityMismatch::OtherFolder };
-    tale.push(What::Broker { node: NODES[2], event });
-    assert!(after_ms(tale, 5_000).violation(48).what.contains("no problem"));
+    builder.push(What::Broker { node: NODES[2], event });
+    assert!(after_ms(builder, 5_000).violation(48).what.contains("no problem"));
 }

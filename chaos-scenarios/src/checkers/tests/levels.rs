@@ -1,4 +1,4 @@
-use crate::checkers::tale::Tale;
+use crate::checkers::history_builder::HistoryBuilder;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -9,33 +9,33 @@ const HERE: NodeId = NodeId(1);
 const ELSEWHERE: NodeId = NodeId(3);
 
 /// The node reports that its cluster has this level and these members.
-fn knows(tale: &mut Tale, node: NodeId, level: FeatureLevel, members: &[u32]) {
+fn knows(builder: &mut HistoryBuilder, node: NodeId, level: FeatureLevel, members: &[u32]) {
     let members = members.iter().copied().map(NodeId).collect();
-    tale.push(What::Cluster { node, level, members });
+    builder.push(What::Cluster { node, level, members });
 }
 
 /// A cluster that begins at the first level.
-fn founded() -> Tale {
-    let mut tale = Tale::of_cluster();
+fn founded() -> HistoryBuilder {
+    let mut builder = HistoryBuilder::of_cluster();
     for node in [HERE, ELSEWHERE] {
-        knows(&mut tale, node, FeatureLevel::FIRST, &[1, 2, 3]);
+        knows(&mut builder, node, FeatureLevel::FIRST, &[1, 2, 3]);
     }
-    tale
+    builder
 }
 
 #[test]
 fn a_level_that_rises_before_every_member_knows_it_is_found() {
     for early in [false, true] {
-        let mut tale = founded();
+        let mut builder = founded();
         if early {
-            knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+            knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         }
-        tale.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
+        builder.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
         if early {
-            assert!(tale.violation(42).what.contains("program of node 3"));
+            assert!(builder.violation(42).what.contains("program of node 3"));
         } else {
-            knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-            tale.holds(&[42]);
+            knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+            builder.holds(&[42]);
         }
     }
 }
@@ -44,21 +44,21 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
 fn a_level_may_rise_as_far_as_the_oldest_program_knows() {
     let level = FeatureLevel::OWNED_SESSIONS;
     for (rises_to, holds) in [(level, true), (FeatureLevel::NEWEST, false)] {
-        let mut tale = founded();
-        knows(&mut tale, HERE, rises_to, &[1, 2, 3]);
-        tale.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
-        assert_eq!(tale.verdict(42).violation().is_none(), holds, "level {rises_to}");
+        let mut builder = founded();
+        knows(&mut builder, HERE, rises_to, &[1, 2, 3]);
+        builder.fault(FaultKind::UpgradeFrom { node: ELSEWHERE, orderly: true, level }, 50);
+        assert_eq!(builder.verdict(42).violation().is_none(), holds, "level {rises_to}");
     }
 }
 
 #[test]
 fn who_leaves_before_the_level_rises_or_joins_after_it_is_not_asked() {
     for rises_to in [&[1, 2][..], &[1, 2, 3, 4]] {
-        let mut tale = founded();
-        knows(&mut tale, HERE, FeatureLevel::NEWEST, rises_to);
+        let mut builder = founded();
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, rises_to);
         let node = if rises_to.contains(&3) { NodeId(4) } else { NodeId(3) };
-        tale.fault(FaultKind::Upgrade { node, orderly: true }, 50);
-        tale.holds(&[42]);
+        builder.fault(FaultKind::Upgrade { node, orderly: true }, 50);
+        builder.holds(&[42]);
     }
 }
 
@@ -71,35 +71,35 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
         (NodeDown::Stopped, 1, false),
         (NodeDown::PowerLost, 4, true),
     ] {
-        let mut tale = founded();
-        knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-        tale.wait_ms(after_ms - 1);
-        tale.goes_down(why, &[]);
-        tale.starts();
-        knows(&mut tale, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
-        assert_eq!(tale.verdict(42).violation().is_none(), may_fall);
+        let mut builder = founded();
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+        builder.wait_ms(after_ms - 1);
+        builder.goes_down(why, &[]);
+        builder.starts();
+        knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
+        assert_eq!(builder.verdict(42).violation().is_none(), may_fall);
     }
 }
 
 #[test]
 fn a_member_that_is_left_behind_is_found() {
-    let mut tale = founded();
-    knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-    tale.ends();
-    assert!(tale.violation(38).what.contains("node 3 used level 1"));
-    let mut tale = founded();
-    knows(&mut tale, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-    knows(&mut tale, ELSEWHERE, FeatureLevel::NEWEST, &[1, 2, 3]);
-    tale.ends();
-    tale.is_fine();
+    let mut builder = founded();
+    knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+    builder.ends();
+    assert!(builder.violation(38).what.contains("node 3 used level 1"));
+    let mut builder = founded();
+    knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+    knows(&mut builder, ELSEWHERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+    builder.ends();
+    builder.is_fine();
 }
 
 #[test]
 fn a_member_that_is_not_understood_is_found() {
-    let mut tale = founded();
-    tale.holds(&[44]);
-    tale.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(tale.violation(44).what.contains("what node 3 said"));
+    let mut builder = founded();
+    builder.holds(&[44]);
+    builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    assert!(builder.violation(44).what.contains("what node 3 said"));
 }
 
 #[test]
@@ -110,9 +110,9 @@ fn reports_of_a_second_history_are_violations() {
         Event::EmptyMemberFenced { by: ELSEWHERE },
     ];
     for event in events {
-        let mut tale = founded();
-        assert!(tale.verdict(49).violation().is_none());
-        tale.push(What::Broker { node: HERE, event });
-        assert!(tale.violation(49).what.contains("node 3"));
+        let mut builder = founded();
+        assert!(builder.verdict(49).violation().is_none());
+        builder.push(What::Broker { node: HERE, event });
+        assert!(builder.violation(49).what.contains("node 3"));
     }
 }

@@ -21,7 +21,7 @@ mod waiting;
 mod wills;
 
 use super::ALL;
-use super::tale::{QOS0, QOS1, QOS2, Tale};
+use super::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 
 #[test]
 fn numbers_and_names_are_unique_and_in_order() {
@@ -34,13 +34,13 @@ fn numbers_and_names_are_unique_and_in_order() {
 
 #[test]
 fn nothing_is_wrong_with_a_tale_in_which_everything_arrives() {
-    let mut tale = Tale::new();
-    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
-    tale.subscribes(bob, "a/+", QOS2);
+    let mut builder = HistoryBuilder::new();
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "a/+", QOS2);
     for qos in [QOS0, QOS1, QOS2] {
-        let message = tale.says(alice, "a/b", qos);
-        tale.takes(bob, message, 7);
+        let message = builder.says(alice, "a/b", qos);
+        builder.takes(bob, message, 7);
     }
-    tale.ends();
-    tale.is_fine();
+    builder.ends();
+    builder.is_fine();
 }

@@ -1,44 +1,44 @@
-use crate::checkers::tale::{QOS0, QOS1, Tale};
+use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use sim::history::{ClientNo, NodeDown, Packet, Publish};
 
-fn told(tale: &mut Tale, client: ClientNo, topic: &str, value: &str) {
+fn told(builder: &mut HistoryBuilder, client: ClientNo, topic: &str, value: &str) {
     let payload = value.to_owned().into();
-    tale.got(
+    builder.got(
         client,
         Packet::Publish(Publish { topic: topic.into(), qos: QOS0, payload, ..Publish::default() }),
     );
 }
 
-fn uptimes(tale: &mut Tale, client: ClientNo, values: &[&str]) {
+fn uptimes(builder: &mut HistoryBuilder, client: ClientNo, values: &[&str]) {
     for value in values {
-        told(tale, client, "$SYS/brokers/1/uptime", value);
+        told(builder, client, "$SYS/brokers/1/uptime", value);
     }
 }
 
 #[test]
 fn an_old_report_behind_a_newer_one_is_found() {
-    let mut tale = Tale::new();
-    tale.starts();
-    let watcher = tale.durable("watcher");
-    uptimes(&mut tale, watcher, &["0", "1", "1", "3"]);
-    tale.is_fine();
-    uptimes(&mut tale, watcher, &["2"]);
-    assert_eq!(tale.violation(41).client, Some(watcher));
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    let watcher = builder.durable("watcher");
+    uptimes(&mut builder, watcher, &["0", "1", "1", "3"]);
+    builder.is_fine();
+    uptimes(&mut builder, watcher, &["2"]);
+    assert_eq!(builder.violation(41).client, Some(watcher));
 }
 
 #[test]
 fn a_node_that_begins_anew_tells_so_once() {
-    let mut tale = Tale::new();
-    tale.starts();
-    let watcher = tale.durable("watcher");
-    uptimes(&mut tale, watcher, &["7"]);
-    tale.goes_down(NodeDown::Killed, &[watcher]);
-    tale.starts();
-    tale.join(watcher);
-    uptimes(&mut tale, watcher, &["0", "1"]);
-    tale.holds(&[41]);
-    uptimes(&mut tale, watcher, &["0"]);
-    tale.violation(41);
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    let watcher = builder.durable("watcher");
+    uptimes(&mut builder, watcher, &["7"]);
+    builder.goes_down(NodeDown::Killed, &[watcher]);
+    builder.starts();
+    builder.join(watcher);
+    uptimes(&mut builder, watcher, &["0", "1"]);
+    builder.holds(&[41]);
+    uptimes(&mut builder, watcher, &["0"]);
+    builder.violation(41);
 }
 
 #[test]
@@ -49,16 +49,16 @@ fn what_no_node_can_have_told_is_found() {
         ("$SYS/broker/uptime", "1"),
         ("$SYS/brokers/1/uptime", "long"),
     ] {
-        let mut tale = Tale::new();
-        tale.starts();
-        let watcher = tale.clean("watcher");
-        told(&mut tale, watcher, topic, value);
-        tale.violation(41);
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let watcher = builder.clean("watcher");
+        told(&mut builder, watcher, topic, value);
+        builder.violation(41);
     }
-    let mut tale = Tale::new();
-    tale.starts();
-    let watcher = tale.clean("watcher");
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    let watcher = builder.clean("watcher");
     let publish = Publish { topic: "$SYS/brokers/1/uptime".into(), qos: QOS1, id: 1, ..Publish::default() };
-    tale.takes_as(watcher, publish);
-    tale.violation(41);
+    builder.takes_as(watcher, publish);
+    builder.violation(41);
 }

@@ -1,122 +1,122 @@
-use crate::checkers::tale::{QOS1, QOS2, Tale};
+use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
 use broker_core::event::DropReason;
 use sim::history::{Ack, ClientNo, Closer, Connect, Disconnect, NodeDown, Packet};
 
-fn clean(tale: &Tale, client: ClientNo) -> Connect {
-    Connect { clean_start: true, ..tale.connect_of(client) }
+fn clean(builder: &HistoryBuilder, client: ClientNo) -> Connect {
+    Connect { clean_start: true, ..builder.connect_of(client) }
 }
 
-fn short(tale: &Tale, client: ClientNo) -> Connect {
-    Connect { session_expiry_s: 2, ..tale.connect_of(client) }
+fn short(builder: &HistoryBuilder, client: ClientNo) -> Connect {
+    Connect { session_expiry_s: 2, ..builder.connect_of(client) }
 }
 
 #[test]
 fn a_message_of_a_discarded_session_is_found() {
-    let mut tale = Tale::new();
-    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
-    tale.subscribes(bob, "t", QOS1);
-    tale.closes(bob, Closer::Network);
-    let connect = clean(&tale, bob);
-    tale.join_as(bob, connect, false);
-    tale.holds(&[18, 20]);
-    let message = tale.says(alice, "t", QOS1);
-    tale.takes(bob, message, 1);
-    assert_eq!(tale.violation(18).message, Some(message));
-    tale.holds(&[23, 26]);
+    let mut builder = HistoryBuilder::new();
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "t", QOS1);
+    builder.closes(bob, Closer::Network);
+    let connect = clean(&builder, bob);
+    builder.join_as(bob, connect, false);
+    builder.holds(&[18, 20]);
+    let message = builder.says(alice, "t", QOS1);
+    builder.takes(bob, message, 1);
+    assert_eq!(builder.violation(18).message, Some(message));
+    builder.holds(&[23, 26]);
 }
 
 #[test]
 fn a_pubrel_of_a_discarded_session_is_found() {
-    let mut tale = Tale::new();
-    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
-    tale.subscribes(bob, "t", QOS2);
-    let message = tale.says(alice, "t", QOS2);
-    tale.hears(bob, message, 1);
-    tale.sends(bob, Packet::PubRec(Ack::ok(1)));
-    tale.closes(bob, Closer::Network);
-    let connect = clean(&tale, bob);
-    tale.join_as(bob, connect, false);
-    tale.holds(&[18]);
-    tale.got(bob, Packet::PubRel(Ack::ok(1)));
-    tale.violation(18);
+    let mut builder = HistoryBuilder::new();
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "t", QOS2);
+    let message = builder.says(alice, "t", QOS2);
+    builder.hears(bob, message, 1);
+    builder.sends(bob, Packet::PubRec(Ack::ok(1)));
+    builder.closes(bob, Closer::Network);
+    let connect = clean(&builder, bob);
+    builder.join_as(bob, connect, false);
+    builder.holds(&[18]);
+    builder.got(bob, Packet::PubRel(Ack::ok(1)));
+    builder.violation(18);
 }
 
 #[test]
 fn a_pubrel_is_owed_for_each_message_that_is_withheld_and_for_no_other() {
-    let mut tale = Tale::new();
-    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
-    tale.subscribes(bob, "t", QOS2);
-    tale.closes(bob, Closer::Network);
-    let message = tale.says(alice, "t", QOS2);
-    let connect = tale.connect_of(bob);
-    tale.join_as(bob, connect, true);
-    tale.drops(bob, message, DropReason::NotAuthorized);
-    tale.got(bob, Packet::PubRel(Ack::ok(1)));
-    tale.holds(&[18]);
-    tale.got(bob, Packet::PubRel(Ack::ok(2)));
-    tale.violation(18);
+    let mut builder = HistoryBuilder::new();
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.subscribes(bob, "t", QOS2);
+    builder.closes(bob, Closer::Network);
+    let message = builder.says(alice, "t", QOS2);
+    let connect = builder.connect_of(bob);
+    builder.join_as(bob, connect, true);
+    builder.drops(bob, message, DropReason::NotAuthorized);
+    builder.got(bob, Packet::PubRel(Ack::ok(1)));
+    builder.holds(&[18]);
+    builder.got(bob, Packet::PubRel(Ack::ok(2)));
+    builder.violation(18);
 }
 
 #[test]
 fn a_session_that_is_not_resumed_is_found() {
-    let mut tale = Tale::new();
-    let bob = tale.durable("bob");
-    tale.goes_down(NodeDown::PowerLost, &[bob]);
-    tale.starts();
-    let connect = tale.connect_of(bob);
-    tale.join_as(bob, connect, false);
-    assert_eq!(tale.violation(19).client, Some(bob));
-    assert_eq!(tale.violation(22).client, Some(bob));
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.durable("bob");
+    builder.goes_down(NodeDown::PowerLost, &[bob]);
+    builder.starts();
+    let connect = builder.connect_of(bob);
+    builder.join_as(bob, connect, false);
+    assert_eq!(builder.violation(19).client, Some(bob));
+    assert_eq!(builder.violation(22).client, Some(bob));
 }
 
 #[test]
 fn a_session_that_a_takeover_forgets_is_found() {
-    let mut tale = Tale::new();
-    let bob = tale.durable("bob");
-    let connect = tale.connect_of(bob);
-    tale.join_as(bob, connect, false);
-    assert_eq!(tale.violation(19).client, Some(bob));
-    tale.holds(&[22]);
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.durable("bob");
+    let connect = builder.connect_of(bob);
+    builder.join_as(bob, connect, false);
+    assert_eq!(builder.violation(19).client, Some(bob));
+    builder.holds(&[22]);
 }
 
 #[test]
 fn a_session_may_be_gone_after_an_unanswered_clean_start() {
-    let mut tale = Tale::new();
-    let bob = tale.durable("bob");
-    tale.closes(bob, Closer::Network);
-    let connect = clean(&tale, bob);
-    tale.call(bob, connect);
-    tale.closes(bob, Closer::Network);
-    let connect = tale.connect_of(bob);
-    tale.join_as(bob, connect, false);
-    tale.holds(&[19, 20, 22, 23]);
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.durable("bob");
+    builder.closes(bob, Closer::Network);
+    let connect = clean(&builder, bob);
+    builder.call(bob, connect);
+    builder.closes(bob, Closer::Network);
+    let connect = builder.connect_of(bob);
+    builder.join_as(bob, connect, false);
+    builder.holds(&[19, 20, 22, 23]);
 }
 
 #[test]
 fn session_present_for_nobody_is_found() {
-    let mut tale = Tale::new();
-    let bob = tale.durable("bob");
-    tale.closes(bob, Closer::Network);
-    let connect = clean(&tale, bob);
-    tale.join_as(bob, connect, true);
-    assert_eq!(tale.violation(20).client, Some(bob));
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.durable("bob");
+    builder.closes(bob, Closer::Network);
+    let connect = clean(&builder, bob);
+    builder.join_as(bob, connect, true);
+    assert_eq!(builder.violation(20).client, Some(bob));
 
-    let mut tale = Tale::new();
-    let bob = tale.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
-    let connect = tale.connect_of(bob);
-    tale.join_as(bob, connect, true);
-    assert_eq!(tale.violation(20).client, Some(bob));
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
+    let connect = builder.connect_of(bob);
+    builder.join_as(bob, connect, true);
+    assert_eq!(builder.violation(20).client, Some(bob));
 }
 
 #[test]
 fn a_session_that_was_to_end_with_its_connection_is_not_present() {
-    let mut tale = Tale::new();
-    let bob = tale.clean("bob");
-    tale.closes(bob, Closer::Network);
-    tale.wait_ms(2_000);
-    let connect = Connect { clean_start: false, ..tale.connect_of(bob) };
-    tale.join_as(bob, connect, true);
-    assert_eq!(tale.violation(20).client, Some(bob));
+    let mut builder = HistoryBuilder::new();
+    let bob = builder.clean("bob");
+    builder.closes(bob, Closer::Network);
+    builder.wait_ms(2_000);
+    let connect = Connect { clean_start: false, ..builder.connect_of(bob) };
+    builder.join_as(bob, connect, true);
+    assert_eq!(builder.violation(20).client, Some(bob));
 }
 
 #[test]
@@ -129,16 +129,17 @@ fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
         (3_000, true, None),
         (5_000, true, Some(23)),
     ] {
-        let mut tale = Tale::new();
-        let bob = tale.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
-        let connect = short(&tale, bob);
-        tale.join_as(bob, connect.clone(), false);
-        tale.closes(bob, Closer::Network);
-        tale.wait_ms(away_ms);
-        tale.join_as(bob, connect, present);
+        let mut builder = HistoryBuilder::new();
+        let bob =
+            builder.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
+        let connect = short(&builder, bob);
+        builder.join_as(bob, connect.clone(), false);
+        builder.closes(bob, Closer::Network);
+        builder.wait_ms(away_ms);
+        builder.join_as(bob, connect, present);
         match broken {
-            Some(number) => assert_eq!(tale.violation(number).client, Some(bob)),
-            None => tale.holds(&[19, 20, 22, 23]),
+            Some(number) => assert_eq!(builder.violation(number).client, Some(bob)),
+            None => builder.holds(&[19, 20, 22, 23]),
         }
     }
 }
@@ -146,37 +147,38 @@ fn an_expired_session_is_not_present_and_one_that_has_time_left_is() {
 #[test]
 fn a_session_is_kept_from_the_last_ping_that_was_answered() {
     for answers in [1, 2] {
-        let mut tale = Tale::new();
-        let bob = tale.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
-        let connect = short(&tale, bob);
-        tale.join_as(bob, connect.clone(), false);
-        tale.sends(bob, Packet::PingReq);
-        tale.wait_ms(20_000);
-        tale.sends(bob, Packet::PingReq);
+        let mut builder = HistoryBuilder::new();
+        let bob =
+            builder.scenario.client(sim::scenario::ClientSpec::durable("bob", sim::history::Version::V5));
+        let connect = short(&builder, bob);
+        builder.join_as(bob, connect.clone(), false);
+        builder.sends(bob, Packet::PingReq);
+        builder.wait_ms(20_000);
+        builder.sends(bob, Packet::PingReq);
         for _ in 0..answers {
-            tale.got(bob, Packet::PingResp);
+            builder.got(bob, Packet::PingResp);
         }
-        tale.closes(bob, Closer::Network);
-        tale.join_as(bob, connect, false);
-        assert_eq!(tale.verdict(22).violation().is_some(), answers == 2);
+        builder.closes(bob, Closer::Network);
+        builder.join_as(bob, connect, false);
+        assert_eq!(builder.verdict(22).violation().is_some(), answers == 2);
     }
 }
 
 #[test]
 fn a_message_of_an_expired_session_is_found() {
-    let mut tale = Tale::new();
-    let (alice, bob) = (tale.durable("alice"), tale.durable("bob"));
-    tale.closes(bob, Closer::Network);
-    let connect = short(&tale, bob);
-    tale.join_as(bob, connect.clone(), true);
-    tale.subscribes(bob, "t", QOS1);
-    tale.closes(bob, Closer::Network);
-    tale.wait_ms(20_000);
-    tale.join_as(bob, connect, false);
-    let message = tale.says(alice, "t", QOS1);
-    tale.takes(bob, message, 1);
-    assert_eq!(tale.violation(23).message, Some(message));
-    tale.holds(&[18, 26]);
+    let mut builder = HistoryBuilder::new();
+    let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+    builder.closes(bob, Closer::Network);
+    let connect = short(&builder, bob);
+    builder.join_as(bob, connect.clone(), true);
+    builder.subscribes(bob, "t", QOS1);
+    builder.closes(bob, Closer::Network);
+    builder.wait_ms(20_000);
+    builder.join_as(bob, connect, false);
+    let message = builder.says(alice, "t", QOS1);
+    builder.takes(bob, message, 1);
+    assert_eq!(builder.violation(23).message, Some(message));
+    builder.holds(&[18, 26]);
 }
 
 #[test]
@@ -191,20 +193,20 @@ fn the_expiry_of_a_goodbye_that_was_heard_counts_and_no_other() {
         (2, 3_600, true, None),
     ];
     for (first_s, then_s, session_present, broken) in cases {
-        let mut tale = Tale::new();
-        tale.starts();
-        let alice = tale.durable("alice");
-        tale.leaves(alice, 0);
-        tale.wait_ms(1_000);
-        let connect = Connect { session_expiry_s: first_s, ..tale.connect_of(alice) };
-        tale.join_as(alice, connect, true);
-        tale.sends(alice, Packet::Disconnect(Disconnect { reason: 0, session_expiry_s: Some(then_s) }));
-        tale.closes(alice, Closer::Client);
-        tale.wait_ms(5_000);
-        tale.join_as(alice, tale.connect_of(alice), session_present);
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let alice = builder.durable("alice");
+        builder.leaves(alice, 0);
+        builder.wait_ms(1_000);
+        let connect = Connect { session_expiry_s: first_s, ..builder.connect_of(alice) };
+        builder.join_as(alice, connect, true);
+        builder.sends(alice, Packet::Disconnect(Disconnect { reason: 0, session_expiry_s: Some(then_s) }));
+        builder.closes(alice, Closer::Client);
+        builder.wait_ms(5_000);
+        builder.join_as(alice, builder.connect_of(alice), session_present);
         match broken {
-            Some(number) => drop(tale.violation(number)),
-            None => tale.holds(&[19, 20, 22, 23]),
+            Some(number) => drop(builder.violation(number)),
+            None => builder.holds(&[19, 20, 22, 23]),
         }
     }
 }

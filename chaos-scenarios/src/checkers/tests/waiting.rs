@@ -1,57 +1,57 @@
-use crate::checkers::tale::{QOS0, QOS1, Tale};
+use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use sim::history::{Closer, ConnAck, Packet};
 use sim::scenario::FaultKind;
 
 #[test]
 fn a_request_that_is_answered_late_or_never_is_found() {
     for answered in [false, true] {
-        let mut tale = Tale::new();
-        tale.starts();
-        let alice = tale.durable("alice");
-        let message = tale.publishes(alice, "t", QOS1, 7);
-        tale.wait_ms(3_100);
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let alice = builder.durable("alice");
+        let message = builder.publishes(alice, "t", QOS1, 7);
+        builder.wait_ms(3_100);
         if answered {
-            tale.acknowledged(alice, message);
+            builder.acknowledged(alice, message);
         }
-        tale.ends();
-        assert_eq!(tale.violation(46).client, Some(alice), "answered: {answered}");
+        builder.ends();
+        assert_eq!(builder.violation(46).client, Some(alice), "answered: {answered}");
     }
 }
 
 #[test]
 fn whoever_waits_because_of_a_fault_or_leaves_has_nothing_to_complain_of() {
-    let mut tale = Tale::new();
-    tale.starts();
-    let alice = tale.durable("alice");
-    let message = tale.publishes(alice, "t", QOS1, 7);
-    tale.fault(FaultKind::ClientStall { client: alice }, 4_000);
-    tale.acknowledged(alice, message);
-    tale.publishes(alice, "t", QOS1, 8);
-    tale.wait_ms(1_000);
-    tale.leaves(alice, 0);
-    tale.ends();
-    tale.holds(&[46]);
+    let mut builder = HistoryBuilder::new();
+    builder.starts();
+    let alice = builder.durable("alice");
+    let message = builder.publishes(alice, "t", QOS1, 7);
+    builder.fault(FaultKind::ClientStall { client: alice }, 4_000);
+    builder.acknowledged(alice, message);
+    builder.publishes(alice, "t", QOS1, 8);
+    builder.wait_ms(1_000);
+    builder.leaves(alice, 0);
+    builder.ends();
+    builder.holds(&[46]);
 }
 
 #[test]
 fn a_client_that_is_never_let_in_is_found() {
     for reason in [None, Some(0x88), Some(0x87)] {
-        let mut tale = Tale::new();
-        tale.starts();
-        let alice = tale.durable("alice");
-        tale.leaves(alice, 0);
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let alice = builder.durable("alice");
+        builder.leaves(alice, 0);
         for _ in 0..6 {
-            tale.call(alice, tale.connect_of(alice));
-            tale.wait_ms(1_000);
+            builder.call(alice, builder.connect_of(alice));
+            builder.wait_ms(1_000);
             if let Some(reason) = reason {
-                tale.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
+                builder.got(alice, Packet::ConnAck(ConnAck::bare(reason)));
             }
-            tale.closes(alice, Closer::Client);
+            builder.closes(alice, Closer::Client);
         }
-        tale.ends();
+        builder.ends();
         match reason {
-            Some(0x87) => tale.holds(&[46]),
-            _ => assert_eq!(tale.violation(46).client, Some(alice), "{reason:?}"),
+            Some(0x87) => builder.holds(&[46]),
+            _ => assert_eq!(builder.violation(46).client, Some(alice), "{reason:?}"),
         }
     }
 }
@@ -60,23 +60,23 @@ fn a_client_that_is_never_let_in_is_found() {
 fn what_was_sent_before_a_goodbye_must_arrive() {
     for (qos, id) in [(QOS0, 0), (QOS1, 7)] {
         for arrives in [false, true] {
-            let mut tale = Tale::new();
-            tale.starts();
-            let (alice, bob) = (tale.clean("alice"), tale.durable("bob"));
-            tale.subscribes(bob, "t", QOS1);
-            tale.leaves(alice, 0);
-            tale.wait_ms(3_000);
+            let mut builder = HistoryBuilder::new();
+            builder.starts();
+            let (alice, bob) = (builder.clean("alice"), builder.durable("bob"));
+            builder.subscribes(bob, "t", QOS1);
+            builder.leaves(alice, 0);
+            builder.wait_ms(3_000);
             // She waits for no answer, not even for CONNACK.
-            tale.call(alice, tale.connect_of(alice));
-            let message = tale.publishes(alice, "t", qos, id);
-            tale.leaves(alice, 0);
+            builder.call(alice, builder.connect_of(alice));
+            let message = builder.publishes(alice, "t", qos, id);
+            builder.leaves(alice, 0);
             if arrives {
-                tale.takes(bob, message, 1);
+                builder.takes(bob, message, 1);
             }
-            tale.ends();
+            builder.ends();
             match arrives {
-                true => tale.holds(&[47]),
-                false => assert_eq!(tale.violation(47).message, Some(message)),
+                true => builder.holds(&[47]),
+                false => assert_eq!(builder.violation(47).message, Some(message)),
             }
         }
     }
@@ -85,18 +85,18 @@ fn what_was_sent_before_a_goodbye_must_arrive() {
 #[test]
 fn whoever_asks_for_much_at_once_waits_for_each_answer_and_not_longer() {
     for last_ms in [2_000, 3_100] {
-        let mut tale = Tale::new();
-        tale.starts();
-        let alice = tale.durable("alice");
-        let messages = [7, 8].map(|id| tale.publishes(alice, "t", QOS1, id));
-        tale.wait_ms(2_000);
-        tale.acknowledged(alice, messages[0]);
-        tale.wait_ms(last_ms);
-        tale.acknowledged(alice, messages[1]);
-        tale.ends();
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let alice = builder.durable("alice");
+        let messages = [7, 8].map(|id| builder.publishes(alice, "t", QOS1, id));
+        builder.wait_ms(2_000);
+        builder.acknowledged(alice, messages[0]);
+        builder.wait_ms(last_ms);
+        builder.acknowledged(alice, messages[1]);
+        builder.ends();
         match last_ms {
-            2_000 => tale.holds(&[46]),
-            _ => assert_eq!(tale.violation(46).client, Some(alice)),
+            2_000 => builder.holds(&[46]),
+            _ => assert_eq!(builder.violation(46).client, Some(alice)),
         }
     }
 }

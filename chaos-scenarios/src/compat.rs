@@ -1,0 +1,28 @@
+//! Released names that have since been replaced. No other code in the workspace uses them; see
+//! `docs/compatibility.md`. Each module that keeps its name re-exports its entry here.
+
+pub(crate) mod modules {
+    /// Now [`crate::seeded_bugs`].
+    pub mod mistakes {
+        pub use crate::seeded_bugs::SeededBug as Mistake;
+    }
+
+    /// Now [`crate::families`].
+    pub mod stories {
+        pub use crate::families::{ALL, ScenarioFamily as Story, by_architecture, cluster, find, turn};
+    }
+}
+
+pub(crate) mod checkers {
+    pub use crate::checkers::Violation as Because;
+}
+
+pub(crate) mod model {
+    pub use crate::model::{
+        FaultTimeline as Ground, LifetimeId as LifeNo, RecordIndex as Place, SessionLifetime as Life,
+    };
+}
+
+pub(crate) mod trial {
+    pub use crate::trial::ViolatedInvariant as Broken;
+}

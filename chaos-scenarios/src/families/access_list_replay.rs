@@ -1,0 +1,53 @@
+//! A client loses a right while messages for it are queued and retained.
+
+use super::ScenarioFamily;
+use super::builder::{RELIABLE, ScenarioBuilder};
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "access-list-replay",
+    "queued and retained messages reach a client that lost the right to them",
+    "BIT-nats-2026-58209",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("access-list-replay", seed);
+    let publisher = builder.durable("publisher");
+    let reader = builder.durable("reader");
+    let late = builder.clean("late");
+    builder.spec(late).connect_at = None;
+    builder.work(
+        publisher,
+        (100, 3_500),
+        (5, 40),
+        Weights { retain: 2, ..RELIABLE },
+        &["open/a", "secret/a", "secret/b"],
+    );
+    builder.will(publisher, "secret/will", Qos::AtLeastOnce, 0);
+    builder.subscribe(20, reader, "#", Qos::ExactlyOnce);
+    let lost_ms = builder.ms(500, 2_000);
+    let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };
+    let deny = |client, action| AccessRule { client, allow: false, action, filter: "secret/#".to_owned() };
+    builder.scenario.acl.push(list(0, Vec::new()));
+    builder.scenario.acl.push(list(
+        lost_ms,
+        vec![deny(Some(reader), AccessAction::Subscribe), deny(Some(late), AccessAction::Subscribe)],
+    ));
+    if builder.rng.chance(1, 2) {
+        builder.scenario.acl.push(list(lost_ms + 1_500, vec![deny(None, AccessAction::Publish)]));
+        let at_ms = lost_ms + 1_600;
+        builder.fault(at_ms, at_ms, FaultKind::Reset { client: publisher });
+    }
+    let (gone, back) = (builder.ms(300, lost_ms), lost_ms + builder.ms(100, 1_500));
+    builder.away(reader, gone, back);
+    builder.connect(lost_ms + 500, late);
+    builder.subscribe(lost_ms + 600, late, "+/+", Qos::AtLeastOnce);
+    if builder.rng.chance(1, 2) {
+        let at_ms = builder.ms(500, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(4_500)
+}

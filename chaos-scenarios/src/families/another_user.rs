@@ -1,0 +1,44 @@
+//! Another user asks for a session, again and again.
+//!
+//! This does not begin in the first two seconds. A new cluster uses the first level until its
+//! members have met. A session from that time belongs to nobody until somebody resumes it.
+
+use super::ScenarioFamily;
+use super::builder::{NOTHING, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{CleanStart, FaultKind, Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "another-user",
+    "a client takes the session of another user over, or destroys it with all that is queued",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("another-user", seed);
+    let publisher = builder.durable("publisher");
+    let weights = Weights { publish_qos1: 1, publish_qos2: 1, ..NOTHING };
+    builder.work(publisher, (100, 4_800), (10, 80), weights, &["t/a", "t/b"]);
+    let owner = builder.durable_v5("door");
+    builder.subscribe(20, owner, "t/#", Qos::ExactlyOnce);
+    for _ in 0..2 {
+        let (gone_ms, back_ms) = (builder.ms(2_200, 3_200), builder.ms(3_300, 4_500));
+        builder.away(owner, gone_ms, back_ms);
+    }
+    let stranger = builder.durable("door");
+    let clean = builder.rng.chance(1, 2);
+    let spec = builder.spec(stranger);
+    spec.connect_at = None;
+    spec.clean_start = if clean { CleanStart::Always } else { CleanStart::Never };
+    builder.fault(0, 5_000, FaultKind::Stranger { client: stranger });
+    for _ in 0..4 {
+        let at_ms = builder.ms(2_200, 4_800);
+        builder.connect(at_ms, stranger);
+    }
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.ms(2_200, 4_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(5_000)
+}

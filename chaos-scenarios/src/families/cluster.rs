@@ -1,0 +1,111 @@
+//! Stories for clusters.
+
+mod bounds;
+mod busy;
+mod clients;
+mod delayed_refusal;
+pub(crate) mod endurance;
+mod failover;
+mod full_member;
+mod in_between;
+mod lost_answer;
+mod many;
+mod members;
+mod passing;
+mod refused_duplicates;
+mod telling;
+mod unequal_disks;
+mod upgrades;
+
+use super::ScenarioFamily;
+use std::sync::LazyLock;
+
+/// Stories that are made for several nodes, the swarm first.
+const OWN: [ScenarioFamily; 65] = [
+    super::general::CLUSTER_SWARM,
+    clients::queued::FAMILY,
+    clients::gateways::PUBLISHER,
+    clients::gateways::SUBSCRIBER,
+    failover::leaders::KILLED,
+    failover::leaders::UNCOMMITTED,
+    failover::leaders::ISOLATED,
+    clients::takeover::FAMILY,
+    clients::takeover::IN_A_ROW,
+    clients::resumed::FAMILY,
+    failover::splits::FAMILY,
+    failover::stand_still::FAMILY,
+    failover::blackout::FAMILY,
+    failover::restarts::FAMILY,
+    clients::wills::FAMILY,
+    clients::retained::FAMILY,
+    clients::shared::FAMILY,
+    failover::clog::FAMILY,
+    busy::FAMILY,
+    failover::leases::FAMILY,
+    failover::leases::SLEEPER,
+    members::JOIN,
+    members::REPLACE,
+    members::ROTTEN,
+    members::WIPED,
+    members::DRAIN,
+    unequal_disks::FAMILY,
+    telling::FAMILY,
+    many::FAMILY,
+    bounds::SPAN,
+    bounds::BEHIND,
+    bounds::LARGE,
+    bounds::CROWD,
+    bounds::FLOOD,
+    bounds::MINUTE,
+    upgrades::FAMILY,
+    failover::clocks::FAMILY,
+    full_member::FAMILY,
+    clients::identifiers::FAMILY,
+    passing::FAMILY,
+    clients::hearer::FAMILY,
+    in_between::FAMILY,
+    failover::broken_link::FAMILY,
+    clients::heard_by_one::FAMILY,
+    clients::subscribing::FAMILY,
+    lost_answer::FAMILY,
+    failover::recovered::SNAPSHOT,
+    failover::recovered::LOG,
+    failover::applied_late::FAMILY,
+    failover::stale_entries::AFTER_PAUSE,
+    failover::stale_entries::AFTER_PARTITION,
+    refused_duplicates::FAMILY,
+    delayed_refusal::FAMILY,
+    clients::takeover::BEHIND_A_WILL,
+    unequal_disks::IN_A_SYNC,
+    failover::leases::WITHIN,
+    failover::left_behind::PUBLISH,
+    failover::left_behind::RELEASE,
+    members::REPLICA_COUNT,
+    members::TWO_OF_FIVE,
+    super::storage::backlog_fills_disk::IN_CLUSTER,
+    super::delivery::unseen_refusal::IN_CLUSTER,
+    clients::refused_will::FAMILY,
+    clients::fencing::FAMILY,
+    failover::quorum_loss::FAMILY,
+];
+
+/// Single-node stories that say nothing, or take too long, in a cluster.
+const ALONE: [&str; 4] = ["swarm", "id-wrap", "bit-rot", "async-crash"];
+
+/// All stories for clusters: the swarm first, and the single-node stories last.
+pub fn all() -> &'static [ScenarioFamily] {
+    static STORIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
+        let alone = super::ALL.iter().filter(|story| !ALONE.contains(&story.name));
+        OWN.into_iter().chain(endurance::ALL).chain(alone.map(ScenarioFamily::in_cluster)).collect()
+    });
+    &STORIES
+}
+
+/// The story for `seed`. Every other seed gets the swarm, and the rest get the other stories in
+/// turn.
+pub fn turn(seed: u64) -> &'static ScenarioFamily {
+    let (swarm, others) = all().split_first().expect("there are stories");
+    let round = seed / 2 % others.len() as u64;
+    let story = &others[usize::try_from(round).expect("below a length")];
+    if seed.is_multiple_of(2) { swarm } else { story }
+}

@@ -1,0 +1,337 @@
+//! More work than a node does in one step. What is split into parts on the way must be whole in the
+//! end.
+//!
+//! Small scenarios never reach such a bound, so not even a million of them show a mistake behind
+//! it. If a bound can be configured, it is set low here. If not, a small input is made to cause a
+//! lot of work.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use broker_core::TopicName;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::limits::GroupLimits;
+use broker_core::membership::Placement;
+use broker_core::time::Instant;
+use sim::history::{ClientNo, Qos, Subscription};
+use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Roams, Scenario, Span, Weights};
+
+pub(super) const SPAN: ScenarioFamily = ScenarioFamily::new(
+    "more-than-a-span",
+    "a subscriber is given as much as is pushed at a time, and the rest when somebody publishes there again; or with identifiers that are in use",
+    "ours",
+    span,
+);
+
+pub(super) const BEHIND: ScenarioFamily = ScenarioFamily::new(
+    "far-behind",
+    "a replica that was away is sent the state in pieces, and goes on with a part of it, or with parts of two; what it then leads is not what was acknowledged",
+    "ours",
+    behind,
+);
+
+pub(super) const LARGE: ScenarioFamily = ScenarioFamily::new(
+    "large-messages",
+    "what is too large for one frame, one record or one buffer comes in part, or out of its order",
+    "ours",
+    large,
+);
+
+pub(super) const FLOOD: ScenarioFamily = ScenarioFamily::new(
+    "flood-while-nobody-leads",
+    "what a client sends on and on while nobody can take it piles up at its node, or it is never read from again",
+    "ours",
+    flood,
+);
+
+pub(super) const MINUTE: ScenarioFamily = ScenarioFamily::new(
+    "a-minute-later",
+    "what is forgotten after a minute comes back, or was needed after all",
+    "ours",
+    minute,
+);
+
+pub(super) const CROWD: ScenarioFamily = ScenarioFamily::new(
+    "crowd-moves",
+    "of many clients that leave a node at once some are forgotten there, or overtaken by what was kept for them",
+    "ours",
+    crowd,
+);
+
+/// Each of these filters finds everything that is retained under `s/t/`, once.
+const FILTERS: [&str; 15] = [
+    "#", "+/#", "s/#", "+/+/#", "+/t/#", "s/+/#", "s/t/#", "+/+/+", "+/+/+/#", "+/t/+", "+/t/+/#", "s/+/+",
+    "s/+/+/#", "s/t/+", "s/t/+/#",
+];
+
+/// A hub's span is 1,024 positions, and a session's span is 528 or less. Each filter of a SUBSCRIBE
+/// receives all retained messages, so a few filters and messages are enough to exceed a span.
+fn span(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("more-than-a-span", seed);
+    // With 64 shards each shard has so few packet identifiers that they wrap around.
+    let shards = *builder.rng.pick(&[1, 1, 1, 2, 64]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let count = builder.rng.between(80, 110);
+    let (shard, topics) = of_one_shard(shards, usize::try_from(count).expect("a small number"));
+    let writer = builder.durable("writer");
+    for topic in &topics {
+        let (at_ms, qos) = (builder.ms(50, 2_500), builder.reliable());
+        builder.at(at_ms, writer, Action::Publish(PublishSpec::new(topic, qos).retained()));
+    }
+    let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 4_500));
+    for number in 0..builder.ms(1, 2) {
+        let reader = match builder.rng.chance(1, 3) {
+            true => builder.durable(&format!("reader{number}")),
+            false => builder.clean(&format!("reader{number}")),
+        };
+        builder.at_home(reader, home);
+        builder.spec(reader).receive_max = *builder.rng.pick(&[None, None, Some(20)]);
+        let (filters, qos) = (builder.ms(11, 15), builder.reliable());
+        let filters = FILTERS.iter().take(usize::try_from(filters).expect("a small number"));
+        let filters = filters.map(|filter| Subscription::plain(*filter, qos)).collect();
+        builder.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
+    }
+    strike(&mut builder, shard, home, at_ms);
+    if builder.rng.chance(1, 2) {
+        let later_ms = builder.ms(at_ms + 100, 7_000);
+        builder.publish(later_ms, writer, &topics[0], Qos::AtLeastOnce);
+    }
+    // Each later message moves a hub that stands still by one span. These readers fill several.
+    for number in 0..*builder.rng.pick(&[0, 4, 4]) {
+        let reader = builder.clean(&format!("more{number}"));
+        builder.at_home(reader, home);
+        let filters = FILTERS.iter().map(|filter| Subscription::plain(*filter, Qos::AtLeastOnce)).collect();
+        builder.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
+    }
+    builder.ends(7_500)
+}
+
+/// Topics under `s/t/` that all belong to one shard, and that shard.
+pub(super) fn of_one_shard(shards: u16, count: usize) -> (ShardId, Vec<String>) {
+    let placement = Placement::new(shards);
+    let shard_of = |topic: &String| {
+        placement.topic_shard(&TopicName::parse(topic.as_str().into()).expect("it has no wildcard"))
+    };
+    let mut topics = (0..).map(|number| format!("s/t/{number}"));
+    let first = topics.next().expect("there is no last one");
+    let shard = shard_of(&first);
+    let others = topics.filter(|topic| shard_of(topic) == shard);
+    (shard, std::iter::once(first).chain(others).take(count).collect())
+}
+
+/// Perhaps causes a fault at about `at_ms`. It strikes the leader of the shard, the node of the
+/// clients, or the link between that node and another one.
+pub(super) fn strike(builder: &mut ScenarioBuilder, shard: ShardId, home: NodeId, at_ms: u64) {
+    let from_ms = at_ms + builder.ms(0, 60);
+    let until_ms = from_ms + builder.ms(50, 2_000);
+    let other = builder.any_node();
+    let kind = match builder.rng.below(5) {
+        0 => FaultKind::CrashLeader { shard, otherwise: home, power: false },
+        1 => FaultKind::Kill { node: home },
+        2 if other != home => FaultKind::PeerReset { a: home, b: other },
+        3 => FaultKind::Isolate { node: home },
+        _ => return,
+    };
+    builder.fault(from_ms, until_ms, kind);
+}
+
+/// Takes one node after another away, for so long that it must be sent the state when it is back.
+/// After that the node is needed.
+fn behind(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("far-behind", seed);
+    let append_bytes_max = *builder.rng.pick(&[0, 200, 1_000, 1 << 20]);
+    let limits = GroupLimits {
+        kept_entries_max: *builder.rng.pick(&[0, 1, 5, 30]),
+        kept_bytes_max: *builder.rng.pick(&[1_000, 10_000, 1 << 20]),
+        piece_bytes_max: *builder.rng.pick(&[100, 300, 1_000, 5_000]),
+        append_bytes_max,
+        uncommitted_bytes_max: append_bytes_max.max(*builder.rng.pick(&[2_000, 20_000, 64 << 20])),
+    };
+    for node in &mut builder.scenario.topology.nodes {
+        node.groups = limits;
+    }
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        let weights = Weights { retain: 1, ..RELIABLE };
+        builder.work(publisher, (200, 11_000), (5, 80), weights, &["t/a", "t/b", "t/c", "t/d"]);
+    }
+    let (awake, sleeper) = (builder.durable("awake"), builder.durable("sleeper"));
+    for subscriber in [awake, sleeper] {
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    }
+    builder.away(sleeper, 700, 11_500);
+    let nodes = builder.nodes.clone();
+    let mut at_ms = builder.ms(800, 1_500);
+    for node in cluster::shuffled(&mut builder.rng, &nodes).into_iter().cycle() {
+        let until_ms = at_ms + builder.ms(300, 2_500);
+        if until_ms > 11_000 {
+            break;
+        }
+        let kind = match builder.rng.below(3) {
+            0 => FaultKind::Kill { node },
+            1 => FaultKind::PowerLoss { node },
+            _ => FaultKind::Isolate { node },
+        };
+        builder.fault(at_ms, until_ms, kind);
+        disturb(&mut builder, node, until_ms);
+        // Sometimes the next node goes away while this one is still being sent what it lacks.
+        at_ms = until_ms + builder.ms(20, 1_500);
+    }
+    builder.ends(12_000)
+}
+
+/// Perhaps disturbs a node that is back while it is sent the state. Either one of its links is
+/// reset, or the node goes down again.
+fn disturb(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
+    let (other, from_ms) = (builder.any_node(), back_ms + builder.ms(5, 400));
+    match builder.rng.below(4) {
+        0 if other != node => builder.fault(from_ms, from_ms + 1, FaultKind::PeerReset { a: node, b: other }),
+        1 => builder.crash_of(node, from_ms),
+        _ => {}
+    }
+}
+
+/// A push has at most 256 KiB, unless a single message is larger.
+fn large(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("large-messages", seed);
+    let shards = *builder.rng.pick(&[1, 2]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    for number in 0..2 {
+        let sleeper = match builder.rng.chance(1, 2) {
+            true => builder.durable_v5(&format!("sleeper{number}")),
+            false => builder.durable(&format!("sleeper{number}")),
+        };
+        let qos = builder.reliable();
+        builder.subscribe(50, sleeper, "l/#", qos);
+        let back_ms = builder.ms(3_500, 5_000);
+        builder.away(sleeper, 500, back_ms);
+    }
+    let publisher = builder.durable("publisher");
+    // This node misses several appends, and several records of one turn.
+    let (missing, gone_ms) = (builder.any_node(), builder.ms(600, 2_000));
+    let back_ms = gone_ms + builder.ms(500, 2_500);
+    builder.fault(gone_ms, back_ms, FaultKind::Isolate { node: missing });
+    for _ in 0..builder.ms(12, 25) {
+        let (at_ms, qos) = (builder.ms(700, 5_000), builder.reliable());
+        let bytes = match builder.rng.below(8) {
+            0 | 1 => builder.rng.between(260_000, 600_000),
+            2 | 3 => builder.rng.between(0, 5_000),
+            _ => builder.rng.between(20_000, 70_000),
+        };
+        let topic = *builder.rng.pick(&["l/a", "l/b"]);
+        let payload_bytes = Some(u32::try_from(bytes).expect("less than a megabyte"));
+        let spec =
+            PublishSpec { payload_bytes, retain: builder.rng.chance(1, 4), ..PublishSpec::new(topic, qos) };
+        builder.at(at_ms, publisher, Action::Publish(spec));
+    }
+    let late = builder.clean("late");
+    builder.spec(late).connect_at = Some(Instant::from_millis(4_500));
+    builder.subscribe(4_500, late, "#", Qos::AtLeastOnce);
+    let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 5_000));
+    strike(&mut builder, ShardId(0), home, at_ms);
+    builder.ends(6_500)
+}
+
+/// A node stops reading from a client when 4,096 of the client's packets wait for the log. QoS 0
+/// messages wait for the log if they come behind a message that is to be retained.
+fn flood(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("flood-while-nobody-leads", seed);
+    let shards = *builder.rng.pick(&[1, 2]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let (shard, topics) = of_one_shard(shards, 2);
+    let subscriber = builder.durable("subscriber");
+    let qos = builder.any_qos();
+    builder.subscribe(50, subscriber, "s/#", qos);
+    let publisher = builder.clean("publisher");
+    builder.spec(publisher).keep_alive_s = *builder.rng.pick(&[0, 1]);
+    let (home, from_ms) = (builder.any_node(), builder.ms(1_000, 2_000));
+    builder.at_home(publisher, home);
+    let until_ms = from_ms + builder.ms(600, 3_000);
+    let kind = match builder.rng.chance(1, 2) {
+        true => FaultKind::CrashLeader { shard, otherwise: home, power: false },
+        false => FaultKind::IsolateLeader { shard, otherwise: home },
+    };
+    builder.fault(from_ms, until_ms, kind);
+    let begins_ms = from_ms + builder.ms(5, 50);
+    builder.at(
+        begins_ms,
+        publisher,
+        Action::Publish(PublishSpec::new(&topics[0], Qos::AtMostOnce).retained()),
+    );
+    let span = (begins_ms + 5, begins_ms + builder.ms(450, 700));
+    let weights = Weights { publish_qos0: 1, ..NOTHING };
+    builder.work(publisher, span, (0, 0), weights, &[&topics[0]]);
+    for _ in 0..5 {
+        let at_ms = builder.ms(span.1, 6_000);
+        builder.publish(at_ms, publisher, &topics[1], Qos::AtLeastOnce);
+    }
+    builder.ends(6_500)
+}
+
+/// For a minute a shard remembers who has published there, and which sessions of other shards have
+/// ended.
+fn minute(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("a-minute-later", seed);
+    let topics = ["t/a", "t/b", "t/c", "t/d"];
+    let again_ms = 62_000 + builder.ms(0, 6_000);
+    for name in ["one", "two", "three"] {
+        let client = builder.durable_v5(name);
+        builder.spec(client).session_expiry_s = *builder.rng.pick(&[2, 30, 3_600]);
+        builder.spec(client).roams = *builder.rng.pick(&[Roams::Stay, Roams::Next]);
+        for topic in topics {
+            let (at_ms, qos) = (builder.ms(300, 3_000), builder.any_qos());
+            builder.publish(at_ms, client, topic, qos);
+        }
+        builder.subscribe(50, client, "t/#", Qos::ExactlyOnce);
+        if builder.rng.chance(2, 3) {
+            let gone_ms = builder.ms(1_000, 3_500);
+            let back_ms = *builder.rng.pick(&[gone_ms + 500, again_ms - 1_000, again_ms + 500]);
+            builder.away(client, gone_ms, back_ms);
+        }
+        let weights = Weights { publish_qos0: 1, retain: 1, takeover: 1, drop: 1, ..RELIABLE };
+        builder.work(client, (again_ms, again_ms + 4_000), (10, 200), weights, &topics);
+    }
+    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    for (low, high) in [(500, 3_500), (again_ms - 1_000, again_ms + 3_000)] {
+        let (otherwise, at_ms) = (builder.any_node(), builder.ms(low, high));
+        let until_ms = at_ms + builder.ms(50, 3_000);
+        if builder.rng.chance(1, 2) {
+            builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard, otherwise, power: true });
+        }
+    }
+    builder.ends(again_ms + 5_000)
+}
+
+/// A node sends 64 clients away in a tick. A shard keeps 256 QoS 0 messages for a session that is
+/// about to have a connection, and 16,384 for all such sessions together.
+fn crowd(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("crowd-moves", seed);
+    let shards = *builder.rng.pick(&[1, 2]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let home = builder.any_node();
+    let crowd: Vec<ClientNo> =
+        (0..builder.ms(66, 80)).map(|number| builder.durable(&format!("c{number}"))).collect();
+    let moves_ms = builder.ms(3_000, 3_300);
+    let most_are_away = builder.rng.chance(1, 2);
+    for client in crowd {
+        builder.at_home(client, home);
+        builder.spec(client).roams = Roams::Next;
+        builder.subscribe(50, client, "q/#", Qos::AtMostOnce);
+        if most_are_away && builder.rng.chance(7, 8) {
+            // These clients stay away for longer than anything is kept for them.
+            let back_ms = moves_ms + builder.ms(2_000, 3_000);
+            builder.away(client, moves_ms - 100, back_ms);
+        }
+    }
+    let publisher = builder.clean("publisher");
+    builder.work(
+        publisher,
+        (moves_ms, moves_ms + 500),
+        (1, 1),
+        Weights { publish_qos0: 1, ..NOTHING },
+        &["q/a"],
+    );
+    builder.fault(moves_ms, 7_000, FaultKind::Drain { node: home });
+    builder.scenario.topology.latency_us = Span { min: 100, max: 300 };
+    builder.ends(7_500)
+}

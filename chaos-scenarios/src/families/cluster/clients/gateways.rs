@@ -1,0 +1,65 @@
+//! The node that a client is connected to dies, and the client continues its session on another
+//! node.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use broker_core::ids::NodeId;
+use sim::history::Qos;
+use sim::scenario::Scenario;
+
+pub(in crate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
+    "publisher-gateway-dies",
+    "what a publisher sent again elsewhere is lost, or delivered twice",
+    "vernemq#2552, bifromq#281",
+    publisher,
+);
+
+pub(in crate::families::cluster) const SUBSCRIBER: ScenarioFamily = ScenarioFamily::new(
+    "subscriber-gateway-dies",
+    "a session that goes on elsewhere resends what was done, or forgets what was owed",
+    "vernemq#1744, mosquitto#3275",
+    subscriber,
+);
+
+fn publisher(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("publisher-gateway-dies", seed);
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 8_000), (2, 40), RELIABLE, &["t/a", "t/b", "t/c"]);
+        let home = builder.any_node();
+        builder.at_home(publisher, home);
+        builder.spec(publisher).conduct.rising_ids = name == "one";
+        strike(&mut builder, home);
+    }
+    for name in ["clean", "durable"] {
+        let subscriber = if name == "clean" { builder.clean(name) } else { builder.durable(name) };
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(9_000)
+}
+
+fn subscriber(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("subscriber-gateway-dies", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 8_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c"]);
+    for name in ["one", "two"] {
+        let subscriber = builder.durable(name);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 300);
+        builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
+        builder.spec(subscriber).receive_max = *builder.rng.pick(&[None, Some(3), Some(20)]);
+        let home = builder.any_node();
+        builder.at_home(subscriber, home);
+        strike(&mut builder, home);
+    }
+    builder.ends(9_000)
+}
+
+/// One to three crashes of a node.
+fn strike(builder: &mut ScenarioBuilder, node: NodeId) {
+    for _ in 0..builder.ms(1, 3) {
+        let at_ms = builder.ms(500, 7_000);
+        builder.crash_of(node, at_ms);
+    }
+}

@@ -1,0 +1,37 @@
+//! One shard sends a session more messages than it has packet identifiers for that session.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{EXACTLY_ONCE, RELIABLE, ScenarioBuilder};
+use crate::families::cluster::bounds::{of_one_shard, strike};
+use sim::scenario::{Architecture, Scenario, Span};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "identifiers-come-around",
+    "an identifier means two messages at once, or an answer to the one is taken for an answer to the other",
+    "emqx#16296, emqx#17897, tbmq#207",
+    make,
+);
+
+/// With 64 shards each has 1,008 identifiers.
+const SHARDS: u16 = 64;
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("identifiers-come-around", seed);
+    builder.scenario.architecture = Architecture::Ownership { shards: SHARDS, replicas: 3 };
+    let (shard, topics) = of_one_shard(SHARDS, 2);
+    let topics: Vec<&str> = topics.iter().map(String::as_str).collect();
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(50, subscriber, "s/#", sim::history::Qos::ExactlyOnce);
+    builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 3);
+    builder.spec(subscriber).conduct.ack_ms = Span { min: 0, max: *builder.rng.pick(&[0, 5, 40]) };
+    let weights = if builder.rng.chance(1, 2) { EXACTLY_ONCE } else { RELIABLE };
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.spec(publisher).conduct.inflight_max = 200;
+        builder.work(publisher, (1_000, 4_000), (0, 3), weights, &topics);
+    }
+    let (home, at_ms) = (builder.any_node(), builder.ms(1_500, 4_000));
+    builder.at_home(subscriber, home);
+    strike(&mut builder, shard, home, at_ms);
+    builder.ends(6_500)
+}

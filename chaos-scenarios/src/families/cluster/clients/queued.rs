@@ -1,0 +1,32 @@
+//! Messages are queued for clients that are away while nodes go down. Some of these nodes had the
+//! clients' connections, and others had not.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use sim::scenario::Scenario;
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "cluster-queued-at-crash",
+    "the offline queue lives on one node, and is gone or late when that goes down",
+    "vernemq#1577, vernemq#1700",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("cluster-queued-at-crash", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (300, 7_000), (5, 60), RELIABLE, &["queue/a", "queue/b", "queue/c"]);
+    for name in ["one", "two", "three"] {
+        let subscriber = builder.durable(name);
+        let (qos, filter) = (builder.any_qos(), *builder.rng.pick(&["queue/#", "queue/a"]));
+        builder.subscribe(50, subscriber, filter, qos);
+        let (gone, back) = (builder.ms(500, 2_000), builder.ms(4_000, 9_000));
+        builder.away(subscriber, gone, back);
+    }
+    for _ in 0..builder.ms(1, 4) {
+        let (node, at_ms) = (builder.any_node(), builder.ms(1_500, 7_000));
+        builder.crash_of(node, at_ms);
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(10_000)
+}

@@ -1,0 +1,35 @@
+//! A session continues on another node while QoS 0 messages, which no log records, are on their way
+//! to its old node.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{Roams, Scenario, Span, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "heard-from-connack",
+    "QoS 0 goes to where a resumed session was, after its CONNACK, and is lost; or it comes behind what was published later",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("heard-from-connack", seed);
+    // Slow links lengthen the time in which a shard knows less than the client.
+    builder.scenario.topology.peers.latency_us = Span { min: 50, max: builder.rng.between(300, 8_000) };
+    for name in ["one", "two"] {
+        let publisher = builder.clean(name);
+        let weights = Weights { publish_qos0: 12, publish_qos1: 1, ..NOTHING };
+        builder.work(publisher, (300, 8_000), (1, 12), weights, &["t/a", "t/b", "t/c", "t/d", "t/e"]);
+        let home = builder.any_node();
+        builder.at_home(publisher, home);
+    }
+    for name in ["three", "four"] {
+        let subscriber = builder.durable(name);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.spec(subscriber).roams = Roams::Next;
+        let weights = Weights { takeover: 3, drop: 1, disconnect: 1, ..NOTHING };
+        builder.work(subscriber, (400, 8_000), (150, 800), weights, &[]);
+    }
+    builder.ends(9_000)
+}

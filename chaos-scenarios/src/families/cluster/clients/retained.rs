@@ -1,0 +1,42 @@
+//! Retained messages are set and deleted through failovers.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use broker_core::ids::ShardId;
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "retained-failover",
+    "after a failover an old retained message is back, or a deleted one, or nodes give different ones",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("retained-failover", seed);
+    let topics = ["r/a", "r/b", "r/c", "r/d"];
+    for name in ["one", "two"] {
+        let writer = builder.durable(name);
+        builder.work(writer, (100, 6_000), (10, 100), Weights { retain: 3, clear: 1, ..NOTHING }, &topics);
+    }
+    for number in 0..builder.ms(3, 6) {
+        let reader = builder.clean(&format!("reader{number}"));
+        let at_ms = builder.ms(300, 7_500);
+        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        let (qos, filter) = (builder.any_qos(), *builder.rng.pick(&["r/+", "r/a", "#"]));
+        builder.subscribe(at_ms, reader, filter, qos);
+    }
+    let last = builder.durable("last");
+    builder.subscribe(7_500, last, "#", Qos::ExactlyOnce);
+    for _ in 0..builder.ms(1, 3) {
+        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let (otherwise, at_ms) = (builder.any_node(), builder.ms(500, 5_500));
+        let until_ms = at_ms + builder.ms(50, 3_000);
+        let power = builder.rng.chance(1, 2);
+        builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard, otherwise, power });
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(8_000)
+}

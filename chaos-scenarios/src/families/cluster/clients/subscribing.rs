@@ -1,0 +1,74 @@
+//! Clients that have several subscriptions under way, some of them answered, while others publish.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use broker_core::ids::ShardId;
+use sim::history::{ClientNo, Subscription};
+use sim::scenario::{Action, Architecture, FaultKind, Scenario, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "subscribing-while-others-publish",
+    "a message that no log holds waits for a subscription that is under way, and later ones of its publisher overtake it; or one comes twice or never, because it counts for one of the subscriptions and not for another",
+    "ours",
+    make,
+);
+
+const TOPICS: [&str; 3] = ["s/a", "s/b", "s/c"];
+const FILTERS: [&str; 6] = ["s/a", "s/b", "s/c", "s/+", "s/#", "+/a"];
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("subscribing-while-others-publish", seed);
+    // Subscriptions wait for each other where they concern the same shard.
+    let shards = *builder.rng.pick(&[1, 1, 2, 4]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    for node in builder.nodes.clone() {
+        let publisher = builder.durable(&format!("publisher{node}"));
+        builder.at_home(publisher, node);
+        let retain = u16::from(builder.rng.chance(1, 2));
+        builder.work(publisher, (100, 4_500), (5, 50), Weights { retain, ..RELIABLE }, &TOPICS);
+    }
+    if builder.rng.chance(1, 3) {
+        // What has QoS 0 does wait.
+        let publisher = builder.clean("unreliable");
+        builder.work(publisher, (100, 4_500), (5, 50), Weights { publish_qos0: 1, ..NOTHING }, &TOPICS);
+    }
+    for number in 0..builder.ms(1, 3) {
+        let subscriber = builder.clean(&format!("subscriber{number}"));
+        subscribes_often(&mut builder, subscriber);
+    }
+    for _ in 0..builder.ms(0, 2) {
+        strike(&mut builder);
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(5_000)
+}
+
+/// Lets a client subscribe again and again, to several filters at once and without waiting for the
+/// answers.
+fn subscribes_often(builder: &mut ScenarioBuilder, subscriber: ClientNo) {
+    let mut at_ms = builder.ms(50, 500);
+    while at_ms < 4_500 {
+        for _ in 0..builder.ms(1, 4) {
+            let filters = (0..builder.ms(1, 3))
+                .map(|_| Subscription::plain(*builder.rng.pick(&FILTERS), builder.reliable()))
+                .collect();
+            builder.at(at_ms, subscriber, Action::Subscribe { filters, subscription_id: None });
+            at_ms += builder.ms(0, 20);
+        }
+        at_ms += builder.ms(20, 1_500);
+    }
+}
+
+/// One of the faults after which a subscription is asked for again, or its answer comes late.
+fn strike(builder: &mut ScenarioBuilder) {
+    let (node, other, shard) = (builder.any_node(), builder.any_node(), ShardId(0));
+    let (at_ms, power) = (builder.ms(500, 4_000), builder.rng.chance(1, 2));
+    let until_ms = at_ms + builder.ms(50, 2_500);
+    match builder.rng.below(5) {
+        0 => builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard, otherwise: node, power }),
+        1 => builder.fault(at_ms, until_ms, FaultKind::IsolateLeader { shard, otherwise: node }),
+        2 => builder.fault(at_ms, until_ms, FaultKind::Pause { node }),
+        3 if node != other => builder.fault(at_ms, at_ms + 1, FaultKind::PeerReset { a: node, b: other }),
+        _ => builder.crash_of(node, at_ms),
+    }
+}

@@ -1,0 +1,145 @@
+//! Sessions are taken over from one node to another while messages are on their way in both
+//! directions.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{CALM_MS, NOTHING, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{CleanStart, FaultKind, Roams, Scenario, Span, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "takeover-between-nodes",
+    "a session has two owners for a while, or none, and what was on its way is lost or comes twice",
+    "rmqtt PR#477, vernemq#1744, emqx#18565",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("takeover-between-nodes", seed);
+    let publishing = Weights { publish_qos1: 20, publish_qos2: 20, takeover: 1, drop: 1, ..NOTHING };
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 6_000), (5, 50), publishing, &["t/a", "t/b", "t/c"]);
+    builder.spec(publisher).roams = Roams::Next;
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 100);
+    builder.spec(subscriber).roams = Roams::Next;
+    builder.work(subscriber, (300, 6_000), (100, 900), Weights { takeover: 1, ..NOTHING }, &[]);
+    if builder.rng.chance(1, 2) {
+        // The same session on another machine.
+        let other = builder.durable("subscriber");
+        builder.scenario.clients[other.index()].version =
+            builder.scenario.clients[subscriber.index()].version;
+        builder.spec(other).connect_at = None;
+        for _ in 0..3 {
+            let (first, second) = (builder.ms(400, 5_500), builder.ms(400, 5_500));
+            let (here, there) = (builder.any_node(), builder.any_node());
+            builder.connect_to(first, other, here);
+            builder.connect_to(second, subscriber, there);
+        }
+    }
+    let (from, to) = (builder.any_node(), builder.any_node());
+    if builder.rng.chance(1, 2) && from != to {
+        let extra_ms = builder.ms(10, 400);
+        builder.fault(300, 5_000, FaultKind::PeerLatency { from, to, extra_ms });
+    }
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.ms(500, 5_000);
+        builder.crash_of(from, at_ms);
+    }
+    builder.ends(7_000)
+}
+
+pub(in crate::families::cluster) const IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
+    "takeovers-in-a-row",
+    "a client tries one node after the other; an answer that was held up gives its session to a connection that nobody ends, or the session expires while its \
+     client waits for it",
+    "ours",
+    in_a_row,
+);
+
+/// When the first row of takeovers begins. By then every client is connected.
+const BEGIN_MS: u64 = 2_000;
+/// The time from one row to the next.
+const ROW_MS: u64 = 2_500;
+const ROWS: u64 = 4;
+
+fn in_a_row(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("takeovers-in-a-row", seed);
+    builder.scenario.topology.peers.latency_us = Span { min: 50, max: builder.rng.between(300, 8_000) };
+    let listener = builder.durable("listener");
+    builder.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        let client = builder.durable_v5(name);
+        builder.spec(client).session_expiry_s = *builder.rng.pick(&[1, 2, 3_600]);
+        if builder.rng.chance(3, 4) {
+            let (qos, delay_s) = (builder.reliable(), *builder.rng.pick(&[0, 0, 0, 1]));
+            builder.will(client, &format!("will/{name}"), qos, delay_s);
+        }
+        for row in 0..ROWS {
+            let mut at_ms = BEGIN_MS + row * ROW_MS + builder.ms(0, 400);
+            let mut last = None;
+            for _ in 0..builder.ms(1, 4) {
+                let node = builder.any_node();
+                builder.connect_to(at_ms, client, node);
+                last = Some((node, at_ms));
+                at_ms += *builder.rng.pick(&[1, 5, 20, 100]) * builder.ms(1, 3);
+            }
+            // The node is cut off while the client waits there.
+            if let Some((node, at_ms)) = last.filter(|_| builder.rng.chance(1, 4)) {
+                let (from_ms, lasts_ms) = (at_ms + builder.ms(2, 40), builder.ms(1_000, 2_300));
+                builder.fault(from_ms, from_ms + lasts_ms, FaultKind::Isolate { node });
+            }
+        }
+    }
+    // Some links are slow and others are not. So an answer may arrive after the answer to a later
+    // request.
+    for _ in 0..builder.ms(1, 3) {
+        let (from, to) = (builder.any_node(), builder.any_node());
+        let extra_ms = *builder.rng.pick(&[20, 100, 400]) * builder.ms(1, 2);
+        if from != to {
+            builder.fault(BEGIN_MS, BEGIN_MS + ROWS * ROW_MS, FaultKind::PeerLatency { from, to, extra_ms });
+        }
+    }
+    builder.ends(BEGIN_MS + ROWS * ROW_MS + 2_000)
+}
+
+pub(in crate::families::cluster) const BEHIND_A_WILL: ScenarioFamily = ScenarioFamily::new(
+    "takeover-behind-a-will",
+    "a CONNECT waits until a slow shard has the will of the session that it ends; a later one takes over meanwhile, and both stay connected",
+    "ours",
+    behind_a_will,
+)
+.of_one_version();
+
+fn behind_a_will(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(BEHIND_A_WILL.name, seed, &[4, 8]);
+    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let (slow, here, there) = (order[0], order[1], order[2]);
+    for to in [here, there] {
+        let extra_ms = builder.ms(200, 500);
+        builder.fault(CALM_MS, CALM_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
+    }
+    let listener = builder.durable("listener");
+    builder.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
+    for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
+        let client = builder.durable_v5(name);
+        builder.at_home(client, here);
+        // A delayed will is due when a clean start ends its session.
+        builder.spec(client).clean_start = CleanStart::Always;
+        builder.spec(client).keep_alive_s = 0;
+        let qos = builder.reliable();
+        builder.will(client, &format!("will/{name}"), qos, 5);
+        // A client ignores its connection once a rival has sent a later CONNECT. So the rival sends first,
+        // and a slow link lets it arrive second.
+        let rival = builder.durable_v5(name);
+        builder.spec(rival).connect_at = None;
+        let (at_ms, extra_ms) = (CALM_MS + builder.ms(1_000, 1_500), builder.ms(20, 200));
+        builder.fault(CALM_MS, CALM_MS + 3_000, FaultKind::Latency { client: rival, extra_ms });
+        builder.connect_to(at_ms, rival, here);
+        builder.connect_to(at_ms + 1, client, there);
+        // The client leaves its former connection open, for the broker to close.
+        builder.connect_to(CALM_MS + 4_000, client, here);
+    }
+    builder.ends(CALM_MS + 5_000)
+}

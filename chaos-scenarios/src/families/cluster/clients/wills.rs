@@ -1,0 +1,48 @@
+//! Clients with a will lose their node. Some come back elsewhere in time, some too late, and some
+//! never.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::ScenarioBuilder;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "cluster-will",
+    "after the death of a node a will is not sent, or sent by two nodes, or sent although its client is back",
+    "emqx#1668, emqx#18565, emqx PR#11868",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("cluster-will", seed);
+    let watcher = builder.durable("watcher");
+    builder.subscribe(20, watcher, "will/+", Qos::ExactlyOnce);
+    let struck = builder.any_node();
+    for name in ["one", "two", "three", "four"] {
+        let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
+        let delay_s = u32::try_from(builder.rng.below(4)).expect("below four");
+        let qos = builder.reliable();
+        builder.will(client, &format!("will/{name}"), qos, delay_s);
+        if builder.rng.chance(2, 3) {
+            builder.at_home(client, struck);
+        }
+        if builder.rng.chance(1, 2) {
+            builder.spec(client).conduct.backoff.first_ms = 60_000;
+            builder.spec(client).conduct.backoff.max_ms = 60_000;
+        }
+    }
+    let at_ms = builder.ms(500, 3_000);
+    match builder.rng.below(4) {
+        0 => {
+            let lasts_ms = builder.ms(1_000, 8_000);
+            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::Isolate { node: struck });
+        }
+        1 => {
+            let lasts_ms = builder.ms(500, 8_000);
+            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::PowerLoss { node: struck });
+        }
+        _ => builder.crash_of(struck, at_ms),
+    }
+    // The run is long enough for leases and delays to run out before its end.
+    builder.ends(35_000)
+}

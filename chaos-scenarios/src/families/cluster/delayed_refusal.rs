@@ -1,0 +1,53 @@
+//! A new leader refuses an unlogged publish, and applies a resent duplicate of the same connection
+//! before the refusal has reached the gateway.
+//!
+//! ```text
+//!   -200 ms   a logged publish; the old leader's answer is delayed
+//!      0 ms   the old leader stops, and the gateway resends the publish to the new leader
+//!    800 ms   the answer has arrived; an unlogged publish is refused, and the refusal is delayed
+//!   1700 ms   the duplicate is applied; the next unlogged publish must be refused too
+//! ```
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{CALM_MS, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "delayed-refusal",
+    "an unlogged publish overtakes an earlier one whose refusal has not reached the gateway yet",
+    "ours",
+    make,
+)
+.of_one_version();
+
+const STOP_MS: u64 = CALM_MS + 1_500;
+const END_MS: u64 = STOP_MS + 4_000;
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[4]);
+    let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let (old, new, gateway) = (nodes[0], nodes[1], nodes[2]);
+    let subscriber = builder.clean("subscriber");
+    builder.at_home(subscriber, new);
+    builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
+    // With several topics, one is likely to move from `old` to `new`.
+    for number in 0..8 {
+        let (publisher, topic) = (builder.durable(&format!("publisher{number}")), format!("t/{number}"));
+        builder.at_home(publisher, gateway);
+        let logged = PublishSpec::new(&topic, Qos::AtLeastOnce).retained();
+        builder.at(STOP_MS - 200, publisher, Action::Publish(logged));
+        builder.publish(STOP_MS + 800, publisher, &topic, Qos::AtLeastOnce);
+        builder.publish(STOP_MS + 1_700, publisher, &topic, Qos::AtLeastOnce);
+    }
+    let latency = |from, to, extra_ms| FaultKind::PeerLatency { from, to, extra_ms };
+    let (answer_ms, resend_ms, sync_ms) = (builder.ms(750, 850), builder.ms(100, 250), builder.ms(380, 470));
+    builder.fault(STOP_MS - 300, END_MS, latency(old, gateway, answer_ms));
+    builder.fault(STOP_MS, END_MS, FaultKind::Stop { node: old });
+    // The duplicate arrives after the old leader has gone, so its commit waits for the gateway's disk.
+    builder.fault(STOP_MS - 300, STOP_MS + 700, latency(gateway, new, resend_ms));
+    builder.fault(STOP_MS, STOP_MS + 700, FaultKind::SlowSync { node: gateway, extra_ms: sync_ms });
+    builder.fault(STOP_MS + 750, END_MS, latency(new, gateway, 1_200));
+    builder.ends(END_MS)
+}

@@ -1,0 +1,43 @@
+//! All nodes lose power at once.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "all-lose-power",
+    "what only memory held, on however many nodes, is gone",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("all-lose-power", seed);
+    let weights = Weights { publish_qos1: 10, publish_qos2: 10, retain: 3, clear: 1, ..NOTHING };
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 7_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
+    }
+    let subscriber = builder.durable("three");
+    builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    let sleeper = builder.durable("four");
+    builder.subscribe(50, sleeper, "t/+", Qos::AtLeastOnce);
+    builder.away(sleeper, 600, 7_500);
+    let late = builder.durable("five");
+    builder.subscribe(7_800, late, "#", Qos::ExactlyOnce);
+    for _ in 0..builder.ms(1, 2) {
+        let (nodes, at_ms) = (builder.nodes.clone(), builder.ms(1_000, 6_000));
+        for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &nodes, at_ms) {
+            builder.fault(from_ms, until_ms, kind);
+        }
+        if builder.rng.chance(1, 3) {
+            // One node also crashes during its recovery.
+            let (node, ops) = (builder.any_node(), u32::try_from(builder.ms(1, 12)).expect("a small number"));
+            builder.fault(at_ms + 50, at_ms + 3_500, FaultKind::CrashInRecovery { node, ops, times: 2 });
+        }
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(9_000)
+}

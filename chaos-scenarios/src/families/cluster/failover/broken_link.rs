@@ -1,0 +1,40 @@
+//! Clients that subscribe to retained messages just before a link between members breaks.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use sim::scenario::{Architecture, FaultKind, Scenario, Span, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "subscribed-over-a-broken-link",
+    "a shard goes on with what a node hears before it has answered that node's subscriptions again, and what has replaced a retained message is left out",
+    "ours",
+    make,
+);
+
+const TOPICS: [&str; 2] = ["l/a", "l/b"];
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("subscribed-over-a-broken-link", seed);
+    let shards = *builder.rng.pick(&[1, 2]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    // So that more is on its way when a link breaks.
+    builder.scenario.topology.peers.latency_us = Span { min: 1_000, max: 5_000 };
+    let writer = builder.durable("writer");
+    builder.work(writer, (100, 4_500), (1, 15), Weights { retain: 8, clear: 1, ..NOTHING }, &TOPICS);
+    let mut at_ms = builder.ms(500, 900);
+    while at_ms < 4_000 {
+        let home = builder.any_node();
+        for other in builder.nodes.clone().into_iter().filter(|other| *other != home) {
+            builder.fault(at_ms, at_ms + 1, FaultKind::PeerReset { a: home, b: other });
+        }
+        for number in 0..builder.ms(3, 6) {
+            let reader = builder.clean(&format!("reader{at_ms}-{number}"));
+            builder.at_home(reader, home);
+            let (before_ms, filter, qos) =
+                (builder.ms(1, 15), *builder.rng.pick(&["l/a", "l/+"]), builder.reliable());
+            builder.subscribe(at_ms - before_ms, reader, filter, qos);
+        }
+        at_ms += builder.ms(300, 900);
+    }
+    builder.ends(5_000)
+}

@@ -1,0 +1,37 @@
+//! Nodes are clogged one after another, and freed in another order. What was held up arrives late,
+//! and all at once.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "swizzle-clog",
+    "frames that were held up arrive after the world has moved on",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("swizzle-clog", seed);
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
+        let subscriber = builder.durable(&format!("of {name}"));
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    }
+    for _ in 0..builder.ms(1, 3) {
+        let nodes = builder.nodes.clone();
+        let order = cluster::shuffled(&mut builder.rng, &nodes);
+        let count = builder.rng.between(1, order.len() as u64);
+        let first_ms = builder.ms(800, 5_000);
+        for node in order.into_iter().take(usize::try_from(count).expect("a small number")) {
+            let from_ms = first_ms + builder.ms(0, 1_000);
+            let until_ms = from_ms + builder.ms(100, 3_500);
+            builder.fault(from_ms, until_ms, FaultKind::Clog { node });
+        }
+    }
+    builder.ends(9_000)
+}

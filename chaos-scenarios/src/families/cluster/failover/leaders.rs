@@ -1,0 +1,94 @@
+//! The leader of a shard dies or is cut off, with entries that it could not commit.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use broker_core::ids::ShardId;
+use sim::history::{ClientNo, Qos};
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
+    "leader-dies",
+    "what a dead leader had not committed is acknowledged, or what it had is lost",
+    "ours",
+    uncommitted,
+);
+
+pub(in crate::families::cluster) const ISOLATED: ScenarioFamily = ScenarioFamily::new(
+    "owner-partitioned",
+    "the owner of a shard is cut off and goes on as if it still were the owner",
+    "emqx PR#17424, emqx PR#17382, emqx PR#17269",
+    isolated,
+);
+
+pub(in crate::families::cluster) const KILLED: ScenarioFamily = ScenarioFamily::new(
+    "leader-killed",
+    "a leader dies while all else is well, and its shards have nobody for longer than an election takes",
+    "ours",
+    killed,
+);
+
+/// Clients on every node, with traffic through all shards that a story may have.
+fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientNo> {
+    let topics = ["t/a", "t/b", "t/c", "t/d", "t/e"];
+    let weights = Weights { publish_qos1: 10, publish_qos2: 10, retain: 1, ..NOTHING };
+    let mut clients = Vec::new();
+    for node in builder.nodes.clone() {
+        let publisher = builder.durable(&format!("publisher{node}"));
+        builder.at_home(publisher, node);
+        builder.work(publisher, (200, 8_000), (10, 100), weights, &topics);
+        let subscriber = builder.durable(&format!("subscriber{node}"));
+        builder.at_home(subscriber, node);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        clients.extend([publisher, subscriber]);
+    }
+    clients
+}
+
+fn killed(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("leader-killed", seed);
+    traffic(&mut builder);
+    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    let (otherwise, power) = (builder.any_node(), builder.rng.chance(1, 2));
+    let at_ms = builder.ms(2_000, 5_000);
+    builder.fault(at_ms, at_ms + 5_000, FaultKind::CrashLeader { shard, otherwise, power });
+    builder.ends(12_000)
+}
+
+fn uncommitted(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("leader-dies", seed);
+    traffic(&mut builder);
+    for _ in 0..builder.ms(1, 3) {
+        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let otherwise = builder.any_node();
+        let (at_ms, alone_ms) = (builder.ms(1_000, 6_500), builder.ms(0, 300));
+        // While nobody hears the leader, its proposals stay uncommitted.
+        let isolated = FaultKind::IsolateLeader { shard, otherwise };
+        builder.fault(at_ms, at_ms + alone_ms + 20, isolated);
+        let back_ms = at_ms + alone_ms + builder.ms(50, 3_000);
+        let power = builder.rng.chance(1, 2);
+        builder.fault(at_ms + alone_ms, back_ms, FaultKind::CrashLeader { shard, otherwise, power });
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(9_000)
+}
+
+fn isolated(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("owner-partitioned", seed);
+    let clients = traffic(&mut builder);
+    for _ in 0..builder.ms(1, 3) {
+        let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+        let otherwise = builder.any_node();
+        let at_ms = builder.ms(800, 5_000);
+        let until_ms = at_ms + builder.ms(300, 6_000);
+        builder.fault(at_ms, until_ms, FaultKind::IsolateLeader { shard, otherwise });
+    }
+    // Some clients give up on a node that does not answer, and continue elsewhere while it is cut
+    // off.
+    for client in clients {
+        if builder.rng.chance(1, 3) {
+            let (gone, node) = (builder.ms(1_500, 6_000), builder.any_node());
+            builder.connect_to(gone, client, node);
+        }
+    }
+    builder.ends(9_000)
+}

@@ -1,0 +1,145 @@
+//! A node is away for longer than its lease as a gateway. The shards drop the node, and the node
+//! does not know it.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use broker_core::ids::NodeId;
+use sim::history::{ClientNo, Qos};
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "lease-runs-out",
+    "a gateway that the others gave up goes on serving, or what it began is done twice, or its clients are not missed",
+    "ours",
+    outage,
+);
+
+pub(in crate::families::cluster) const SLEEPER: ScenarioFamily = ScenarioFamily::new(
+    "long-sleep",
+    "a node stood still until all had gone on without it, and comes back with its old clients and its old leadership",
+    "ours",
+    sleep,
+);
+
+pub(in crate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
+    "within-the-lease",
+    "the others give a gateway up while it still serves, and sessions expire whose clients are connected",
+    "ours",
+    within_the_lease,
+)
+.of_one_version();
+
+const TOPICS: [&str; 3] = ["t/a", "t/b", "t/c"];
+
+fn outage(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("lease-runs-out", seed);
+    let nodes = builder.nodes.clone();
+    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
+    let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
+    let at_home = builder.rng.chance(2, 3);
+    let struck = clients_of(&mut builder, order[0], end_ms);
+    clients_of(&mut builder, order[1], end_ms);
+    let kind = match at_home {
+        // With these faults the clients have no reason to leave before the node lets them go.
+        true => *builder.rng.pick(&[Away::Isolated, Away::Paused]),
+        false => Away::Any,
+    };
+    let kind = match kind {
+        Away::Isolated => FaultKind::Isolate { node: order[0] },
+        Away::Paused => FaultKind::Pause { node: order[0] },
+        Away::Any => cluster::outage(&mut builder.rng, &nodes),
+    };
+    builder.fault(from_ms, from_ms + lasts_ms, kind);
+    leave_for_others(&mut builder, &struck, &order[1..], (from_ms, from_ms + lasts_ms));
+    builder.perhaps_slow_disk();
+    builder.ends(end_ms)
+}
+
+/// How the struck node is away.
+#[derive(Clone, Copy)]
+enum Away {
+    Isolated,
+    Paused,
+    Any,
+}
+
+fn sleep(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("long-sleep", seed);
+    let nodes = builder.nodes.clone();
+    let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
+    let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
+    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let struck = clients_of(&mut builder, order[0], end_ms);
+    // These clients are patient, so they are still connected when the node wakes up.
+    for client in &struck {
+        builder.spec(*client).conduct.patience_ms = 30_000;
+        builder.spec(*client).keep_alive_s = 0;
+    }
+    clients_of(&mut builder, order[1], end_ms);
+    builder.fault(from_ms, from_ms + lasts_ms, FaultKind::Pause { node: order[0] });
+    leave_for_others(&mut builder, &struck, &order[1..], (from_ms, from_ms + lasts_ms));
+    if builder.rng.chance(1, 3) {
+        // A node that may have taken over crashes shortly before the sleeping node is back.
+        let at_ms = from_ms + lasts_ms - builder.ms(0, 1_500);
+        builder.crash_of(order[1], at_ms);
+    }
+    builder.ends(end_ms)
+}
+
+/// Clients of every kind that connect to this node first: a publisher, one that publishes retained
+/// messages, a durable subscriber and a clean one. Each may have a will.
+fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<ClientNo> {
+    let publisher = builder.durable(&format!("publisher{node}"));
+    builder.work(publisher, (200, end_ms), (20, 250), RELIABLE, &TOPICS);
+    let retaining = builder.durable(&format!("retaining{node}"));
+    let weights = Weights { retain: 3, clear: 1, publish_qos0: 1, ..NOTHING };
+    builder.work(retaining, (200, end_ms), (50, 600), weights, &["r/a", "r/b"]);
+    let durable = builder.durable(&format!("durable{node}"));
+    let clean = builder.clean(&format!("clean{node}"));
+    for (subscriber, filter) in [(durable, "t/#"), (clean, "#")] {
+        builder.subscribe(50, subscriber, filter, Qos::ExactlyOnce);
+    }
+    let all = vec![publisher, retaining, durable, clean];
+    for client in &all {
+        builder.at_home(*client, node);
+        builder.spec(*client).keep_alive_s = *builder.rng.pick(&[0, 0, 2, 10]);
+        if builder.rng.chance(1, 3) {
+            let delay_s = u32::try_from(builder.rng.below(4)).expect("below four");
+            builder.will(*client, "t/will", Qos::AtLeastOnce, delay_s);
+        }
+    }
+    all
+}
+
+/// Some of the clients move to other nodes while their own node is away.
+fn leave_for_others(
+    builder: &mut ScenarioBuilder,
+    clients: &[ClientNo],
+    others: &[NodeId],
+    (from_ms, until_ms): (u64, u64),
+) {
+    for client in clients {
+        if builder.rng.chance(1, 3) {
+            let (at_ms, node) = (builder.ms(from_ms, until_ms), *builder.rng.pick(others));
+            builder.connect_to(at_ms, *client, node);
+        }
+    }
+}
+
+fn within_the_lease(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster(WITHIN.name, seed);
+    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    builder.fault(2_000, 12_000, FaultKind::Isolate { node: order[0] });
+    // These clients only ping, and the answers prove that they are connected. One after another moves on.
+    for number in 0..12 {
+        let client = builder.durable_v5(&format!("sensor{number}"));
+        builder.at_home(client, order[0]);
+        builder.spec(client).session_expiry_s = 2;
+        builder.spec(client).keep_alive_s = 1;
+        let at_ms = 5_000 + number * 500 + builder.ms(0, 500);
+        builder.connect_to(at_ms, client, order[1]);
+    }
+    builder.ends(13_000)
+}

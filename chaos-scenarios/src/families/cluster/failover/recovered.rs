@@ -1,0 +1,77 @@
+//! What a replica has read from its disk shows only when it leads. So all nodes start again, and clients then
+//! ask for what was there before.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
+    "sessions-from-a-snapshot",
+    "a session that only snapshots hold has lost its owner, or what it was sent",
+    "ours",
+    snapshot,
+);
+
+pub(in crate::families::cluster) const LOG: ScenarioFamily = ScenarioFamily::new(
+    "replaced-entries",
+    "entries that a later leader has replaced are back after a restart, in the place of acknowledged ones",
+    "ours",
+    log,
+);
+
+const TOPICS: [&str; 4] = ["t/a", "t/b", "t/c", "t/d"];
+
+fn snapshot(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(SNAPSHOT.name, seed, &[1, 2]);
+    for node in &mut builder.scenario.topology.nodes {
+        node.snapshot_log_bytes = 2 << 10;
+    }
+    // These messages fill the log, so that snapshots take the place of all that the owner has done.
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 4_000), (10, 40), RELIABLE, &TOPICS);
+    let owner = builder.durable_v5("door");
+    let qos = builder.reliable();
+    builder.subscribe(50, owner, "t/#", qos);
+    builder.fault(600, 1_100, FaultKind::NoAck { client: owner });
+    builder.away(owner, 1_000, 11_000);
+    all_lose_power(&mut builder, 4_000);
+    let stranger = builder.durable("door");
+    builder.spec(stranger).connect_at = None;
+    builder.fault(0, 12_000, FaultKind::Stranger { client: stranger });
+    let at_ms = builder.ms(8_000, 10_000);
+    builder.connect(at_ms, stranger);
+    builder.ends(12_000)
+}
+
+fn log(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(LOG.name, seed, &[4, 8]);
+    // A snapshot would remove the replaced entries from the disk.
+    for node in &mut builder.scenario.topology.nodes {
+        node.snapshot_log_bytes = 16 << 20;
+    }
+    let sleeper = builder.durable("sleeper");
+    builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
+    builder.away(sleeper, 700, 16_000);
+    // A node that is cut off goes on writing what its own client publishes.
+    let mut at_ms = 1_000;
+    for (place, node) in cluster::shuffled(&mut builder.rng, &builder.nodes).into_iter().enumerate() {
+        let publisher = builder.durable(&format!("publisher{node}"));
+        builder.at_home(publisher, node);
+        builder.work(publisher, (200, 10_000), (30, 150), RELIABLE, &TOPICS);
+        if place < 2 {
+            let until_ms = at_ms + builder.ms(2_000, 2_800);
+            builder.fault(at_ms, until_ms, FaultKind::Isolate { node });
+            at_ms = until_ms + builder.ms(1_000, 2_000);
+        }
+    }
+    all_lose_power(&mut builder, 11_000);
+    builder.ends(17_000)
+}
+
+fn all_lose_power(builder: &mut ScenarioBuilder, at_ms: u64) {
+    for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &builder.nodes, at_ms) {
+        builder.fault(from_ms, until_ms, kind);
+    }
+}

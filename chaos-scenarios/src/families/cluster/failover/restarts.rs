@@ -1,0 +1,42 @@
+//! Every node is restarted in turn, under traffic.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "rolling-restart",
+    "restarting one node throws out the clients of others, loses or reorders messages, or leaves leadership where it fell",
+    "bifromq#55, bifromq#61",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("rolling-restart", seed);
+    let nodes = builder.nodes.clone();
+    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    let (each_ms, down_ms) = (builder.ms(1_500, 4_000), builder.ms(100, 1_500));
+    let end_ms = 1_500 + each_ms * nodes.len() as u64;
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, end_ms), (10, 100), RELIABLE, &["t/a", "t/b", "t/c"]);
+    }
+    for name in ["three", "four"] {
+        let subscriber = builder.durable(name);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 0);
+    }
+    let passing = builder.clean("passing");
+    builder.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
+    // Wait until each restarted node leads the shards again that it should lead.
+    builder.scenario.phases.until_led = true;
+    let orderly = builder.rng.chance(2, 3);
+    for (place, node) in order.into_iter().enumerate() {
+        let from_ms = 1_000 + each_ms * place as u64;
+        let kind = if orderly { FaultKind::Stop { node } } else { FaultKind::Kill { node } };
+        builder.fault(from_ms, from_ms + down_ms, kind);
+    }
+    builder.ends(end_ms + 1_000)
+}

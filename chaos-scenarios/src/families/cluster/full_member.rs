@@ -1,0 +1,37 @@
+//! The disks of some members are full for a while, one after the other or at the same time.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "full-member",
+    "a member whose disk is full goes on leading, is taken for a quorum's, or does not come back when it has room",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("full-member", seed);
+    for name in ["one", "two", "three"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 12_000), (5, 60), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
+    }
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    let sleeper = builder.durable("sleeper");
+    builder.subscribe(50, sleeper, "t/#", Qos::AtLeastOnce);
+    builder.away(sleeper, 700, 12_500);
+    for _ in 0..builder.ms(1, 4) {
+        let (node, from_ms) = (builder.any_node(), builder.ms(500, 8_000));
+        let until_ms = from_ms + builder.ms(500, 6_000);
+        builder.fault(from_ms, until_ms, FaultKind::DiskFull { node });
+    }
+    if builder.rng.chance(1, 2) {
+        let (node, at_ms) = (builder.any_node(), builder.ms(1_000, 11_000));
+        builder.crash_of(node, at_ms);
+    }
+    builder.ends(13_000)
+}

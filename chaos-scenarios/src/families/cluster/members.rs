@@ -1,0 +1,173 @@
+//! The members of the cluster change under traffic.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster::{self, members};
+use broker_core::ids::NodeId;
+use sim::history::Qos;
+use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
+
+pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
+    "node-joins",
+    "a node that joins has its replicas before they have what was acknowledged, or takes them from under their clients",
+    "ours",
+    |seed| {
+        make("node-joins", seed, |scenario, at_ms| {
+            members::join(scenario, at_ms);
+        })
+    },
+);
+
+pub(super) const REPLACE: ScenarioFamily = ScenarioFamily::new(
+    "lost-node-replaced",
+    "a node is lost with its disk, and what it had is never on as many nodes as before, or on nobody's",
+    "ours",
+    |seed| {
+        make("lost-node-replaced", seed, |scenario, at_ms| {
+            let old = scenario.topology.nodes[seed as usize % scenario.topology.nodes.len()].node;
+            members::replace(scenario, at_ms, old, true);
+        })
+    },
+);
+
+pub(super) const DRAIN: ScenarioFamily = ScenarioFamily::new(
+    "node-drained",
+    "a node that joins and is drained again leaves sessions behind that nobody finds",
+    "vernemq#1744",
+    |seed| {
+        make("node-drained", seed, |scenario, at_ms| {
+            let node = members::join(scenario, at_ms);
+            scenario.fault(at_ms + 6_000, at_ms + 11_000, FaultKind::Drain { node });
+        })
+    },
+);
+
+pub(super) const ROTTEN: ScenarioFamily = ScenarioFamily::new(
+    "rotten-disk-replaced",
+    "a node goes on with a damaged disk, or takes from the others what they still have",
+    "ours",
+    |seed| {
+        let (mut builder, at_ms) = served("rotten-disk-replaced", seed);
+        let (node, bits) = (builder.any_node(), u32::try_from(builder.ms(1, 40)).expect("a small number"));
+        builder.fault(at_ms, at_ms + 100, FaultKind::BitRot { node, bits });
+        members::replace(&mut builder.scenario, at_ms + builder.rng.between(500, 3_000), node, true);
+        builder.ends(END_MS + 1_000)
+    },
+);
+
+pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
+    "wiped-disk-comes-back",
+    "a node that has lost its disk comes back under its number, votes again where it has voted, and what it had acknowledged is forgotten",
+    "ours",
+    |seed| {
+        let (mut builder, at_ms) = served("wiped-disk-comes-back", seed);
+        let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes.clone());
+        let (knows, wiped, absent) = (nodes[0], nodes[1], nodes[2]);
+        // While `absent` is cut off, `knows` and `wiped` store what is acknowledged. Then `wiped`
+        // loses its disk, and `knows` is cut off.
+        let back_ms = at_ms + builder.ms(500, 2_000);
+        builder.fault(at_ms, back_ms, FaultKind::Isolate { node: absent });
+        builder.fault(back_ms, back_ms + 50, FaultKind::Wipe { node: wiped });
+        let replaced_ms = back_ms + builder.ms(3_000, 5_000);
+        builder.fault(back_ms, replaced_ms, FaultKind::Isolate { node: knows });
+        members::replace(&mut builder.scenario, replaced_ms, wiped, true);
+        builder.ends(END_MS + 1_000)
+    },
+);
+
+pub(super) const REPLICA_COUNT: ScenarioFamily = ScenarioFamily::new(
+    "replica-count-changes",
+    "a group loses acknowledged messages or its quorum while replicas are added or removed",
+    "ours",
+    |seed| {
+        let (mut builder, at_ms) = served("replica-count-changes", seed);
+        // The second change often comes before the first one is complete.
+        for at_ms in [at_ms, at_ms + builder.ms(200, 6_000)] {
+            let replicas =
+                u8::try_from(builder.rng.between(1, builder.nodes.len() as u64)).expect("nodes are few");
+            builder.fault(at_ms, at_ms, FaultKind::SetReplicas { replicas });
+            let (node, after_ms) = (builder.any_node(), builder.ms(0, 3_000));
+            builder.crash_of(node, at_ms + after_ms);
+        }
+        if builder.rng.chance(1, 2) {
+            let (from_ms, lasts_ms) = (at_ms + builder.ms(0, 4_000), builder.ms(500, 4_000));
+            let kind = cluster::split(&mut builder.rng, &builder.nodes.clone());
+            builder.fault(from_ms, from_ms + lasts_ms, kind);
+        }
+        builder.ends(END_MS + 1_000)
+    },
+);
+
+pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
+    "two-of-five-fail",
+    "five nodes stop serving when two fail for good, or when the operator then removes those two",
+    "ours",
+    |seed| {
+        let mut builder = ScenarioBuilder::in_cluster("two-of-five-fail", seed);
+        let like = builder.scenario.topology.nodes[0].clone();
+        builder.nodes = (1..=5).map(NodeId).collect();
+        builder.scenario.topology.nodes =
+            builder.nodes.iter().map(|&node| NodeSpec { node, ..like.clone() }).collect();
+        builder.scenario.architecture = Architecture::Ownership { shards: 2, replicas: 3 };
+        add_clients(&mut builder);
+        members::roam(&mut builder.scenario);
+        builder.fault(500, 500, FaultKind::SetReplicas { replicas: 5 });
+        // Six replicas are in place by then.
+        let failed_ms = builder.ms(8_000, 9_000);
+        let failed = cluster::shuffled(&mut builder.rng, &builder.nodes.clone())[..2].to_vec();
+        for &node in &failed {
+            let at_ms = failed_ms + builder.ms(0, 500);
+            builder.fault(at_ms, at_ms, FaultKind::PermanentFailure { node });
+        }
+        if builder.rng.chance(1, 2) {
+            let lowered_ms = failed_ms + builder.ms(1_000, 3_000);
+            builder.fault(lowered_ms, lowered_ms, FaultKind::SetReplicas { replicas: 3 });
+            for node in failed {
+                builder.fault(END_MS, END_MS, FaultKind::Leave { node });
+            }
+        }
+        builder.ends(END_MS + 1_000)
+    },
+)
+.of_one_version();
+
+/// When the clients stop working.
+const END_MS: u64 = 14_000;
+
+fn make(name: &str, seed: u64, change: impl FnOnce(&mut Scenario, u64)) -> Scenario {
+    let (mut builder, at_ms) = served(name, seed);
+    change(&mut builder.scenario, at_ms);
+    // In every other run a node dies while replicas move.
+    if seed.is_multiple_of(2) {
+        let from_ms = at_ms + builder.ms(100, 3_000);
+        let node = builder.any_node();
+        let down_ms = builder.ms(200, 4_000);
+        let power = builder.rng.chance(1, 2);
+        let kind = if power { FaultKind::PowerLoss { node } } else { FaultKind::Kill { node } };
+        builder.fault(from_ms, from_ms + down_ms, kind);
+    }
+    builder.ends(END_MS + 1_000)
+}
+
+/// A scenario with clients at work, and the time at which its members are to change.
+fn served(name: &str, seed: u64) -> (ScenarioBuilder, u64) {
+    let mut builder = ScenarioBuilder::in_cluster(name, seed);
+    let at_ms = builder.ms(1_000, 2_500);
+    add_clients(&mut builder);
+    (builder, at_ms)
+}
+
+/// Adds clients that publish and subscribe until [`END_MS`].
+fn add_clients(builder: &mut ScenarioBuilder) {
+    for name in ["one", "two", "three"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, END_MS), (20, 150), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+    }
+    for name in ["four", "five"] {
+        let subscriber = builder.durable(name);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 0);
+    }
+    let passing = builder.clean("passing");
+    builder.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
+}

@@ -1,0 +1,108 @@
+//! The replicas of one log have fast and slow disks, and power fails between a write and its sync.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use broker_core::ids::ShardId;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Span};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "unequal-disks",
+    "a quorum is counted of disks that have not yet what they answered for, and power goes; the one that had it is late",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("unequal-disks", seed);
+    let disks = [(100, 500), (100, 500), (10_000, 40_000), (30_000, 120_000)];
+    for place in 0..builder.nodes.len() {
+        let (min, max) = *builder.rng.pick(&disks);
+        builder.scenario.topology.nodes[place].sync_us = Span { min, max };
+    }
+    for name in ["one", "two", "three"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 12_000), (5, 100), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
+    }
+    // Messages that were already delivered cannot be missed. So these two subscribers come for
+    // theirs only when all is over.
+    for name in ["four", "five"] {
+        let sleeper = builder.durable(name);
+        builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
+        builder.away(sleeper, 700, 12_500);
+    }
+    let mut at_ms = builder.ms(1_000, 2_000);
+    while at_ms < 11_000 {
+        at_ms = blow(&mut builder, at_ms);
+    }
+    builder.ends(13_000)
+}
+
+/// A leader loses power and stays away. Other nodes lose power at about the same time, but are back
+/// soon and elect another leader. Returns when the next such blow may come.
+fn blow(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
+    let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
+    let otherwise = builder.any_node();
+    let away_ms = builder.ms(1_500, 4_000);
+    builder.fault(at_ms, at_ms + away_ms, FaultKind::CrashLeader { shard, otherwise, power: true });
+    let nodes = builder.nodes.clone();
+    let spread_ms = *builder.rng.pick(&[1, 15, 60]);
+    let struck = builder.rng.between(1, nodes.len() as u64);
+    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    for node in order.into_iter().take(usize::try_from(struck).expect("few nodes")) {
+        let from_ms = at_ms + builder.rng.below(spread_ms);
+        let until_ms = from_ms + builder.ms(5, 300);
+        builder.fault(from_ms, until_ms, FaultKind::PowerLoss { node });
+    }
+    if builder.rng.chance(1, 2) {
+        // Some nodes lose power again while they vote.
+        for _ in 0..builder.ms(1, 4) {
+            let (node, from_ms) = (builder.any_node(), at_ms + builder.ms(600, 2_500));
+            let until_ms = from_ms + builder.ms(5, 100);
+            builder.fault(from_ms, until_ms, FaultKind::PowerLoss { node });
+        }
+    }
+    at_ms + away_ms + builder.ms(500, 2_500)
+}
+
+pub(super) const IN_A_SYNC: ScenarioFamily = ScenarioFamily::new(
+    "power-fails-in-a-sync",
+    "a message is acknowledged while two of three disks still sync it, and all nodes lose power before they have",
+    "ours",
+    in_a_sync,
+)
+.of_one_version();
+
+/// How long the slow disks take.
+const SYNC_MS: u64 = 100;
+/// The time from one loss of power to the next.
+const ROUND_MS: u64 = 7_000;
+const ROUNDS: u64 = 3;
+
+fn in_a_sync(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(IN_A_SYNC.name, seed, &[1, 2]);
+    let fast = builder.any_node();
+    for node in builder.scenario.topology.nodes.iter_mut().filter(|node| node.node != fast) {
+        node.sync_us = Span { min: SYNC_MS * 950, max: SYNC_MS * 1_050 };
+    }
+    let end_ms = 3_000 + ROUNDS * ROUND_MS;
+    let sleeper = builder.durable("sleeper");
+    builder.subscribe(50, sleeper, "t/#", Qos::AtLeastOnce);
+    builder.away(sleeper, 2_000, end_ms - 1_000);
+    let publisher = builder.durable("publisher");
+    for round in 0..ROUNDS {
+        // The disks rest until then. The first message begins a sync, and the others come during it.
+        let at_ms = 3_000 + round * ROUND_MS;
+        for number in 0..3 {
+            builder.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", Qos::AtLeastOnce);
+        }
+        let fails_ms = at_ms + builder.ms(SYNC_MS / 2, 2 * SYNC_MS);
+        for node in builder.nodes.clone() {
+            // The slow ones elect a leader without the one that has everything.
+            let lasts_ms = if node == fast { 4_000 } else { 100 };
+            builder.fault(fails_ms, fails_ms + lasts_ms, FaultKind::PowerLoss { node });
+        }
+    }
+    builder.ends(end_ms)
+}

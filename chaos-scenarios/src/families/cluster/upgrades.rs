@@ -1,0 +1,63 @@
+//! All nodes start with an older program and are upgraded one by one, under load of every kind.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generator::cluster::{self, members, upgrades};
+use sim::history::Qos;
+use sim::scenario::{Roams, Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "rolling-upgrade",
+    "members of different versions come to different states, or what one wrote another one cannot read",
+    "ours",
+    make,
+);
+
+/// Everything that clients publish.
+const ALL_KINDS: Weights =
+    Weights { publish_qos0: 2, publish_qos1: 3, publish_qos2: 3, retain: 1, clear: 1, ..NOTHING };
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("rolling-upgrade", seed);
+    let nodes = builder.nodes.clone();
+    let (each_ms, from_ms) = (builder.ms(1_500, 3_500), builder.ms(500, 1_500));
+    let end_ms = from_ms + each_ms * nodes.len() as u64;
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, end_ms), (20, 120), ALL_KINDS, &["t/a", "t/b", "t/c", "t/d"]);
+    }
+    for name in ["three", "four"] {
+        let subscriber = builder.durable(name);
+        builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+        builder.will(subscriber, "t/will", Qos::AtLeastOnce, 1);
+        // The session moves between nodes, and perhaps from one version to another.
+        builder.spec(subscriber).roams = Roams::Random;
+        for _ in 0..2 {
+            let (node, at_ms) = (builder.any_node(), builder.ms(1_000, end_ms));
+            builder.connect_to(at_ms, subscriber, node);
+        }
+    }
+    for name in ["five", "six"] {
+        let member = if builder.rng.chance(1, 2) { builder.durable_v5(name) } else { builder.clean(name) };
+        let qos = builder.reliable();
+        builder.subscribe(50, member, "$share/g/t/+", qos);
+    }
+    let order = cluster::shuffled(&mut builder.rng, &nodes);
+    builder.scenario.phases.safety_ms = end_ms + 1_000;
+    upgrades::roll(&mut builder.scenario, &mut builder.rng, &order, (from_ms, end_ms));
+    match builder.rng.below(4) {
+        0 | 1 => members::change(&mut builder.scenario, &mut builder.rng),
+        2 => {
+            let (at_ms, lasts_ms) = (builder.ms(500, end_ms), builder.ms(100, 4_000));
+            let kind = cluster::split(&mut builder.rng, &nodes);
+            builder.fault(at_ms, at_ms + lasts_ms, kind);
+        }
+        // Wait until each upgraded node leads the shards again that it should lead.
+        _ => builder.scenario.phases.until_led = true,
+    }
+    if builder.rng.chance(1, 2) {
+        let (node, at_ms) = (builder.any_node(), builder.ms(500, end_ms));
+        builder.crash_of(node, at_ms);
+    }
+    builder.ends(end_ms + 1_000)
+}

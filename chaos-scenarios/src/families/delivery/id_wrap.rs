@@ -1,0 +1,39 @@
+//! A client receives more messages than there are packet identifiers.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{Scenario, Span, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "id-wrap",
+    "packet identifiers run out and begin again",
+    "emqx#16296, emqx#17897, tbmq#207",
+    make,
+)
+.one_in(10);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("id-wrap", seed);
+    let publisher = builder.durable_v5("publisher");
+    let subscriber = builder.durable_v5("subscriber");
+    builder.spec(publisher).conduct.inflight_max = 500;
+    builder.spec(publisher).conduct.rising_ids = true;
+    // Acknowledgements may overtake each other, or come in order.
+    builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
+    builder.spec(subscriber).conduct.ack_ms = Span { min: 0, max: *builder.rng.pick(&[0, 2, 5]) };
+    let exactly = builder.rng.chance(1, 3);
+    builder.subscribe(1, subscriber, "t", if exactly { Qos::ExactlyOnce } else { Qos::AtLeastOnce });
+    // About 36,000 messages. The queue's part of the packet identifiers has 32,767.
+    let weights = match exactly {
+        true => Weights { publish_qos2: 1, ..NOTHING },
+        false => Weights { publish_qos1: 1, ..NOTHING },
+    };
+    builder.work(publisher, (10, 3_800), (0, 0), weights, &["t"]);
+    builder.scenario.topology.latency_us = Span { min: 50, max: 200 };
+    if builder.rng.chance(1, 2) {
+        let at_ms = builder.ms(2_000, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(4_000)
+}

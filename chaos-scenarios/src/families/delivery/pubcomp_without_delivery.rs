@@ -1,0 +1,34 @@
+//! Two hundred QoS 2 messages are completed, and all of them must be delivered.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::ScenarioBuilder;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "pubcomp-without-delivery",
+    "every publish is completed with PUBCOMP, and not every message is delivered",
+    "vernemq#496",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("pubcomp-without-delivery", seed);
+    let publisher = builder.durable("publisher");
+    let subscriber = builder.durable_v5("subscriber");
+    let receive_max = builder.ms(1, 20);
+    builder.spec(subscriber).receive_max = u16::try_from(receive_max).ok();
+    builder.spec(publisher).conduct.inflight_max = 20;
+    builder.spec(publisher).conduct.rising_ids = builder.rng.chance(1, 2);
+    builder.subscribe(20, subscriber, "t", Qos::ExactlyOnce);
+    for number in 0..200 {
+        builder.publish(200 + number * 10, publisher, "t", Qos::ExactlyOnce);
+    }
+    for _ in 0..builder.ms(0, 3) {
+        let at_ms = builder.ms(300, 2_500);
+        builder.crash(at_ms);
+    }
+    let at_ms = builder.ms(300, 2_500);
+    builder.fault(at_ms, at_ms, FaultKind::Reset { client: subscriber });
+    builder.ends(4_000)
+}

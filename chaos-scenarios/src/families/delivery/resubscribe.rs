@@ -1,0 +1,40 @@
+//! Subscriptions are replaced and given up under traffic.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use sim::history::Subscription;
+use sim::scenario::{Scenario, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "resubscribe",
+    "replacing a subscription loses messages, giving one up does not stop them",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("resubscribe", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (100, 3_800), (1, 20), RELIABLE, &["t/a", "t/b", "t/c"]);
+    for name in ["one", "two"] {
+        let subscriber =
+            if builder.rng.chance(2, 3) { builder.durable_v5(name) } else { builder.clean(name) };
+        let weights = Weights { subscribe: 5, unsubscribe: builder.ms(0, 2) as u16, ..NOTHING };
+        builder.work(subscriber, (50, 3_800), (10, 200), weights, &[]);
+        let ids = builder.rng.chance(1, 2);
+        let qos = [builder.reliable(), builder.any_qos(), builder.reliable()];
+        let workload = builder.spec(subscriber).workload.as_mut().expect("set above");
+        workload.subscriptions = ["t/a", "t/+", "#"]
+            .iter()
+            .zip(qos)
+            .map(|(filter, qos)| Subscription::plain(*filter, qos))
+            .collect();
+        workload.initial = 2;
+        workload.subscription_ids = ids;
+    }
+    if builder.rng.chance(1, 2) {
+        let at_ms = builder.ms(500, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(4_500)
+}

@@ -1,0 +1,49 @@
+//! Members of a shared group leave in every way while they hold messages.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use sim::scenario::{Action, FaultKind, Scenario};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "shared-redispatch",
+    "what a member of a group did not acknowledge is given to another, or not, as the norm says",
+    "emqx PR#9094, emqx PR#8527, vernemq#595",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("shared-redispatch", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 3_500), (2, 40), RELIABLE, &["job/a", "job/b"]);
+    for name in ["one", "two", "three"] {
+        let member = if builder.rng.chance(2, 3) { builder.durable_v5(name) } else { builder.clean(name) };
+        let qos = builder.reliable();
+        builder.subscribe(50, member, "$share/g/job/+", qos);
+        builder.spec(member).conduct.ack_ms.max = builder.ms(0, 100);
+        builder.spec(member).receive_max = Some(10);
+        let (from_ms, until_ms) = (builder.ms(400, 2_000), builder.ms(2_100, 3_800));
+        match builder.rng.below(6) {
+            0 => builder.fault(from_ms, until_ms, FaultKind::NoAck { client: member }),
+            1 => builder.fault(from_ms, until_ms, FaultKind::ClientCrash { client: member }),
+            2 => builder.away(member, from_ms, until_ms),
+            3 => {
+                builder.at(
+                    from_ms,
+                    member,
+                    Action::Unsubscribe { filters: vec!["$share/g/job/+".to_owned()] },
+                );
+            }
+            4 => {
+                builder.fault(from_ms, from_ms + 300, FaultKind::NoAck { client: member });
+                builder.at(from_ms + 250, member, Action::Drop);
+                builder.at(from_ms + 400, member, Action::Connect { clean_start: Some(true), node: None });
+            }
+            _ => builder.fault(from_ms, from_ms, FaultKind::Reset { client: member }),
+        }
+    }
+    if builder.rng.chance(1, 2) {
+        let at_ms = builder.ms(500, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(5_000)
+}

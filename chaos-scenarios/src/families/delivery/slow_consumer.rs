@@ -1,0 +1,49 @@
+//! Subscribers read slowly, or not at all, and the queues have limits.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "slow-consumer",
+    "a slow consumer costs more than its configured share, or its messages vanish without a reason",
+    "vernemq#390",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("slow-consumer", seed);
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(
+            publisher,
+            (100, 3_500),
+            (1, 12),
+            Weights { publish_qos0: 4, ..RELIABLE },
+            &["t/a", "t/b"],
+        );
+        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 4_000;
+    }
+    let limits = &mut builder.scenario.topology.nodes[0].limits;
+    limits.outbox_bytes_max = 16 << 10;
+    limits.queue_messages_max = 100;
+    limits.queue_bytes_max = 200 << 10;
+    limits.inflight_max = 20;
+    for name in ["slow", "slower", "away"] {
+        let subscriber = builder.durable(name);
+        let qos = builder.any_qos();
+        builder.subscribe(20, subscriber, "t/+", qos);
+        let (from_ms, until_ms) = (builder.ms(200, 800), builder.ms(2_000, 4_000));
+        let rate = u32::try_from(builder.ms(1, 400)).expect("a small number");
+        match builder.rng.below(4) {
+            0 => builder.away(subscriber, from_ms, until_ms),
+            1 => builder.fault(from_ms, until_ms, FaultKind::ClientStall { client: subscriber }),
+            _ => builder.fault(
+                from_ms,
+                until_ms,
+                FaultKind::SlowReader { client: subscriber, bytes_per_10ms: rate },
+            ),
+        }
+    }
+    builder.ends(4_500)
+}

@@ -1,0 +1,34 @@
+//! Clients send what no client may send, beside others that behave.
+
+use super::ScenarioFamily;
+use super::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use sim::history::{Qos, Subscription};
+use sim::scenario::{Action, Misdeed, Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily =
+    ScenarioFamily::new("hostile-clients", "a client that misbehaves harms others", "ours", make);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("hostile-clients", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (100, 3_500), (5, 40), RELIABLE, &["t/a", "t/b"]);
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/+", Qos::ExactlyOnce);
+    let limits = &mut builder.scenario.topology.nodes[0].limits;
+    limits.receive_max = 20;
+    limits.topic_levels_max = 8;
+    for number in 0..builder.ms(1, 4) {
+        let hostile = builder.durable(&format!("hostile{number}"));
+        let weights = Weights { misdeed: 3, subscribe: 1, publish_qos0: 2, ping: 1, ..NOTHING };
+        builder.work(hostile, (100, 3_500), (10, 200), weights, &["t/a", "t/b/c/d/e/f/g/h/i/j"]);
+        let load = builder.spec(hostile).workload.as_mut().expect("set above");
+        load.subscriptions = vec![Subscription::plain("t/#", Qos::AtLeastOnce)];
+        for _ in 0..3 {
+            let at_ms = builder.ms(200, 3_500);
+            let misdeed =
+                if builder.rng.chance(1, 2) { Misdeed::TooManyInFlight } else { Misdeed::SecondConnect };
+            builder.at(at_ms, hostile, Action::Misdeed(misdeed));
+        }
+    }
+    builder.ends(4_500)
+}

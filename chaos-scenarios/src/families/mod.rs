@@ -1,0 +1,300 @@
+//! Stories. A story is a family of scenarios about one way in which brokers are known to fail. The
+//! seed varies the times, the clients and the rates.
+
+mod access_list_replay;
+mod another_user;
+mod builder;
+pub mod by_architecture;
+mod clock_set_right;
+pub mod cluster;
+mod delivery;
+mod federated;
+mod general;
+mod hostile_clients;
+mod keep_alive;
+mod parting;
+mod right_regained;
+mod shared_rights;
+mod storage;
+mod takeover_in_flight;
+mod will_and_takeover;
+mod will_at_node_death;
+
+use crate::architectures::{self, Architecture, Shortcoming};
+use crate::generator;
+use crate::seeded_bugs::SeededBug;
+use sim::scenario::Scenario;
+use std::fmt::Debug;
+use std::panic::RefUnwindSafe;
+
+/// A family of scenarios.
+#[derive(Clone, Copy, Debug)]
+pub struct ScenarioFamily {
+    /// Its name on the command line.
+    pub name: &'static str,
+    /// What goes wrong in it, in a sentence.
+    pub about: &'static str,
+    /// Where it happened: a public issue, or `ours`.
+    pub source: &'static str,
+    /// The scenario of a seed.
+    make: Source,
+    /// The seeded bug that its campaigns enable by default.
+    pub(crate) mistake: SeededBug,
+    /// The promises that its histories may leave undecided.
+    open: Open,
+    /// The story takes only one in this many of its turns. The number is above one for stories that
+    /// take long.
+    rarity: u64,
+    /// The nodes that the story runs on.
+    scene: Scene,
+    /// Whether some of its nodes may start with an older program.
+    mixed: bool,
+    /// What the architecture that the story runs on cannot do.
+    shortcomings: &'static [Shortcoming],
+}
+
+/// A family of scenarios that is defined at run time.
+pub(crate) trait Template: Debug + Sync + RefUnwindSafe {
+    /// The scenario for `seed`.
+    fn scenario(&self, seed: u64) -> Scenario;
+}
+
+/// Creates the scenarios of a story.
+#[derive(Clone, Copy, Debug)]
+enum Source {
+    BuiltIn(fn(u64) -> Scenario),
+    Template(&'static dyn Template),
+}
+
+/// The nodes that a story runs on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scene {
+    /// Those that the scenario itself has.
+    Own,
+    /// A cluster, although the scenario is made for one node.
+    Cluster,
+    /// Nodes of this architecture, although the scenario is made for one node.
+    Architecture(sim::scenario::Architecture),
+}
+
+/// Which promises a story's histories may leave undecided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Open {
+    /// None: the histories can decide every promise.
+    None,
+    /// Those about acknowledged data. This data may be lost, through background writes or damage to
+    /// the disk, so nothing about it is certain.
+    AfterCrash,
+}
+
+/// All stories; the first is the swarm.
+pub const ALL: &[ScenarioFamily] = &[
+    general::SWARM,
+    storage::queued_at_crash::FAMILY,
+    delivery::qos2_replay::FAMILY,
+    delivery::pubcomp_without_delivery::FAMILY,
+    delivery::lost_pubrel::FAMILY,
+    delivery::id_wrap::FAMILY,
+    delivery::shared_redispatch::FAMILY,
+    will_and_takeover::FAMILY,
+    will_at_node_death::FAMILY,
+    takeover_in_flight::FAMILY,
+    delivery::suback_route::FAMILY,
+    delivery::resubscribe::FAMILY,
+    storage::shutdown::FAMILY,
+    delivery::bridge_resume::FAMILY,
+    access_list_replay::FAMILY,
+    right_regained::FAMILY,
+    storage::session_expiry_crash::FAMILY,
+    storage::retained_power_loss::FAMILY,
+    delivery::subscribe_to_retained::FAMILY,
+    storage::expiry_over_restart::FAMILY,
+    storage::torn_tail::FAMILY,
+    storage::crash_loop::FAMILY,
+    storage::disk_full::FAMILY,
+    storage::bit_rot::FAMILY,
+    storage::async_crash::FAMILY,
+    delivery::slow_consumer::FAMILY,
+    delivery::flapping_link::FAMILY,
+    keep_alive::FAMILY,
+    hostile_clients::FAMILY,
+    storage::upgrade::FAMILY,
+    another_user::FAMILY,
+    clock_set_right::FAMILY,
+    storage::room_again::FAMILY,
+    delivery::in_one_go::FAMILY,
+    parting::HASTE,
+    parting::EXPIRY,
+    parting::PEACE,
+    storage::backlog_fills_disk::FAMILY,
+    delivery::unseen_refusal::FAMILY,
+    shared_rights::FAMILY,
+];
+
+impl ScenarioFamily {
+    /// A story whose histories can decide every promise.
+    pub(crate) const fn new(
+        name: &'static str,
+        about: &'static str,
+        source: &'static str,
+        make: fn(u64) -> Scenario,
+    ) -> Self {
+        ScenarioFamily {
+            name,
+            about,
+            source,
+            make: Source::BuiltIn(make),
+            mistake: SeededBug::None,
+            open: Open::None,
+            rarity: 1,
+            scene: Scene::Own,
+            mixed: true,
+            shortcomings: &[],
+        }
+    }
+
+    /// A story whose scenarios come from a file.
+    pub(crate) fn from_template(
+        name: &'static str,
+        template: &'static dyn Template,
+        mistake: SeededBug,
+        shortcomings: &'static [Shortcoming],
+        may_lose_data: bool,
+    ) -> Self {
+        ScenarioFamily {
+            name,
+            about: "a scenario file",
+            source: name,
+            make: Source::Template(template),
+            mistake,
+            open: if may_lose_data { Open::AfterCrash } else { Open::None },
+            rarity: 1,
+            scene: Scene::Own,
+            mixed: false,
+            shortcomings,
+        }
+    }
+
+    /// Whether the story's scenarios come from a file.
+    pub(crate) fn is_from_file(&self) -> bool {
+        matches!(self.make, Source::Template(_))
+    }
+
+    /// The same story, but acknowledged data may be lost in it.
+    const fn may_forget(self) -> Self {
+        ScenarioFamily { open: Open::AfterCrash, ..self }
+    }
+
+    /// The same story, with today's program on every node.
+    pub(crate) const fn of_one_version(self) -> Self {
+        ScenarioFamily { mixed: false, ..self }
+    }
+
+    /// The same story, but taken in only one of so many turns.
+    const fn one_in(self, rarity: u64) -> Self {
+        ScenarioFamily { rarity, ..self }
+    }
+
+    /// The same story on a cluster. Its name is made once a process and kept.
+    fn in_cluster(&self) -> Self {
+        let name = Box::leak(format!("cluster/{}", self.name).into_boxed_str());
+        ScenarioFamily { name, scene: Scene::Cluster, ..*self }
+    }
+
+    /// The same story on another architecture.
+    fn in_architecture(&self, architecture: &Architecture) -> Self {
+        let name = Box::leak(format!("{}/{}", architecture.name, self.name).into_boxed_str());
+        let (scene, shortcomings) = (Scene::Architecture(architecture.kind), architecture.shortcomings);
+        ScenarioFamily { name, scene, shortcomings, ..*self }
+    }
+
+    /// The same story, with the shortcomings of an architecture that its name and scenario already
+    /// have.
+    fn with_shortcomings_of(self, architecture: &str) -> Self {
+        let architecture = architectures::find(architecture).expect("it is one");
+        ScenarioFamily { shortcomings: architecture.shortcomings, mixed: false, ..self }
+    }
+
+    /// What the architecture that the story runs on cannot do.
+    pub fn shortcomings(&self) -> &'static [Shortcoming] {
+        self.shortcomings
+    }
+
+    /// The same story, judged also by the promises that its architecture cannot keep.
+    pub fn without_excuses(&self) -> Self {
+        ScenarioFamily { shortcomings: &[], ..*self }
+    }
+
+    /// Whether it is a story for clusters.
+    pub fn is_of_cluster(&self) -> bool {
+        cluster::all().iter().any(|story| story.name == self.name)
+    }
+
+    /// The scenario of `seed`.
+    pub fn scenario(&self, seed: u64) -> Scenario {
+        let mut scenario = match self.make {
+            Source::BuiltIn(make) => make(seed),
+            Source::Template(template) => return template.scenario(seed),
+        };
+        match self.scene {
+            Scene::Own => {}
+            Scene::Cluster => scenario = generator::cluster::in_cluster(scenario),
+            Scene::Architecture(kind) => {
+                scenario = generator::by_architecture::in_architecture(scenario, kind);
+            }
+        }
+        if self.mixed {
+            generator::cluster::upgrades::perhaps(&mut scenario);
+        }
+        self.name.clone_into(&mut scenario.name);
+        scenario
+    }
+
+    /// Whether its histories may leave the promise with this number undecided.
+    pub fn leaves_open(&self, number: u8) -> bool {
+        // These can be decided whatever was lost: answers, flags, flow, access and bounds.
+        const ALWAYS_TOLD: [u8; 9] = [9, 10, 11, 12, 14, 33, 36, 39, 40];
+        self.open == Open::AfterCrash && !ALWAYS_TOLD.contains(&number)
+    }
+}
+
+/// The story with this name.
+pub fn find(name: &str) -> Option<&'static ScenarioFamily> {
+    ALL.iter().chain(cluster::all()).chain(by_architecture::all()).find(|story| story.name == name)
+}
+
+/// The story for `seed`. Every other seed gets the swarm, and the rest get the other stories in
+/// turn.
+pub fn turn(seed: u64) -> &'static ScenarioFamily {
+    let (swarm, others) = ALL.split_first().expect("there are stories");
+    if seed.is_multiple_of(2) {
+        return swarm;
+    }
+    let count = others.len() as u64;
+    let round = seed / 2 / count;
+    let story = &others[usize::try_from(seed / 2 % count).expect("below a length")];
+    if round.is_multiple_of(story.rarity) { story } else { swarm }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ALL, find, turn};
+
+    #[test]
+    fn names_are_unique_and_every_story_has_its_turn() {
+        for story in ALL {
+            assert_eq!(find(story.name).map(|found| found.about), Some(story.about));
+            assert!((0..ALL.len() as u64 * 2).any(|seed| turn(seed).name == story.name), "{}", story.name);
+        }
+    }
+
+    #[test]
+    fn a_scenario_depends_on_its_seed_and_on_nothing_else() {
+        for story in ALL {
+            let text =
+                |seed| serde_json::to_string(&story.scenario(seed)).expect("a scenario can be written");
+            assert_eq!(text(7), text(7), "{}", story.name);
+            assert_ne!(text(7), text(8), "{}", story.name);
+        }
+    }
+}

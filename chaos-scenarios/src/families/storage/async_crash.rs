@@ -1,0 +1,29 @@
+//! Writes are made in the background, and the node crashes.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use broker_core::Durability;
+use sim::history::Qos;
+use sim::scenario::Scenario;
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "async-crash",
+    "with writes in the background a crash costs the last moments, and nothing else goes wrong",
+    "ours",
+    make,
+)
+.may_forget();
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("async-crash", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (50, 3_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.scenario.topology.nodes[0].durability = Durability::Async;
+    for _ in 0..builder.ms(1, 3) {
+        let at_ms = builder.ms(300, 3_000);
+        builder.crash(at_ms);
+    }
+    builder.ends(3_500)
+}

@@ -1,0 +1,40 @@
+//! The power fails again and again, a moment after each start.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{EXACTLY_ONCE, NODE, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Span};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "crash-loop",
+    "the power fails again and again, so soon that hardly anything of a life is on disk",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("crash-loop", seed);
+    // All names and payloads have the same length. So the records that one process writes have the
+    // same sizes as those of the process before.
+    for name in ["pub1", "pub2"] {
+        let publisher = builder.durable_v5(name);
+        builder.work(publisher, (50, 3_500), (2, 30), EXACTLY_ONCE, &["t"]);
+        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes = Span::exactly(40);
+    }
+    for name in ["sub1", "sub2"] {
+        let subscriber = builder.durable_v5(name);
+        builder.subscribe(20, subscriber, "t", Qos::ExactlyOnce);
+    }
+    for client in &mut builder.scenario.clients {
+        client.conduct.backoff.first_ms = 2;
+        client.conduct.backoff.max_ms = 6;
+    }
+    let longest_us = builder.ms(2_000, 60_000);
+    builder.scenario.topology.nodes[0].sync_us = Span { min: 1_000, max: longest_us };
+    let mut at_ms = 500;
+    while at_ms < 3_200 {
+        builder.fault(at_ms, at_ms + 3, FaultKind::PowerLoss { node: NODE });
+        at_ms += builder.ms(10, 150);
+    }
+    builder.ends(4_000)
+}

@@ -1,0 +1,38 @@
+//! Messages with a short life wait in queues while the node goes down.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use sim::scenario::{FaultKind, Scenario, Span};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "expiry-over-restart",
+    "a message outlives its expiry interval, or the interval does not shrink, over a restart",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("expiry-over-restart", seed);
+    let publisher = builder.durable_v5("publisher");
+    builder.work(publisher, (200, 3_000), (10, 60), RELIABLE, &["t"]);
+    let load = builder.spec(publisher).workload.as_mut().expect("set above");
+    load.expiry_percent = 80;
+    load.expiry_s = Span { min: 1, max: 6 };
+    for name in ["one", "two"] {
+        let subscriber = builder.durable_v5(name);
+        let qos = builder.reliable();
+        builder.subscribe(20, subscriber, "t", qos);
+        let (gone, back) = (builder.ms(200, 1_000), builder.ms(3_000, 8_000));
+        builder.away(subscriber, gone, back);
+        builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 2_000);
+    }
+    for _ in 0..builder.ms(0, 2) {
+        let at_ms = builder.ms(500, 7_000);
+        builder.crash(at_ms);
+    }
+    if builder.rng.chance(1, 3) {
+        let ppm = *builder.rng.pick(&[-200_000, 200_000]);
+        builder.fault(1_000, 4_000, FaultKind::ClockRate { node: NODE, ppm });
+    }
+    builder.ends(9_000)
+}

@@ -1,0 +1,38 @@
+//! Retained messages are set and deleted, and the power fails.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{Scenario, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "retained-power-loss",
+    "after a power loss an old retained message is back, or a deleted one",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("retained-power-loss", seed);
+    let topics = ["r/a", "r/b", "r/c"];
+    for name in ["one", "two"] {
+        let writer = builder.durable(name);
+        builder.work(writer, (100, 3_200), (5, 60), Weights { retain: 3, clear: 1, ..NOTHING }, &topics);
+    }
+    for number in 0..builder.ms(3, 6) {
+        let reader = builder.clean(&format!("reader{number}"));
+        let at_ms = builder.ms(300, 4_300);
+        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        let qos = builder.any_qos();
+        builder.subscribe(at_ms, reader, "r/+", qos);
+    }
+    let last = builder.durable("last");
+    builder.subscribe(4_300, last, "#", Qos::ExactlyOnce);
+    for _ in 0..builder.ms(1, 4) {
+        let at_ms = builder.ms(300, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(4_800)
+}

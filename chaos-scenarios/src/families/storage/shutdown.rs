@@ -1,0 +1,34 @@
+//! The node stops in order under traffic, and comes back.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "shutdown",
+    "an orderly stop loses or reorders what was acknowledged",
+    "bifromq#55, bifromq#61",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("shutdown", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (100, 4_000), (1, 20), RELIABLE, &["t/a", "t/b"]);
+    for name in ["one", "two"] {
+        let subscriber = builder.durable(name);
+        let qos = builder.reliable();
+        builder.subscribe(20, subscriber, "t/#", qos);
+        builder.will(subscriber, "t/will", qos, 0);
+    }
+    let passing = builder.clean("passing");
+    builder.subscribe(20, passing, "t/#", Qos::AtLeastOnce);
+    for _ in 0..builder.ms(1, 4) {
+        let from_ms = builder.ms(300, 3_800);
+        let until_ms = from_ms + builder.ms(50, 800);
+        builder.fault(from_ms, until_ms, FaultKind::Stop { node: NODE });
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(4_500)
+}

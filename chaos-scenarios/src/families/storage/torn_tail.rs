@@ -1,0 +1,40 @@
+//! The power fails in the middle of disk calls, and again during recovery.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "torn-tail",
+    "a torn last write, or a crash during recovery, costs what was acknowledged",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("torn-tail", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (50, 4_000), (1, 12), Weights { retain: 1, ..RELIABLE }, &["t/a", "t/b"]);
+    builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 3_000;
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.scenario.topology.nodes[0].segment_bytes = *builder.rng.pick(&[8 << 10, 32 << 10, 128 << 10]);
+    builder.scenario.topology.nodes[0].snapshot_log_bytes = *builder.rng.pick(&[8 << 10, 64 << 10]);
+    let mut at_ms = 200;
+    for _ in 0..builder.ms(2, 6) {
+        at_ms += builder.ms(100, 500);
+        let ops = u32::try_from(builder.ms(1, 30)).expect("a small number");
+        let kind = if builder.rng.chance(2, 3) {
+            FaultKind::CrashAtDiskOp { node: NODE, ops, power: true }
+        } else {
+            let times = u32::try_from(builder.ms(1, 3)).expect("a small number");
+            FaultKind::CrashInRecovery { node: NODE, ops, times }
+        };
+        let until_ms = at_ms + builder.ms(50, 300);
+        builder.fault(at_ms, until_ms, kind);
+        at_ms = until_ms;
+    }
+    builder.perhaps_slow_disk();
+    builder.ends(5_000)
+}

@@ -1,0 +1,57 @@
+//! A node starts with an older program, and then continues with today's program on the same data.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NODE, NOTHING, ScenarioBuilder};
+use crate::generator::cluster::upgrades;
+use sim::history::Qos;
+use sim::scenario::{Scenario, Weights};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "upgrade",
+    "a newer program takes what an older one has acknowledged for something else, or does not find it",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("upgrade", seed);
+    let weights =
+        Weights { publish_qos0: 1, publish_qos1: 3, publish_qos2: 3, retain: 2, clear: 1, ..NOTHING };
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (100, 4_000), (5, 60), weights, &["t/a", "t/b", "t/c"]);
+    }
+    for name in ["three", "four"] {
+        let subscriber = builder.durable(name);
+        let qos = builder.reliable();
+        builder.subscribe(20, subscriber, "t/#", qos);
+        builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 200);
+    }
+    for name in ["five", "six"] {
+        let member = builder.durable_v5(name);
+        let qos = builder.reliable();
+        builder.subscribe(20, member, "$share/g/t/+", qos);
+    }
+    let at_ms = builder.ms(1_200, 2_500);
+    // Messages are queued for this client while it is away, and its delayed will depends on its
+    // return.
+    let absent = builder.durable("absent");
+    builder.subscribe(20, absent, "t/#", Qos::ExactlyOnce);
+    builder.will(absent, "t/will", Qos::AtLeastOnce, 2);
+    let (gone_ms, back_ms) = (builder.ms(200, 1_200), builder.ms(2_500, 5_000));
+    builder.away(absent, gone_ms, back_ms);
+    let (down_ms, orderly) = (builder.ms(10, 800), builder.rng.chance(1, 2));
+    builder.fault(at_ms, at_ms + down_ms, upgrades::upgrade(seed, NODE, orderly));
+    if builder.rng.chance(1, 2) {
+        let before_ms = builder.ms(300, at_ms);
+        builder.crash(before_ms);
+    }
+    if builder.rng.chance(1, 2) {
+        let after_ms = builder.ms(at_ms, 4_500);
+        builder.crash(after_ms);
+    }
+    // A client that connects last receives the retained messages.
+    let last = builder.clean("last");
+    builder.subscribe(5_200, last, "#", Qos::ExactlyOnce);
+    builder.ends(5_500)
+}

@@ -1,0 +1,45 @@
+//! Sessions are taken over while messages are on their way in both directions.
+
+use super::ScenarioFamily;
+use super::builder::{NOTHING, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "takeover-in-flight",
+    "a session is taken over before what was on its way has been settled",
+    "rmqtt PR#477, vernemq#1744",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("takeover-in-flight", seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 3_800), (2, 30), Weights { takeover: 1, ..many(20) }, &["t/a", "t/b"]);
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 60);
+    builder.work(subscriber, (300, 3_800), (20, 300), Weights { takeover: 1, ..NOTHING }, &[]);
+    if builder.rng.chance(1, 2) {
+        // The same session on another machine.
+        let other = builder.durable("subscriber");
+        builder.scenario.clients[other.index()].version =
+            builder.scenario.clients[subscriber.index()].version;
+        builder.spec(other).connect_at = None;
+        for _ in 0..3 {
+            let (first, second) = (builder.ms(400, 3_500), builder.ms(400, 3_500));
+            builder.connect(first, other);
+            builder.connect(second, subscriber);
+        }
+    }
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.ms(500, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(4_500)
+}
+
+/// Publishes of QoS 1 and 2, `times` as often as anything else.
+fn many(times: u16) -> Weights {
+    Weights { publish_qos1: times, publish_qos2: times, ..NOTHING }
+}

@@ -1,0 +1,34 @@
+//! The node dies while clients with a will are connected.
+
+use super::ScenarioFamily;
+use super::builder::ScenarioBuilder;
+use sim::history::Qos;
+use sim::scenario::Scenario;
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "will-at-node-death",
+    "after the death of the node a will is not sent, or sent twice",
+    "emqx#1668",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("will-at-node-death", seed);
+    let watcher = builder.durable("watcher");
+    builder.subscribe(20, watcher, "will/+", Qos::ExactlyOnce);
+    for name in ["one", "two", "three"] {
+        let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
+        let (qos, delay_s) = (builder.reliable(), u32::try_from(builder.rng.below(3)).expect("below three"));
+        builder.will(client, &format!("will/{name}"), qos, delay_s);
+        // Some clients come back and may prevent their will. Others stay away.
+        if builder.rng.chance(1, 2) {
+            builder.spec(client).conduct.backoff.first_ms = 20_000;
+            builder.spec(client).conduct.backoff.max_ms = 20_000;
+        }
+    }
+    for _ in 0..builder.ms(1, 3) {
+        let at_ms = builder.ms(300, 3_000);
+        builder.crash(at_ms);
+    }
+    builder.ends(4_500)
+}

@@ -1,0 +1,327 @@
+//! The conditions of a run: which faults were active when, when nodes were down, and how wrong the
+//! clocks may have been.
+
+use super::{RecordIndex, clocks};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use broker_core::{Durability, FeatureLevel};
+use sim::history::{ClientNo, History, NodeDown, What};
+use sim::scenario::{Architecture, FaultKind, Scenario};
+
+/// After a crash a session may count as detached from up to this much later than it was. The broker
+/// knows the moment of the crash only from the last entry on disk (`docs/internals/time.md`).
+pub const LATE_DETACH: Duration = Duration::from_secs(10);
+
+/// How long the nodes of a cluster must stay undisturbed until each of them knows what any of them
+/// knew. This is longer than a gateway's lease and an election together.
+pub const SETTLING: Duration = Duration::from_secs(12);
+
+/// How long an undisturbed cluster takes to tell every shard what one shard has decided, elections
+/// included.
+const CATCHING_UP: Duration = Duration::from_secs(3);
+
+/// How long nodes take to elect new leaders after a disturbance.
+const ELECTION: Duration = Duration::from_secs(5);
+
+/// The conditions of a run, as far as a checker may know them.
+#[derive(Debug)]
+pub struct FaultTimeline<'a> {
+    scenario: &'a Scenario,
+    /// The faults, each with the time during which it was active.
+    pub windows: Vec<Window<'a>>,
+    /// When nodes went down, in order.
+    pub downs: Vec<Down<'a>>,
+    /// When nodes came up, in order.
+    pub ups: Vec<(RecordIndex, NodeId)>,
+    /// When the nodes of a cluster were disturbed: by faults, by nodes that were down, by links
+    /// that came up or broke, or by a change of leader. Unordered. Empty for a single node.
+    unrest: Vec<(Instant, Instant)>,
+    /// Each time that a node was down: the node, the beginning and the end.
+    outages: Vec<(NodeId, Instant, Instant)>,
+    clock_skew: Duration,
+    paused: Duration,
+    /// When everything healed.
+    pub healed: Option<RecordIndex>,
+    /// The end of the run, if it has one.
+    pub end: Option<RecordIndex>,
+    /// When the last record was made.
+    pub last_at: Instant,
+}
+
+/// A fault and the time during which it was active.
+#[derive(Debug)]
+pub struct Window<'a> {
+    /// What it was.
+    pub kind: &'a FaultKind,
+    /// From when.
+    pub from: Instant,
+    /// Until when.
+    pub until: Instant,
+}
+
+/// A node that went down.
+#[derive(Debug)]
+pub struct Down<'a> {
+    /// Where in the history.
+    pub place: RecordIndex,
+    /// When.
+    pub at: Instant,
+    /// Which.
+    pub node: NodeId,
+    /// Why.
+    pub why: &'a NodeDown,
+}
+
+impl<'a> FaultTimeline<'a> {
+    pub(super) fn new(scenario: &'a Scenario, history: &'a History) -> Self {
+        let last_at = history.records.last().map_or(Instant::ZERO, |record| record.at);
+        let mut ground = FaultTimeline {
+            scenario,
+            windows: Vec::new(),
+            downs: Vec::new(),
+            ups: Vec::new(),
+            unrest: Vec::new(),
+            outages: Vec::new(),
+            clock_skew: Duration::ZERO,
+            paused: Duration::ZERO,
+            healed: None,
+            end: None,
+            last_at,
+        };
+        for (place, record) in history.records.iter().enumerate() {
+            match &record.what {
+                What::FaultStarted { fault } => {
+                    let until = history.records[place..].iter().find_map(|later| match later.what {
+                        What::FaultEnded { fault: ended } if ended == *fault => Some(later.at),
+                        _ => None,
+                    });
+                    if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault) {
+                        let until = moves_end(history, &kind.kind).or(until).unwrap_or(last_at);
+                        let from = record.at;
+                        ground.windows.push(Window { kind: &kind.kind, from, until });
+                    }
+                }
+                What::NodeDown { node, why } => {
+                    ground.downs.push(Down { place, at: record.at, node: *node, why });
+                }
+                What::NodeUp { node } => ground.ups.push((place, *node)),
+                What::Healed => ground.healed = Some(place),
+                What::End { .. } => ground.end = Some(place),
+                _ => {}
+            }
+        }
+        ground.outages = outages(&ground, history);
+        ground.clock_skew = clocks::slack(&ground, history, scenario);
+        ground.paused = clocks::paused(&ground);
+        if ground.is_cluster() {
+            ground.unrest = unrest(&ground, history);
+        }
+        ground
+    }
+
+    /// Whether the nodes are members of one cluster.
+    pub fn is_cluster(&self) -> bool {
+        self.scenario.architecture != Architecture::Centralized
+    }
+
+    /// When everything that any node had received or noticed by `at` had surely taken effect. On a
+    /// single node that is at once. In a cluster it is once the nodes had stayed undisturbed for
+    /// long enough. `None` if they never did.
+    pub fn settles_at(&self, at: Instant) -> Option<Instant> {
+        self.in_peace_for(at, SETTLING)
+    }
+
+    /// When every shard had surely learned what any shard had decided by `at`. `None` if that may
+    /// never have happened.
+    pub fn caught_up_at(&self, at: Instant) -> Option<Instant> {
+        self.in_peace_for(at, CATCHING_UP)
+    }
+
+    /// Whether the nodes of a cluster were disturbed between the two times, or shortly before.
+    /// Never true for a single node.
+    pub fn disturbed(&self, from: Instant, until: Instant) -> bool {
+        let from = Instant::from_nanos(from.as_nanos().saturating_sub(ELECTION.as_nanos() as u64));
+        self.unrest.iter().any(|(begin, end)| *begin <= until && from <= *end)
+    }
+
+    fn in_peace_for(&self, at: Instant, span: Duration) -> Option<Instant> {
+        if !self.is_cluster() {
+            return Some(at);
+        }
+        let mut from = at;
+        loop {
+            let until = from + span;
+            let disturbing = self.unrest.iter().filter(|(begin, end)| *begin <= until && from < *end);
+            match disturbing.map(|(_, end)| *end).max() {
+                Some(end) => from = end,
+                None => return (until <= self.last_at).then_some(until),
+            }
+        }
+    }
+
+    /// Why this run cannot demand that acknowledged data stayed on disk, or `None` if it can. One
+    /// reason is a crash of a node that writes in the background. The other is flipped bits at the
+    /// end of a single node's log, where damage looks the same as a torn write.
+    pub fn forgetful(&self) -> Option<&'static str> {
+        let background = self.scenario.topology.nodes.iter().any(|node| node.durability == Durability::Async);
+        if background && self.crashes().next().is_some() {
+            return Some("writes are made in the background and a node crashed");
+        }
+        let rot = self.windows.iter().any(|window| matches!(window.kind, FaultKind::BitRot { .. }));
+        (rot && !self.is_cluster())
+            .then_some("bits flipped on the disk, which may look like a torn last write")
+    }
+
+    /// The times that a node went down without an orderly stop.
+    pub fn crashes(&self) -> impl Iterator<Item = &Down<'a>> {
+        self.downs.iter().filter(|down| *down.why != NodeDown::Stopped)
+    }
+
+    /// Whether a node went down between two places, by an orderly stop or otherwise.
+    pub fn went_down(&self, from: RecordIndex, until: RecordIndex) -> bool {
+        self.downs.iter().any(|down| (from..until).contains(&down.place))
+    }
+
+    /// Whether nothing at all was wrong from `from` to `until`.
+    pub fn calm(&self, from: Instant, until: Instant) -> bool {
+        let faulty = self.windows.iter().any(|window| window.from <= until && from <= window.until);
+        let down = self.downs.iter().any(|down| from <= down.at && down.at <= until);
+        !faulty && !down && !self.disturbed(from, until)
+    }
+
+    /// Whether a node is gone for good: its operator switched it off, or it was lost. Another node
+    /// takes its place, or the cluster does without it.
+    pub fn is_gone_for_good(&self, node: NodeId) -> bool {
+        self.windows.iter().any(|window| match window.kind {
+            FaultKind::Leave { node: gone } | FaultKind::Replace { old: gone, .. } => *gone == node,
+            FaultKind::PermanentFailure { node: gone } => *gone == node,
+            _ => false,
+        })
+    }
+
+    /// Whether a process of `node` that started at `at` ran an older program, because the node's
+    /// upgrade was not over yet.
+    pub fn starts_older(&self, node: NodeId, at: Instant) -> bool {
+        self.program(node, at) < FeatureLevel::NEWEST
+    }
+
+    /// The newest level of the program that a process of `node` ran if it started at `at`.
+    pub(crate) fn program(&self, node: NodeId, at: Instant) -> FeatureLevel {
+        let pending =
+            self.windows.iter().filter(|window| window.kind.node() == Some(node) && at < window.until);
+        pending.filter_map(|window| window.kind.upgrades_from()).min().unwrap_or(FeatureLevel::NEWEST)
+    }
+
+    /// Whether a half-open link of `client` began or lasted between the two times.
+    pub fn half_open(&self, client: ClientNo, from: Instant, until: Instant) -> bool {
+        self.windows.iter().any(|window| {
+            *window.kind == FaultKind::HalfOpen { client } && window.from <= until && from <= window.until
+        })
+    }
+
+    /// The latest end of a fault that was active between the two times and delayed the traffic
+    /// between `client` and `node`.
+    pub fn delayed_until(
+        &self,
+        client: ClientNo,
+        node: NodeId,
+        from: Instant,
+        until: Instant,
+    ) -> Option<Instant> {
+        let active = self.windows.iter().filter(|window| window.from <= until && from <= window.until);
+        let delaying = active.filter(|window| match window.kind {
+            FaultKind::Latency { client: whom, .. }
+            | FaultKind::Stall { client: whom, .. }
+            | FaultKind::SlowReader { client: whom, .. }
+            | FaultKind::Fragment { client: whom, .. }
+            | FaultKind::ClientStall { client: whom } => *whom == client,
+            FaultKind::Pause { node: which }
+            | FaultKind::SlowSync { node: which, .. }
+            | FaultKind::ClockRate { node: which, .. } => *which == node,
+            _ => false,
+        });
+        delaying.map(|window| window.until).max()
+    }
+
+    /// How long a healthy link, authentication and disk sync may take at most, with a margin.
+    pub fn healthy_delay(&self) -> Duration {
+        let node = self.scenario.topology.nodes.first();
+        let node_us = node.map_or(0, |node| node.auth_us.max + 4 * node.sync_us.max);
+        let peers = self.scenario.topology.peers.latency_us.max;
+        let peers = if self.is_cluster() { Duration::from_micros(16 * peers) } else { Duration::ZERO };
+        Duration::from_micros(4 * self.scenario.topology.latency_us.max + node_us)
+            + Duration::from_millis(200)
+            + peers
+    }
+
+    /// When a node had surely handed to its operating system what it decided to write at `at`. Such a write
+    /// waits in the process for the sync that runs.
+    pub(crate) fn written_at(&self, node: NodeId, at: Instant) -> Instant {
+        let spec = self.scenario.topology.nodes.iter().find(|spec| spec.node == node);
+        let extra_ms = self.windows.iter().filter_map(|window| match window.kind {
+            FaultKind::SlowSync { node: slow, extra_ms } if *slow == node && window.from <= at => {
+                Some(extra_ms)
+            }
+            _ => None,
+        });
+        at + Duration::from_micros(spec.map_or(0, |spec| spec.sync_us.max))
+            + Duration::from_millis(extra_ms.sum())
+    }
+
+    /// By how much the nodes' clocks may be wrong over the whole run, plus the length of all pauses.
+    pub fn clock_slack(&self) -> Duration {
+        self.clock_skew + self.paused
+    }
+
+    /// By how much the nodes' clocks may be wrong over the whole run.
+    pub(crate) fn clock_skew(&self) -> Duration {
+        self.clock_skew
+    }
+
+    /// Whether a node was up from one time to the other.
+    pub fn is_up_throughout(&self, node: NodeId, from: Instant, until: Instant) -> bool {
+        let outages = self.outages.iter().filter(|(whose, ..)| *whose == node);
+        !outages.into_iter().any(|(_, down, up)| *down <= until && from <= *up)
+    }
+}
+
+/// From when until when each node was down.
+fn outages(ground: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instant, Instant)> {
+    let outage = |down: &Down<'_>| {
+        let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);
+        (down.node, down.at, up.map_or(ground.last_at, |(place, _)| history.records[*place].at))
+    };
+    ground.downs.iter().map(outage).collect()
+}
+
+/// When the nodes of a cluster were disturbed.
+fn unrest(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
+    let faults = ground.windows.iter().map(|window| (window.from, window.until));
+    let downs = ground.outages.iter().map(|(_, down, up)| (*down, *up));
+    let moments = history.records.iter().filter_map(|record| match record.what {
+        What::NodeUp { .. }
+        | What::PeerUp { .. }
+        | What::PeerDown { .. }
+        | What::Broker { event: Event::Leading { .. }, .. } => Some((record.at, record.at)),
+        _ => None,
+    });
+    faults.chain(downs).chain(moments).collect()
+}
+
+/// When the last replica had moved because of a change of the members. Leaders change until then,
+/// as they do during a fault.
+fn moves_end(history: &History, kind: &FaultKind) -> Option<Instant> {
+    let changes = matches!(
+        kind,
+        FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. }
+            | FaultKind::Replace { .. }
+    );
+    let moves = |(_, _, event): &(Instant, NodeId, &Event)| {
+        matches!(event, Event::ReplicaBegun { .. } | Event::ReplicaGivenUp { .. } | Event::Leading { .. })
+    };
+    history.events().filter(moves).map(|(at, ..)| at).last().filter(|_| changes)
+}

@@ -1,0 +1,165 @@
+//! Mistakes that can be planted around the core while it runs. They show what it is like to find
+//! and to explain a mistake. Mistakes inside the core are the patches in
+//! `chaos-scenarios/mistakes`.
+
+use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
+use broker_core::ids::{ConnId, Lsn, ShardId};
+use broker_core::membership::Directory;
+use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{DiskSpace, Recovered};
+use broker_core::{
+    Broker, Connected, FeatureLevel, Federation, Input, MemoryPressure, Output, RoutingPolicy, Setup,
+    TimerKind,
+};
+use serde::{Deserialize, Serialize};
+use sim::{Opener, Production};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The cores of a run: as they are, or with a mistake around them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeededBug {
+    /// The production core as it is.
+    #[default]
+    None,
+    /// The core is told that a write is on disk as soon as it hands out the write.
+    EarlyAcknowledgement,
+    /// Nodes that flood messages to each other also pass on what they receive from each other, as
+    /// bridges between brokers do.
+    PassedOn,
+}
+
+impl SeededBug {
+    /// All there is to choose from.
+    pub const ALL: [SeededBug; 3] = [SeededBug::None, SeededBug::EarlyAcknowledgement, SeededBug::PassedOn];
+
+    /// Its name on the command line.
+    pub const fn name(self) -> &'static str {
+        match self {
+            SeededBug::None => "none",
+            SeededBug::EarlyAcknowledgement => "early-acknowledgement",
+            SeededBug::PassedOn => "passed-on",
+        }
+    }
+}
+
+impl Opener for SeededBug {
+    fn open(&self, setup: Setup, recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
+        self.open_as(FeatureLevel::NEWEST, setup, recovered, now)
+    }
+
+    fn open_as(
+        &self,
+        program: FeatureLevel,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        Ok(self.around(Production.open_as(program, setup, recovered, now)?, now))
+    }
+
+    fn open_federated(
+        &self,
+        mut federation: Federation,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        if *self == SeededBug::PassedOn && federation.policy == RoutingPolicy::Flooding {
+            federation.policy = RoutingPolicy::Bridges;
+        }
+        Ok(self.around(Production.open_federated(federation, setup, recovered, now)?, now))
+    }
+}
+
+impl SeededBug {
+    fn around(self, core: Box<dyn Broker>, now: Instant) -> Box<dyn Broker> {
+        match self {
+            SeededBug::None | SeededBug::PassedOn => core,
+            SeededBug::EarlyAcknowledgement => Box::new(Hasty { core, now }),
+        }
+    }
+}
+
+/// A core that does not wait for its disk.
+struct Hasty {
+    core: Box<dyn Broker>,
+    now: Instant,
+}
+
+impl Broker for Hasty {
+    fn handle(&mut self, now: Instant, input: Input) {
+        self.now = now;
+        if !matches!(input, Input::Persisted { .. }) {
+            self.core.handle(now, input);
+        }
+    }
+
+    fn drain(&mut self, out: &mut Vec<Output>) {
+        loop {
+            let before = out.len();
+            self.core.drain(out);
+            let last = out[before..].iter().rev().find_map(|output| match output {
+                Output::Persist { write, .. } => Some(*write),
+                _ => None,
+            });
+            let Some(write) = last else { return };
+            self.core.handle(self.now, Input::Persisted { write });
+        }
+    }
+
+    fn set_wall(&mut self, now: Instant, wall: WallTime) {
+        self.core.set_wall(now, wall);
+    }
+
+    fn deadline(&self) -> Option<(Instant, TimerKind)> {
+        self.core.deadline()
+    }
+
+    fn set_room(&mut self, now: Instant, room: DiskSpace) {
+        self.core.set_room(now, room);
+    }
+
+    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
+        self.core.snapshot_given_up(now, upto);
+    }
+
+    fn may_stop(&self) -> bool {
+        self.core.may_stop()
+    }
+
+    fn states(&self) -> BTreeMap<ShardId, String> {
+        self.core.states()
+    }
+
+    fn directory(&self) -> Option<&Directory> {
+        self.core.directory()
+    }
+    fn prove_user(&mut self, conn: ConnId, user: &str) {
+        self.core.prove_user(conn, user);
+    }
+
+    fn proven_user(&self, conn: ConnId) -> Option<&str> {
+        self.core.proven_user(conn)
+    }
+
+    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
+        self.core.take_auth_requests()
+    }
+
+    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
+        self.core.answer_auth(now, conn, answer);
+    }
+
+    fn connected(&self) -> Vec<Connected> {
+        self.core.connected()
+    }
+
+    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
+        self.core.set_permissions(conn, permissions);
+    }
+
+    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
+        self.core.set_memory(now, memory);
+    }
+}
