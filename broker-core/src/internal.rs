@@ -12,6 +12,11 @@ pub mod gateway {
     pub use crate::gateway::*;
 }
 
+#[cfg(feature = "simulation")]
+pub mod markers {
+    pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
+}
+
 pub mod raft {
     pub use crate::raft::*;
 }

@@ -92,6 +92,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
+// First, so that its macros are in scope in all other modules.
+#[macro_use]
+mod markers;
+
 pub mod auth;
 pub mod broker;
 pub mod codec;

@@ -55,6 +55,7 @@ impl DiskQuota {
         let space = space.less(self.headroom(0));
         if self.is_short && space.has_margin() {
             self.is_short = false;
+            marker!(DiskFreed);
             return Some(Event::RoomAgain);
         }
         if space.bytes < space.reserve { self.start_refusing() } else { None }
@@ -130,6 +131,7 @@ impl DiskQuota {
     }
 
     fn start_refusing(&mut self) -> Option<Event> {
+        marker!(DiskFilled, if !self.is_short);
         (!std::mem::replace(&mut self.is_short, true)).then_some(Event::NoRoom)
     }
 }

@@ -54,7 +54,8 @@ impl SnapshotEncoder {
         if self.next_at <= now
             && let Some((_, encoder)) = self.pending.front_mut()
         {
-            self.next_at = now + PAUSE;
+            marker!(SnapshotSliceEncoded);
+            self.next_at = now + if buggify!(SlowSnapshotEncoding) { 25 * PAUSE } else { PAUSE };
             if encoder.encode_step(self.slice_bytes)
                 && let Some((shard, encoder)) = self.pending.pop_front()
             {

@@ -107,7 +107,7 @@ impl SnapshotPolicy {
                 log_bytes * URGENT_SHARE > space.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
             return (is_urgent && !self.was_discarded) || now.saturating_since(ended_at) >= self.pause();
         }
-        log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE)
+        log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE) || buggify!(EarlySnapshot)
     }
 
     /// Estimates the size of a new snapshot: the size of the last one plus the change in state size
@@ -145,16 +145,19 @@ impl SnapshotPolicy {
     pub(super) fn begin(&mut self, state_bytes: u64) {
         self.last_state_bytes = state_bytes;
         self.is_pending = true;
+        marker!(SnapshotStarted);
         self.wants_another = !std::mem::take(&mut self.for_another);
     }
 
     /// Records the encoded size of the pending snapshot.
     pub(super) fn note_size(&mut self, bytes: u64) {
+        marker!(SnapshotEncoded);
         self.last_bytes = bytes;
     }
 
     /// Records that the pending snapshot was stored, or discarded for lack of disk space.
     pub(super) fn end(&mut self, is_stored: bool) {
+        marker!(SnapshotDiscarded, if !is_stored);
         (self.is_pending, self.was_discarded, self.ended_at) = (false, !is_stored, None);
     }
 }

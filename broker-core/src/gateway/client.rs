@@ -99,7 +99,8 @@ impl Client<'_> {
     pub(crate) fn schedule_progress(&mut self) {
         self.shared.progressed.push(self.id);
         if self.shared.timers.get(TimerKind::Progress).is_none() {
-            self.shared.timers.set(TimerKind::Progress, self.shared.now + PROGRESS_DELAY);
+            let delay = if buggify!(EarlyProgress) { Duration::from_micros(100) } else { PROGRESS_DELAY };
+            self.shared.timers.set(TimerKind::Progress, self.shared.now + delay);
         }
     }
 

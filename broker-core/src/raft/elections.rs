@@ -169,6 +169,7 @@ impl RaftGroup {
         let wait = LEADER_LOST_TICKS + turn * CAMPAIGN_STAGGER_TICKS;
         let elapsed = (ELECTION_TICKS_END - 2).saturating_sub(wait).max(ELECTION_TICKS);
         self.raw.raft.election_elapsed = elapsed;
+        marker!(LeaderLinkLost);
         self.has_lost_leader = true;
     }
 
@@ -184,6 +185,7 @@ impl RaftGroup {
         // raft-rs does not report whether it campaigned. A campaign raises the term, so an
         // unchanged term means that it did not.
         if term.0 >= self.raw.raft.term {
+            marker!(LeadershipDeclined);
             self.outbox.push((from, Wire::Declined { term }.encode()));
         }
     }

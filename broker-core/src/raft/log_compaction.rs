@@ -24,6 +24,9 @@ impl RaftGroup {
     pub fn compact_log(&mut self, snapshot_bytes: u64) {
         let (applied, oldest_needed) = (self.applied(), self.oldest_needed());
         self.raw.mut_store().compact_log(applied, snapshot_bytes, oldest_needed);
+        if buggify!(EarlyCompaction) {
+            self.raw.mut_store().compact(applied);
+        }
         // raft-rs never shrinks this buffer, so it would keep the capacity of its largest batch.
         let unstable = &mut self.raw.raft.raft_log.unstable.entries;
         if unstable.capacity() > CAPACITY_MIN.max(4 * unstable.len()) {

@@ -110,6 +110,7 @@ impl GroupLog {
             self.last()
         );
         let kept = self.position(first.index);
+        marker!(LogTruncated, if kept < self.entries.len());
         for dropped in self.entries.drain(kept..) {
             self.bytes -= dropped.data.len();
         }
@@ -200,6 +201,7 @@ impl GroupLog {
     /// Prevents compaction of the entries after index `base` while a snapshot at that index is
     /// being prepared for a follower.
     pub(super) fn retain_entries_after(&mut self, base: Index) {
+        marker!(FollowerSnapshotStarted);
         self.pinned_after = Some(base);
     }
 

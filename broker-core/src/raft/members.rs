@@ -32,6 +32,7 @@ impl RaftGroup {
         let steady = self.is_leader() && !self.raw.raft.has_pending_conf();
         if steady {
             self.submit();
+            marker!(ConfigurationProposed);
             // Errors are ignored, because the caller retries until the change takes effect.
             drop(self.raw.propose_conf_change(change.encode().to_vec(), change_to_raft(change)));
         }
@@ -42,6 +43,7 @@ impl RaftGroup {
     pub fn transfer_leader(&mut self, to: NodeId) {
         if self.is_leader() {
             self.submit();
+            marker!(LeadershipTransferStarted);
             self.raw.transfer_leader(raft_id(to));
         }
     }
@@ -181,6 +183,8 @@ impl RaftGroup {
         let Ok(state) = self.raw.apply_conf_change(&change_to_raft(&change)) else { return };
         let members = members_of(&state, self.members().epoch.max(change.epoch));
         let excluded = !members.voters.contains(&self.node()) && !members.outgoing.contains(&self.node());
+        marker!(ConfigurationApplied, if !members.is_joint());
+        marker!(JointConsensusEntered, if members.is_joint());
         self.raw.mut_store().set_members(members);
         if excluded && self.is_leader() {
             // raft-rs would let a removed leader continue, so step down explicitly.

@@ -31,7 +31,10 @@ impl RaftGroup {
     }
 
     pub(super) fn send(&mut self, message: Message, out: &mut Vec<(NodeId, Bytes)>) {
+        marker!(VoteRequested, if message.get_msg_type() == MessageType::MsgRequestVote);
         let to = node_of(message.to).expect("raft-rs addresses every message");
+        marker!(VoteGranted, if message.get_msg_type() == MessageType::MsgRequestVoteResponse && !message.reject);
+        marker!(AppendRejected, if message.get_msg_type() == MessageType::MsgAppendResponse && message.reject);
         if message.get_msg_type() != MessageType::MsgSnapshot {
             return out.push((to, Wire::of_raft(message).encode()));
         }

@@ -39,7 +39,10 @@ impl RaftGroup {
         let taken = receiving.take(number, piece);
         self.outbox.push((from, Wire::PieceAck { term, index, taken }.encode()));
         match receiving.into_complete() {
-            Err(partly) => self.receiving = Some(*partly),
+            Err(partly) => {
+                marker!(SnapshotPartlyReceived);
+                self.receiving = Some(*partly);
+            }
             Ok((base, chunks)) => {
                 if let Some(reader) = self.reader.filter(|_| !chunks.is_empty()) {
                     (reader.machine)(reader.program, &chunks)?;
@@ -66,6 +69,7 @@ impl RaftGroup {
             self.received.take().expect("raft-rs only installs a snapshot that was received");
         self.recorded = log.append_snapshot(self.setup.group, &base, &chunks);
         let index = base.index;
+        marker!(SnapshotInstalling);
         self.raw.mut_store().restart(base);
         // The snapshot covers all entries that were still waiting to be applied.
         self.commits.clear();

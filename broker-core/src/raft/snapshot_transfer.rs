@@ -54,6 +54,7 @@ impl SnapshotSender {
     ) {
         let mut transfer = Transfer { term, prepared, taken: 0, sent: 0, silent_ticks: 0 };
         transfer.send(to, out);
+        marker!(SnapshotSent);
         self.to.insert(to, transfer);
     }
 
@@ -90,10 +91,12 @@ impl SnapshotSender {
     pub(super) fn tick(&mut self) -> Vec<NodeId> {
         let silent = self.to.iter_mut().filter_map(|(to, transfer)| {
             transfer.silent_ticks += 1;
-            (transfer.silent_ticks >= TRANSFER_TIMEOUT_TICKS).then_some(*to)
+            (transfer.silent_ticks >= TRANSFER_TIMEOUT_TICKS || buggify!(AbortSnapshotTransfer))
+                .then_some(*to)
         });
         let silent: Vec<NodeId> = silent.collect();
         for to in &silent {
+            marker!(SnapshotTransferTimedOut);
             self.to.remove(to);
         }
         silent

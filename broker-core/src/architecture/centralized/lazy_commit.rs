@@ -14,6 +14,7 @@ impl Centralized {
     pub(super) fn propose_connection(&mut self, gateway: &Gateway, op: Op, ticket: Ticket, urgent: bool) {
         if self.group.is_settled() && self.state.allows_lazy_commit(&op, gateway.wall()) {
             self.last_entry_at = gateway.now();
+            marker!(LazyCommit);
             self.group.propose_lazy(Entry { at: gateway.wall(), stamp: None, op }, ticket);
         } else {
             self.propose(gateway, op, ticket, urgent);

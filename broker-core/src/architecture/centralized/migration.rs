@@ -50,7 +50,8 @@ impl Centralized {
             }
             let mut bytes = 0;
             for (position, slot) in participant.queue.iter() {
-                if chunk.slots.len() == CHUNK_MESSAGES || bytes >= CHUNK_BYTES {
+                let is_full = chunk.slots.len() == CHUNK_MESSAGES || bytes >= CHUNK_BYTES;
+                if is_full || (!chunk.slots.is_empty() && buggify!(SmallMigrationChunks)) {
                     is_last = false;
                     break;
                 }

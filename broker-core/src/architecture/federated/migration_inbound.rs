@@ -46,6 +46,7 @@ impl Federated {
             let known = RemoteSession { claim: claim.clone(), clean, asked };
             self.migrations.remote_sessions.insert((*peer, client_id.clone()), known);
             if link.is_linked {
+                marker!(MigrationRequested);
                 waits_for.insert(*peer);
                 let (client_id, claim) = (client_id.clone(), claim.clone());
                 let request = MigrationRequest { number, client_id, claim, clean, late: false };
@@ -80,6 +81,7 @@ impl Federated {
             let number = self.migrations.last;
             let clean = clean || !session.durable;
             let claim = self.owner_of(&client_id);
+            marker!(MigrationRequestedLate);
             let known = RemoteSession { claim: claim.clone(), clean, asked: Some(number) };
             self.migrations.remote_sessions.insert(key, known);
             send_frame(
@@ -206,6 +208,7 @@ impl Federated {
                 moved.set_clock(*at, gateway.wall());
                 let (client_id, user) = (inbound.client_id.clone(), inbound.claim.user.clone());
                 self.local.adopt(client_id, user, *expiry_s, moved, gateway);
+                marker!(MigrationChunkWriting);
                 inbound.written = Some(self.local.proposed());
             } else if inbound.is_complete {
                 done.push((peer, number, inbound.client_id.clone()));

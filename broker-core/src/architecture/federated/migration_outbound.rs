@@ -66,6 +66,7 @@ impl Federated {
         if let Owner::User(name) = claim.user {
             connect.user_name = Some(name);
         }
+        marker!(MigrationStarted);
         gateway.open_for_peer(self.last_conn, connect);
         let (conn, stage) = (self.last_conn, OutboundStage::Closing { ends: expiry_s == 0 });
         let outbound = OutboundMigration {
@@ -108,6 +109,7 @@ impl Federated {
             | OutboundStage::AwaitingCatchUpAck { upto } => (upto, OutboundStage::CatchingUp),
             _ => return,
         };
+        marker!(MigrationChunkDeleting);
         outbound.stage = stage;
         self.local.delete_migrated_chunk(&outbound.client_id, upto, gateway);
         outbound.written = Some(self.local.proposed());
@@ -213,6 +215,7 @@ impl Federated {
                         is_transferred,
                     };
                     send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                    marker!(MigrationChunkSent);
                     outbound.stage = OutboundStage::AwaitingAck { upto, is_transferred };
                 }
                 OutboundStage::CatchingUp => {
@@ -232,11 +235,13 @@ impl Federated {
                             is_transferred: false,
                         };
                         send_frame(peer, &Frame::Gives { number, client_id, session_chunk }, gateway);
+                        marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
                         if inbound.contains(&client_id) {
                             continue;
                         }
+                        marker!(MigrationFinished);
                         self.migrations.migrated_away.insert(client_id);
                         end_session(conn, gateway);
                         send_frame(peer, &Frame::Moved { number }, gateway);

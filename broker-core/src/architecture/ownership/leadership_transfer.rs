@@ -12,6 +12,7 @@
 use super::Ownership;
 use super::replica::ShardReplica;
 use crate::base::ids::{NodeId, ShardId, Term};
+use crate::base::rng::mix;
 use crate::base::time::{Duration, Instant};
 use crate::membership::{META, MemberState};
 use crate::raft::{RaftGroup, Role};
@@ -105,7 +106,7 @@ impl Ownership {
         if self.is_stopping() || self.transfers.full_disk.is_some() || self.is_waiting_for_leader() {
             return;
         }
-        let Some((group, term, to)) = self.due() else { return };
+        let Some((group, term, to)) = self.due().or_else(|| self.buggified_transfer()) else { return };
         if !self.quiesce(group) {
             return;
         }
@@ -283,6 +284,21 @@ impl Ownership {
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
             let eligible = linked && settled && self.group(*group)?.can_transfer_to(to);
             (eligible && known.is_stable(*since)).then_some((*group, *term, to))
+        })
+    }
+
+    /// A transfer that the simulator asks for. Always `None` in production.
+    fn buggified_transfer(&self) -> Option<(ShardId, Term, NodeId)> {
+        if !buggify!(EarlyLeadershipTransfer) {
+            return None;
+        }
+        let possible = self.served().flat_map(|(group, term)| {
+            let is_eligible =
+                move |to: &&NodeId| self.group(group).is_some_and(|replica| replica.can_transfer_to(**to));
+            self.up.iter().filter(is_eligible).map(move |to| (group, term, *to))
+        });
+        possible.min_by_key(|(group, _, to)| {
+            mix(self.transfers.ticks ^ mix(u64::from(group.0) << 32 | u64::from(to.0)))
         })
     }
 

@@ -274,6 +274,7 @@ impl ShardReplica {
                     self.restore(&chunks);
                     self.clock.restored(self.state.time(), gateway.now());
                     if let Some(from) = self.group.take_sender() {
+                        marker!(SnapshotInstalled);
                         gateway.event(Event::StateTaken { shard: self.shard, from });
                     }
                 }
@@ -291,12 +292,14 @@ impl ShardReplica {
 
     fn sync_leader_state(&mut self, gateway: &Gateway) {
         let Role::Leader { term } = self.group.role() else {
+            marker!(LeaderSteppedDown, if self.leader.is_some());
             self.leader = None;
             self.clock.on_step_down();
             return;
         };
         if self.leader.as_ref().is_none_or(|leader| leader.term() != term) {
             self.leader = Some(ShardLeader::new(self.shard, term, gateway.now()));
+            marker!(LeaderElected);
             self.led_term = Some(term);
             self.clock.on_elected(self.state.time(), gateway.now(), gateway.wall());
         }

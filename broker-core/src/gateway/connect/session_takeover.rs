@@ -80,6 +80,7 @@ impl Gateway {
         }
         let ConnState::Open(connected) = &mut conn.state else { return OldConnection::Silent };
         let (session, sent) = (connected.session, connected.sent());
+        marker!(ConnectionFrozen);
         self.shared.intents.extend(connected.take_progress());
         // Discard the packets that were waiting for earlier ones to be applied. They get no
         // response, so the client retransmits them.

@@ -36,6 +36,7 @@ impl Client<'_> {
                 self.send(Packet::PubAck(Ack { id, reason, properties }))
             }
             ResponseKind::PubRec(id) => {
+                marker!(Qos2PublishAnswered);
                 if reason.is_error() {
                     self.end_refused_exchange(id);
                 }

@@ -186,6 +186,7 @@ impl Window {
         };
         match slot {
             InFlight::AwaitingPubRec => {
+                marker!(Qos2ReceiptCommitting);
                 *slot = InFlight::CommittingPubRec;
                 PubRec::Received(position)
             }
@@ -208,6 +209,7 @@ impl Window {
         if found != position || *slot != InFlight::CommittingPubRec {
             return None;
         }
+        marker!(Qos2DeliveryReleased);
         *slot = InFlight::AwaitingPubComp;
         Some(id)
     }

@@ -146,7 +146,8 @@ impl NodeLog {
         });
         self.unwritten_bytes = 0;
         // Never defer the fsync: a group that appends a record has Raft messages waiting for it.
-        Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent: true })
+        let urgent = !buggify!(DeferredSync);
+        Some(Write { id, records: std::mem::take(&mut self.unwritten), urgent })
     }
 
     /// Notes that `write` and all earlier writes are synced. Returns the groups with records in

@@ -135,6 +135,7 @@ impl ShardState {
         }
         self.process_deadlines(effects);
         if let SequenceCheck::Skip(verdict) = check {
+            marker!(RequestSkipped);
             return verdict;
         }
         let verdict = self.execute(Some(stamp.producer), op, effects);

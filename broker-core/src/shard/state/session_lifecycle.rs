@@ -112,6 +112,7 @@ impl SessionLifecycle<'_> {
         let lost = self.sessions.records().values().filter(|record| record.gateway.is_some_and(&is_lost));
         let lost: Vec<Incarnation> = lost.map(|record| record.incarnation).collect();
         for session in lost {
+            marker!(SessionOrphaned);
             self.close(session, closed_at, &OldConnection::Unknown);
         }
     }
@@ -124,6 +125,7 @@ impl SessionLifecycle<'_> {
         }
         self.send_will(session);
         let Some(record) = self.sessions.remove(session) else { return };
+        marker!(SessionEnded);
         self.router.topics.shared.set_read_rules(session, None);
         for shard in record.involved_shards().iter() {
             self.router.send(shard, PeerOp::Retire { incarnation: session });
@@ -137,6 +139,7 @@ impl SessionLifecycle<'_> {
         let Some(record) = self.sessions.get_mut(session) else { return };
         record.will_due = None;
         let Some(will) = record.will.take() else { return };
+        marker!(WillSent);
         self.router.effects.push(Effect::WillSent { client_id: record.client_id.clone() });
         let shard = self.router.context.placement.topic_shard(&will.message.topic);
         let (message, expiry_s) = (Rc::new(will.message), will.expiry_s);
@@ -245,6 +248,7 @@ impl SessionLifecycle<'_> {
         if let Some(gateway) = record.gateway.take() {
             let attachment = record.attachment();
             let is_delayed = record.will.as_ref().is_some_and(|will| will.delay_s > 0);
+            marker!(SessionTakenOver);
             self.unbind_all(attachment, &attach.old);
             self.router.effects.push(Effect::Evicted { session: attachment, gateway });
             if !(is_resumed && is_delayed) {
@@ -265,6 +269,7 @@ impl SessionLifecycle<'_> {
         let record = self.sessions.get_mut(session).expect("a connected session has a record");
         let attachment = record.attachment();
         record.detach(closed_at);
+        marker!(SessionDetached);
         let has_immediate_will = record.will.as_ref().is_some_and(|will| will.delay_s == 0);
         self.sessions.set_timed(session, false);
         self.unbind_all(attachment, connection);
@@ -312,6 +317,7 @@ impl SessionLifecycle<'_> {
         }
         record.subscriptions.insert(filter.clone(), subscription);
         let already_bound = record.consuming;
+        marker!(SubscriptionAdded);
         record.consuming = already_bound.union(shards);
         let (attachment, bind) = (record.attachment(), record.bind());
         for shard in shards.iter() {

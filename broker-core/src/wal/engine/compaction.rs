@@ -54,6 +54,7 @@ impl<D: Disk> Wal<D> {
         self.disk.rename(snapshot::TEMPORARY, &snapshot::name(upto))?;
         self.disk.sync_dir()?;
         self.snapshots.push(upto);
+        marker!(SnapshotStored);
         if self.snapshots.len() > 2 {
             self.snapshots.remove(0);
         }
@@ -63,6 +64,7 @@ impl<D: Disk> Wal<D> {
             }
         }
         if let [older, _] = self.snapshots[..] {
+            marker!(WalCompacted);
             self.space.recycle(&mut self.disk, older)?;
         }
         self.disk.sync_dir()?;
@@ -121,6 +123,7 @@ impl<D: Disk> Wal<D> {
         if self.snapshots.len() == 1 && self.space.covered_bytes(newest) == 0 {
             return Ok(());
         }
+        marker!(WalFallbackReleased);
         for older in self.snapshots.drain(..self.snapshots.len() - 1) {
             self.disk.remove(&snapshot::name(older))?;
         }

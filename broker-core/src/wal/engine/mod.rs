@@ -323,6 +323,7 @@ impl<D: Disk> Wal<D> {
     fn begin_segment(&mut self, first: Lsn, frame: usize) -> Result<bool, DiskError> {
         self.release_fallback_if_low()?;
         let is_added = self.space.add_segment(&mut self.disk, first, frame)?;
+        marker!(WalSegmentAdded, if is_added);
         if is_added {
             self.end = DATA_START;
             self.attested = self.durable;

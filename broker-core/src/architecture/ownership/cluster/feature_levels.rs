@@ -70,6 +70,7 @@ impl Ownership {
         let level = self.directory.level();
         if level > self.shard_client.level {
             let began = std::mem::replace(&mut self.shard_client.level, level);
+            marker!(FeatureLevelRaised);
             gateway.event(Event::LevelRisen { level });
             if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
                 // Record each connected user as the owner of its session. Otherwise the next user

@@ -45,12 +45,14 @@ impl Ownership {
                     RaftGroup::join(setup, &mut self.log)
                 };
                 self.add_replica(group, replica);
+                marker!(ReplicaJoined, if !bootstraps);
                 changed.push(Event::ReplicaBegun { shard: group });
             }
             // The reconfiguration is complete, so the group's committed configuration excludes this
             // node and the replica can be deleted.
             if !is_assigned && exists && assignment.settled {
                 self.remove_replica(group);
+                marker!(ReplicaRemoved);
                 changed.push(Event::ReplicaGivenUp { shard: group });
             }
         }
@@ -89,6 +91,7 @@ impl Ownership {
             gateway.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
             return;
         }
+        marker!(DirectoryAdopted);
         self.log.directory(&directory);
         self.directory = directory;
         self.reconcile_replicas(Some(gateway));

@@ -262,6 +262,7 @@ impl MetaReplica {
         if self.leader.as_ref().is_some_and(|leader| leader.raised != Some((version, level)))
             && self.propose(MetaOp::Raise { version, level }, None)
         {
+            marker!(FeatureLevelProposed);
             self.leader.as_mut().expect("a serving replica has leader state").raised = Some((version, level));
         }
     }

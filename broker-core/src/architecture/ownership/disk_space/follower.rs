@@ -47,6 +47,7 @@ impl Ownership {
         if is_kept {
             self.disks.own.stalled.remove(&shard);
         } else {
+            marker!(FollowerStalled);
             self.disks.own.stalled.insert(shard, state_bytes);
         }
         is_kept
@@ -64,6 +65,7 @@ impl Ownership {
                 self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
             let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
             if !followers.is_empty() && replica.serving_since().is_some() {
+                marker!(CompactedPastFollower);
                 replica.group_mut().compact_past(&followers);
             }
         }

@@ -97,6 +97,7 @@ impl ShardLeader {
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
+        marker!(LeaderServing);
         self.serves = true;
         self.since = now;
         self.outbox_ready.extend(state.outbox_shards());

@@ -57,6 +57,7 @@ impl Refused {
     /// Records that a gateway's request was refused.
     pub(super) fn note(&mut self, from: GatewayId, sequence: u64) {
         self.all = true;
+        marker!(RequestRefused);
         // A node gets a higher gateway ID after a restart or a lost lease. Forget its older IDs,
         // which send no more requests.
         self.first.retain(|gateway, _| gateway.node != from.node || *gateway >= from);
@@ -107,6 +108,7 @@ impl ShardLeader {
         out: &mut Vec<OutgoingFrame>,
     ) {
         for (gateway, expected) in self.refused.resume() {
+            marker!(RequestsResumed);
             let verdict = Verdict::OutOfTurn { expected };
             let frame = Frame::Answer { shard: self.shard, gateway, sequence: expected, verdict };
             out.push(OutgoingFrame { to: gateway.node, frame });

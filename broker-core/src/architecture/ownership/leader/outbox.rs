@@ -81,6 +81,7 @@ impl ShardLeader {
         let is_met = |condition| is_confirmed(&self.confirmed, condition, state);
         for (gateway, sequence) in self.waiting.release(by, &is_met) {
             if let Some(kept) = state.cached_response(Producer::Gateway(gateway), sequence) {
+                marker!(HeldAnswerReleased);
                 let verdict = kept.verdict.clone();
                 self.push_answer(gateway, sequence, verdict, state, out);
             }
@@ -99,7 +100,9 @@ impl ShardLeader {
         let Some((first, _)) = state.outbox(to, confirmed + 1).next() else { return };
         let next = self.outbox_next.entry(to).or_insert(0);
         let unsent = state.outbox(to, first.max(*next));
-        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < IN_FLIGHT_MAX) {
+        let window = if buggify!(SmallOutboxWindow) { 1 } else { IN_FLIGHT_MAX };
+        for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < window) {
+            marker!(OutboxForwarded);
             let frame = Frame::Forward { from: self.shard, to, sequence, op: op.clone() };
             out.push(OutgoingFrame { to: leader, frame });
             *next = sequence + 1;

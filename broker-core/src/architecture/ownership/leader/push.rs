@@ -113,7 +113,7 @@ impl ShardLeader {
         let end = participant.send_end();
         loop {
             let (first, mut items, mut bytes) = (next, Vec::new(), 0);
-            while next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
+            while next < end && has_capacity(items.len(), bytes) {
                 let Some(pending) = state.pending(participant, next) else { break };
                 items.push(match pending {
                     Pending::Message { queued, message, .. } => {
@@ -163,7 +163,7 @@ impl ShardLeader {
                 continue;
             }
             let (first, mut items, mut bytes) = (feed.next, Vec::new(), 0);
-            while feed.next < end && items.len() < PUSH_ITEMS && bytes < PUSH_BYTES {
+            while feed.next < end && has_capacity(items.len(), bytes) {
                 if state.unlogged_publish_id(gateway, feed.next).is_some() {
                     break;
                 }
@@ -179,4 +179,9 @@ impl ShardLeader {
             });
         }
     }
+}
+
+/// Whether a push frame with `items` items of `bytes` in total takes another item.
+fn has_capacity(items: usize, bytes: u64) -> bool {
+    items == 0 || (items < PUSH_ITEMS && bytes < PUSH_BYTES && !buggify!(SmallPushFrames))
 }

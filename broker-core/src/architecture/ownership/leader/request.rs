@@ -48,7 +48,7 @@ impl ShardLeader {
 
     pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &Entry, now: Instant) -> bool {
         self.last_entry_at = now;
-        propose(group, entry)
+        !buggify!(RefuseProposal) && propose(group, entry)
     }
 }
 

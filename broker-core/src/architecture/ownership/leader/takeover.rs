@@ -99,6 +99,7 @@ impl ShardLeader {
             out.push(OutgoingFrame { to: node, frame: Frame::Yield { session: earlier } });
             BlockedQueries { queries: Vec::new(), node, since: now }
         });
+        marker!(TakeoverWaiting);
         if !blocked.queries.contains(&query) {
             blocked.queries.push(query);
         }

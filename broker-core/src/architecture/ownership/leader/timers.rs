@@ -90,8 +90,11 @@ impl ShardLeader {
             let confirmed = self.confirmed.get(&to).copied().unwrap_or(0);
             if state.outbox(to, confirmed + 1).next().is_none() {
                 self.outbox_progress_at.insert(to, now);
-            } else if now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT {
+            } else if now.saturating_since(progress_at) >= OUTBOX_RETRANSMIT_TIMEOUT
+                || buggify!(EarlyOutboxRetransmit)
+            {
                 self.outbox_progress_at.insert(to, now);
+                marker!(OutboxRetransmitted);
                 self.outbox_next.insert(to, confirmed + 1);
                 self.outbox_ready.insert(to);
             }
@@ -99,6 +102,7 @@ impl ShardLeader {
         if state.level().max(self.raised) < level {
             let entry = Entry { at: time, stamp: None, op: Op::Level(level) };
             if self.propose(group, &entry, now) {
+                marker!(ShardLevelProposed);
                 self.raised = level;
             }
         }
@@ -118,6 +122,7 @@ impl ShardLeader {
             if now.saturating_since(last_seen) > LEASE && !self.lost.contains(&gateway) {
                 let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
                 if self.propose(group, &entry, now) {
+                    marker!(GatewayDropProposed);
                     self.lost.insert(gateway);
                 }
             }

@@ -69,7 +69,7 @@ impl ShardLeader {
             let feed = self.hub_feeds.get(gateway);
             feed.zip(state.hub(*gateway)).is_some_and(|(feed, hub)| feed.next == hub.tail())
         };
-        subscribers.iter().all(is_next).then_some(subscribers)
+        (subscribers.iter().all(is_next) && !buggify!(RefuseUnloggedPublish)).then_some(subscribers)
     }
 
     /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to

@@ -124,6 +124,7 @@ impl Ownership {
                     let message = convert_expiry(message, theirs, wall);
                     let targets = self.shard_client.on_volatile(shard, &message, live, targets, gateway);
                     if !targets.is_empty() {
+                        marker!(Qos0Returned);
                         let frame = Frame::Returned { shard, place, wall, message, targets };
                         out.push(OutgoingFrame { to: from, frame });
                     }
@@ -155,6 +156,7 @@ impl Ownership {
             } => {
                 let message = (!self.shard_client.unlogged_dedup.has(shard, unlogged_id))
                     .then(|| convert_expiry(message, theirs, wall));
+                marker!(UnloggedRetryDeduplicated, if message.is_none());
                 self.shard_client.on_hub_push(
                     shard,
                     addressee,
@@ -192,14 +194,16 @@ impl Ownership {
                 }
             }
             Frame::Vouch { shard, term, upto, gateway: addressee, numbers } => {
-                let (to, frame) =
-                    if self.follows(shard, from, term) == (true, true) && self.up.contains(&addressee.node) {
-                        self.vouched.insert((from, shard), (term, upto));
-                        let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
-                        (addressee.node, Frame::Passed { shard, gateway: addressee, answers, provided: None })
-                    } else {
-                        (from, Frame::NotVouched { shard, term, gateway: addressee, numbers })
-                    };
+                let (to, frame) = if self.follows(shard, from, term) == (true, true)
+                    && self.up.contains(&addressee.node)
+                    && !buggify!(DeclineDelegation)
+                {
+                    self.vouched.insert((from, shard), (term, upto));
+                    let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
+                    (addressee.node, Frame::Passed { shard, gateway: addressee, answers, provided: None })
+                } else {
+                    (from, Frame::NotVouched { shard, term, gateway: addressee, numbers })
+                };
                 out.push(OutgoingFrame { to, frame });
             }
             // Confirm at once: links are ordered, so the gateway has already handled the leader's

@@ -51,6 +51,7 @@ impl ShardClient {
             expected: NEVER,
             ..*attach
         };
+        marker!(WillProbeSent);
         self.request_attach(Box::new(probe), PendingAttach { receipt, claim, attach }, now);
     }
 
@@ -134,6 +135,7 @@ impl ShardClient {
             gateway.abandon_attach(&attach.client_id);
             return;
         }
+        marker!(AttachRequested);
         attach.expected = Expected::Last(last);
         attach.old = gateway.old_connection(last);
         gateway.set_will_in_doubt(receipt.conn(), attach.will.is_some());

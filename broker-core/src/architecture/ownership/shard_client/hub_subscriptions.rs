@@ -189,7 +189,7 @@ impl ShardClient {
         self.stream(shard).hub_next = Some(next);
         self.advance_hub_subscriptions(shard, gateway);
         let stream = self.stream(shard);
-        if next.0 - stream.hub_reported.0 >= HUB_PROGRESS_STEP {
+        if next.0 - stream.hub_reported.0 >= HUB_PROGRESS_STEP || buggify!(EarlyHubProgress) {
             stream.report_hub_progress(now);
         }
     }

@@ -70,6 +70,7 @@ impl ShardClient {
     /// session, a subscription or a pending answer), and starts a new generation of the request
     /// stream.
     pub(super) fn on_lease_lost(&mut self, shard: ShardId, gateway: &mut Gateway) {
+        marker!(GatewayLeaseLost);
         let mut lost: BTreeSet<ConnId> = BTreeSet::new();
         for (conn, client) in &self.clients {
             let is_subscribed =

@@ -78,6 +78,7 @@ impl ShardClient {
             }
             if held.publish.inbound.is_some() && !client.touched.contains(shard) {
                 if client.touching.insert(shard) {
+                    marker!(Qos2ShardRegistering);
                     let op = Op::Touch { session, shard };
                     self.request(
                         session.incarnation.shard(),
@@ -136,6 +137,7 @@ impl ShardClient {
         let shards: Vec<ShardId> = client.touched.iter().collect();
         client.refusals.insert(ack_slot, RefusedPublish { reason, remaining: shards.len() });
         gateway.add_uncommitted(conn);
+        marker!(Qos2RefusalChecking);
         // Feature level 1 has no read-only query for a packet identifier. There, release the
         // identifier instead: the answer also tells whether the shard had stored it.
         let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
@@ -165,6 +167,7 @@ impl ShardClient {
             return;
         }
         gateway.add_uncommitted(receipt.conn());
+        marker!(Qos2ReleaseAcrossShards, if shards.len() > 1);
         *client.releasing.entry(id).or_default() += 1;
         let gather = self.gathers.open(Gather::release(receipt, session, id, shards.len()));
         for shard in shards {

@@ -73,6 +73,9 @@ impl ShardClient {
         if !self.is_boot_epoch_durable || !stream.requests.has_unsent() {
             return;
         }
+        if buggify!(ResendRequests) {
+            stream.requests.resend_from(0);
+        }
         let gateway = stream.gateway;
         let Some(to) = stream.requests.leader() else { return };
         for request in stream.requests.unsent() {

@@ -71,6 +71,7 @@ impl ShardClient {
         let hub_parts: usize = hub_filters.iter().map(|(filter, ..)| self.shards_of(filter).len()).sum();
         gather.expect(hub_parts + usize::from(!for_shard.is_empty()));
         let gather = self.gathers.open(gather);
+        marker!(SubscribeAcrossShards, if hub_parts > 1);
         if !for_shard.is_empty() {
             let op = Op::Subscribe { session, subscription_id, filters: for_shard };
             let ticket = OnAnswer::Part { gather, part: GatherPart::Shard(places) };
@@ -160,6 +161,7 @@ impl ShardClient {
                 self.on_hub_subscribed(conn, shard, filter, (from, tag), gateway, out);
             }
             (GatherPart::HubPosition, Verdict::Hearing { from }) => {
+                marker!(UnsubscribeDraining);
                 *self.stream(shard).ending.entry((from, number)).or_default() += 1;
                 self.advance_hub_subscriptions(shard, gateway);
                 return;

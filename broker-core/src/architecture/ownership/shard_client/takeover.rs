@@ -90,6 +90,7 @@ impl ShardClient {
         if self.has(session) {
             gateway.close_for_reconnect(session.incarnation);
         }
+        marker!(TakeoverYielding);
         self.yields.ask(session, to);
     }
 

@@ -46,6 +46,7 @@ impl ShardClient {
         let skips_log = skips_log(&held);
         let HeldPublish { publish, ack_slot, unlogged_id, .. } = held;
         if skips_log {
+            marker!(UnloggedPublishSent);
             client.path(shard).unlogged += 1;
             self.stream(shard).unlogged.push(PendingUnlogged { conn, ack_slot, publish, since: now });
         } else {
@@ -129,7 +130,9 @@ impl ShardClient {
             let stream = &self.streams[usize::from(shard.0)];
             let waits_since =
                 stream.unlogged.oldest_pending_since().filter(|_| stream.requests.leader().is_some());
-            if waits_since.is_some_and(|since| now.saturating_since(since) >= UNLOGGED_TIMEOUT) {
+            if waits_since.is_some_and(|since| {
+                now.saturating_since(since) >= UNLOGGED_TIMEOUT || buggify!(EarlyUnloggedRetry)
+            }) {
                 self.retry_unlogged_through_log(shard, Some(now + UNLOGGED_BACKOFF), now);
             }
         }
@@ -164,7 +167,8 @@ impl ShardClient {
         number.into_iter().for_each(|number| stream.unlogged.repeat(number));
         let unlogged_id = number.map(|number| UnloggedPublishId { gateway, number });
         let Some(client) = self.clients.get_mut(&conn) else { return };
-        client.path(shard).on_fallback_to_log(from);
+        marker!(UnloggedPublishRetried);
+        client.path(shard).on_fallback_to_log(from.filter(|_| !buggify!(SkipUnloggedBackoff)));
         let later = client.held.iter().position(|held| held.ack_slot > ack_slot);
         client.held.insert(
             later.unwrap_or(client.held.len()),

@@ -11,7 +11,7 @@ pub(in crate::architecture::ownership) fn batches<T>(
     std::iter::from_fn(move || {
         let mut bytes = 0;
         let fits = |item: &&T| {
-            let fits = bytes < PUSH_BYTES;
+            let fits = bytes == 0 || (bytes < PUSH_BYTES && !buggify!(SmallUnloggedBatches));
             bytes += size(item);
             fits
         };

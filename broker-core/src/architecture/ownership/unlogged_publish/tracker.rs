@@ -146,6 +146,7 @@ impl UnloggedTracker {
         number: u64,
         session: Attachment,
     ) {
+        marker!(UnloggedPublishRefused);
         self.barrier.on_refused(session, UnloggedPublishId { gateway: from, number });
         self.known.remove(&session);
         self.known_before.remove(&session);
@@ -201,7 +202,8 @@ impl UnloggedTracker {
 
     pub(in crate::architecture::ownership) fn on_timer(&mut self, now: Instant) {
         self.is_closed = false;
-        self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= CONFIRMATION_TIMEOUT);
+        let timeout = if buggify!(EarlyConfirmationTimeout) { Duration::ZERO } else { CONFIRMATION_TIMEOUT };
+        self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= timeout);
         let waits = |in_flight: &InFlight| {
             let is_open = !in_flight.is_answered && !in_flight.is_delegated;
             is_open && now.saturating_since(in_flight.since) >= ASK_ALL_VOTERS_AFTER
@@ -237,6 +239,7 @@ impl UnloggedTracker {
         for gateway in &subscribers {
             self.pushes.entry(gateway.node).or_default().add(unlogged_id, message.clone());
         }
+        marker!(UnloggedPublishAccepted);
         self.last += 1;
         self.in_flight.entry(unlogged_id.gateway).or_default().push_back(InFlight {
             sequence: self.last,
@@ -278,6 +281,7 @@ impl UnloggedTracker {
         for in_flight in
             in_flight.into_iter().flatten().filter(|in_flight| numbers.contains(&in_flight.number))
         {
+            marker!(UnloggedDelegationDeclined);
             in_flight.is_delegated = false;
             self.asks_all = true;
         }
@@ -360,6 +364,7 @@ impl UnloggedTracker {
                         .iter()
                         .all(|subscriber| subscriber.node == from.node || has(subscriber.node));
                 if is_known || is_known_there {
+                    marker!(UnloggedPublishConfirmed);
                     in_flight.is_answered = true;
                     if in_flight.is_delegated {
                         continue;
@@ -390,6 +395,7 @@ impl UnloggedTracker {
                     && subscriber.node != from.node
                     && group.members().is_majority(|node| node == own || node == subscriber.node);
                 if may {
+                    marker!(UnloggedAnswerDelegated);
                     in_flight.is_delegated = true;
                     delegated.entry((subscriber.node, *from)).or_default().push(in_flight.number);
                 }

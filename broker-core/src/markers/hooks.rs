@@ -1,0 +1,72 @@
+//! Connects the markers and buggify points of a thread to a simulator.
+
+use super::names::{BuggifyPoint, Marker};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// The simulator's side of markers and buggify points. The methods must not call into the core.
+pub trait Hooks {
+    /// The core has reached `marker`.
+    fn reach(&self, marker: Marker);
+
+    /// Whether the core takes the rare path at `point` this time.
+    fn buggify(&self, point: BuggifyPoint) -> bool;
+}
+
+thread_local! {
+    static HOOKS: RefCell<Option<Rc<dyn Hooks>>> = const { RefCell::new(None) };
+}
+
+/// Restores the thread's previous hooks when it is dropped.
+#[must_use = "the hooks are removed when this is dropped"]
+pub struct Installed(Option<Rc<dyn Hooks>>);
+
+/// Installs `hooks` for all cores on this thread.
+pub fn install(hooks: Rc<dyn Hooks>) -> Installed {
+    Installed(HOOKS.replace(Some(hooks)))
+}
+
+impl Drop for Installed {
+    fn drop(&mut self) {
+        HOOKS.set(self.0.take());
+    }
+}
+
+pub(crate) fn reach(marker: Marker) {
+    HOOKS.with_borrow(|hooks| hooks.iter().for_each(|hooks| hooks.reach(marker)));
+}
+
+pub(crate) fn is_buggified(point: BuggifyPoint) -> bool {
+    HOOKS.with_borrow(|hooks| hooks.as_ref().is_some_and(|hooks| hooks.buggify(point)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{BuggifyPoint, Hooks, Marker, Rc, RefCell, install};
+
+    #[derive(Default)]
+    struct Recorder(RefCell<Vec<Marker>>);
+
+    impl Hooks for Recorder {
+        fn reach(&self, marker: Marker) {
+            self.0.borrow_mut().push(marker);
+        }
+
+        fn buggify(&self, point: BuggifyPoint) -> bool {
+            point == BuggifyPoint::EarlySnapshot
+        }
+    }
+
+    #[test]
+    fn hooks_apply_only_while_installed() {
+        let recorder = Rc::new(Recorder::default());
+        let installed = install(recorder.clone());
+        marker!(WillSent);
+        marker!(SessionEnded, if buggify!(EarlyCompaction));
+        marker!(SnapshotStarted, if buggify!(EarlySnapshot));
+        drop(installed);
+        marker!(WillSent);
+        assert!(!buggify!(EarlySnapshot));
+        assert_eq!(*recorder.0.borrow(), [Marker::WillSent, Marker::SnapshotStarted]);
+    }
+}

@@ -1,0 +1,58 @@
+//! Markers and buggify points, which let the simulator aim faults at the core and steer it into rare
+//! paths.
+//!
+//! - `marker!(Name)` reports that the core is in the middle of an operation, or on a rare path.
+//!   `marker!(Name, if condition)` does so only if the condition holds. A marker changes nothing.
+//! - `buggify!(Name)` is true if the simulator wants the core to take a path that is legal but rare.
+//!   The broker must be correct for every sequence of results.
+//!
+//! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, a marker
+//! generates no code and `buggify!` is the constant `false`. With it, both are inert on every thread
+//! that has no hooks installed. See `docs/internals/search.md`.
+
+#[cfg(feature = "simulation")]
+mod hooks;
+#[cfg(feature = "simulation")]
+mod names;
+
+#[cfg(feature = "simulation")]
+pub use hooks::{Hooks, Installed, install};
+#[cfg(feature = "simulation")]
+pub(crate) use hooks::{is_buggified, reach};
+#[cfg(feature = "simulation")]
+pub use names::{BuggifyPoint, Marker};
+
+#[cfg(feature = "simulation")]
+macro_rules! marker {
+    ($name:ident) => {
+        $crate::markers::reach($crate::markers::Marker::$name)
+    };
+    ($name:ident, if $condition:expr) => {
+        if $condition {
+            marker!($name);
+        }
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! marker {
+    ($name:ident) => {};
+    ($name:ident, if $condition:expr) => {
+        // The closure is never called. It keeps the condition's variables in use.
+        let _ = || $condition;
+    };
+}
+
+#[cfg(feature = "simulation")]
+macro_rules! buggify {
+    ($name:ident) => {
+        $crate::markers::is_buggified($crate::markers::BuggifyPoint::$name)
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! buggify {
+    ($name:ident) => {
+        false
+    };
+}
