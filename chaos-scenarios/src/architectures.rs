@@ -1,6 +1,6 @@
-//! The architectures that can be compared, with what each cannot promise, and why. A campaign fails
-//! if a run breaks any other promise. It also fails if no run breaks one of the listed promises:
-//! then the list is wrong, or no run has tested it.
+//! The broker architectures and their known limitations. A campaign fails if a run violates an invariant that
+//! no limitation covers. It also fails if no run violates any invariant of a limitation: then the limitation
+//! is wrong or untested.
 
 use crate::checkers::Violation;
 use crate::model::Model;
@@ -9,56 +9,55 @@ use broker_core::{Availability, Federation, Forward, PartitionPolicy, RoutingPol
 use sim::history::{Packet, What};
 use sim::scenario::Architecture as Kind;
 
-/// A way in which nodes work together.
+/// A broker architecture.
 #[derive(Clone, Copy, Debug)]
 pub struct Architecture {
     /// Its name on the command line and in the configuration.
     pub name: &'static str,
-    /// How its nodes are put together.
+    /// The simulator's configuration for it.
     pub kind: Kind,
-    /// What it cannot do.
+    /// Its known limitations.
     pub shortcomings: &'static [Shortcoming],
 }
 
-/// Something that an architecture cannot do.
+/// A known limitation of an architecture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortcoming {
-    /// What it cannot do, in a sentence.
+    /// The limitation, in one sentence.
     pub what: &'static str,
-    /// The promises that this can break, by their numbers in `docs/reference/invariants.md`. A single run may
-    /// break some of them, or none.
+    /// The invariants that it can violate, by their numbers in `docs/reference/invariants.md`. A single run
+    /// may violate some of them, or none.
     pub breaks: &'static [u8],
-    /// When it excuses a broken promise.
+    /// The condition under which it exempts a violation.
     pub when: Occasion,
 }
 
-/// When a shortcoming is an excuse.
+/// The condition under which a limitation exempts a violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
     /// At any time.
     Always,
-    /// For messages published while nodes cannot reach each other, or shortly after.
+    /// For messages published during, or just before, a disruption between nodes.
     Unrest,
-    /// Once nodes could not reach each other at some earlier time. The consequences may show only
-    /// when a client moves.
+    /// At any time after a disruption between nodes. The consequences may show only when a client moves.
     Apart,
-    /// For messages published before the nodes had the time to tell each other of the subscription.
+    /// For messages published before the subscription could propagate to the other nodes.
     Untold,
 }
 
 impl Shortcoming {
-    /// Whether this may be the reason why a promise was broken.
-    pub fn excuses(&self, model: &Model<'_>, number: u8, because: &Violation) -> bool {
-        self.breaks.contains(&number) && self.when.is_met(model, because)
+    /// Whether this limitation explains a violation of the invariant with this `number`.
+    pub fn excuses(&self, model: &Model<'_>, number: u8, violation: &Violation) -> bool {
+        self.breaks.contains(&number) && self.when.is_met(model, violation)
     }
 }
 
 impl Occasion {
-    fn is_met(self, model: &Model<'_>, because: &Violation) -> bool {
+    fn is_met(self, model: &Model<'_>, violation: &Violation) -> bool {
         if self == Occasion::Apart {
-            return model.ground.disturbed(Instant::ZERO, because.at);
+            return model.ground.disturbed(Instant::ZERO, violation.at);
         }
-        let records = || because.causes.iter().map(|place| model.record(*place));
+        let records = || violation.causes.iter().map(|index| model.record(*index));
         let sent =
             records().filter(|record| matches!(record.what, What::Sent { packet: Packet::Publish(_), .. }));
         let granted = records()
@@ -66,17 +65,18 @@ impl Occasion {
         let Some(sent_at) = sent.map(|record| record.at).min() else { return true };
         match self {
             Occasion::Always | Occasion::Apart => true,
-            Occasion::Unrest => model.ground.disturbed(sent_at, sent_at + UNDER_WAY),
+            Occasion::Unrest => model.ground.disturbed(sent_at, sent_at + IN_FLIGHT_MAX),
             Occasion::Untold => {
-                let told_at = granted.map(|record| record.at).max().map(|at| model.ground.caught_up_at(at));
-                told_at.flatten().is_none_or(|told_at| sent_at < told_at)
+                let propagated_at =
+                    granted.map(|record| record.at).max().map(|at| model.ground.caught_up_at(at));
+                propagated_at.flatten().is_none_or(|propagated_at| sent_at < propagated_at)
             }
         }
     }
 }
 
-/// How long a message may be on its way between undisturbed nodes.
-const UNDER_WAY: Duration = Duration::from_secs(1);
+/// How long a message may be in flight between healthy nodes.
+const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 
 /// Each node picks a member on its own.
 const SHARED: Shortcoming = Shortcoming {
@@ -85,7 +85,7 @@ const SHARED: Shortcoming = Shortcoming {
     when: Occasion::Always,
 };
 
-/// Nothing tells the nodes which of two messages is the later one.
+/// Retained messages have no order across nodes.
 const RETAINED: Shortcoming = Shortcoming {
     what: "nodes disagree on a retained message that was replaced at two of them, or while one was away",
     breaks: &[27],
@@ -177,8 +177,8 @@ const fn federated(policy: RoutingPolicy, forward: Forward) -> Kind {
 
 /// The architecture with this name.
 pub fn find(name: &str) -> Option<&'static Architecture> {
-    static ALL_OF_THEM: [Architecture; 8] = ALL;
-    ALL_OF_THEM.iter().find(|architecture| architecture.name == name)
+    static STATIC_ALL: [Architecture; 8] = ALL;
+    STATIC_ALL.iter().find(|architecture| architecture.name == name)
 }
 
 #[cfg(test)]
@@ -187,10 +187,10 @@ mod tests {
     use crate::checkers;
 
     #[test]
-    fn shortcomings_break_promises_that_there_are() {
+    fn shortcomings_refer_to_existing_invariants() {
         for shortcoming in ALL.iter().flat_map(|architecture| architecture.shortcomings) {
-            let is_promise = |number: &u8| checkers::ALL.iter().any(|checker| checker.number == *number);
-            assert!(shortcoming.breaks.iter().all(is_promise), "{shortcoming:?}");
+            let is_invariant = |number: &u8| checkers::ALL.iter().any(|checker| checker.number == *number);
+            assert!(shortcoming.breaks.iter().all(is_invariant), "{shortcoming:?}");
             assert!(!shortcoming.breaks.is_empty(), "{shortcoming:?}");
         }
     }

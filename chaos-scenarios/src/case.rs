@@ -1,6 +1,6 @@
-//! One run as data: a scenario, a seeded bug, and the story that decides which invariants apply.
+//! One run as data: a scenario, a seeded bug, and the family that decides which invariants apply.
 //!
-//! `run.json` stores the complete scenario, so the run stays reproducible when its story or a default
+//! `run.json` stores the complete scenario, so the run stays reproducible when its family or a default
 //! changes. [`crate::scenario_file`] is the short format for people.
 
 use crate::families::{self, ScenarioFamily};
@@ -13,14 +13,14 @@ use sim::{Outcome, RunOptions};
 use std::path::Path;
 use std::process::Command;
 
-/// The story name in the `run.json` of a run that came from a scenario file. The scenario itself then
+/// The family name in the `run.json` of a run that came from a scenario file. The scenario itself then
 /// decides which invariants apply.
-const STORY_FROM_FILE: &str = "scenario-file";
+const FAMILY_FROM_FILE: &str = "scenario-file";
 
 /// A run of the simulator.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// The story whose rules judge the run.
+    /// The family whose rules judge the run.
     pub story: &'static ScenarioFamily,
     /// The nodes, clients, faults and seed.
     pub scenario: Scenario,
@@ -47,7 +47,7 @@ impl Case {
     /// Reads a case from a `run.json`.
     ///
     /// # Errors
-    /// If the file is unreadable or invalid, or names a story that this program lacks.
+    /// If the file is unreadable or invalid, or names a family that this program lacks.
     pub fn load(path: &Path) -> Result<Self, String> {
         let failed = |why: String| format!("cannot read a run from {}: {why}", path.display());
         let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
@@ -55,7 +55,7 @@ impl Case {
             serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
         written.scenario.check().map_err(failed)?;
         let story = match written.story.as_str() {
-            STORY_FROM_FILE => {
+            FAMILY_FROM_FILE => {
                 ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
             }
             name => families::find(name)
@@ -75,7 +75,7 @@ impl Case {
     /// If the file cannot be written.
     pub fn store(&self, path: &Path) -> Result<(), String> {
         let Case { story, scenario, mistake } = self;
-        let story = if story.is_from_file() { STORY_FROM_FILE } else { story.name };
+        let story = if story.is_from_file() { FAMILY_FROM_FILE } else { story.name };
         let written = RunJson { story: story.to_owned(), commit: commit(), mistake: *mistake, scenario };
         let text = serde_json::to_string_pretty(&written).map_err(|error| error.to_string());
         text.and_then(|text| std::fs::write(path, text + "\n").map_err(|error| error.to_string()))

@@ -1,12 +1,11 @@
-//! Compares the architectures: runs the same clients, work and faults on each, and counts the
-//! results.
+//! Compares the architectures by running the same clients, workload and faults on each.
 //!
-//! Latency and silence are simulated time, so a comparison is the same on every machine.
+//! All times are simulated, so a comparison gives the same results on every machine.
 
 mod charts;
 mod measure;
 mod page;
-mod scene;
+mod scenario;
 
 pub use charts::{Chart, charts};
 pub(crate) use measure::round;
@@ -16,8 +15,8 @@ pub use page::{markdown, page, table};
 use crate::architectures::{self, Architecture};
 use crate::trial;
 use sans_io_sim::search::in_order;
-use scene::Work;
-pub(crate) use scene::strike;
+use scenario::Work;
+pub(crate) use scenario::add_faults;
 use serde::{Deserialize, Serialize};
 use sim::history::Qos;
 use std::collections::BTreeMap;
@@ -38,8 +37,8 @@ pub struct Setting {
     pub qos: u8,
     /// Which node a client connects to.
     pub choice: Choice,
-    /// What goes wrong in the middle of the run.
-    pub trouble: Trouble,
+    /// The fault that is injected in the middle of the run.
+    pub trouble: FaultClass,
 }
 
 /// Which node a client connects to.
@@ -48,18 +47,17 @@ pub struct Setting {
 pub enum Choice {
     /// The node of the client's own site.
     Nearest,
-    /// The next node for each client. A load balancer that knows nothing of sites chooses like
-    /// this.
+    /// Round robin, like a load balancer that is unaware of sites.
     InTurn,
     /// The first node for every client. This happens when all clients are given one address.
     First,
 }
 
-/// What happens to the nodes while clients work.
+/// The kind of fault that a comparison injects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Trouble {
-    /// Nothing.
+pub enum FaultClass {
+    /// No fault.
     None,
     /// A node loses its power for six seconds.
     Crash,
@@ -74,26 +72,26 @@ pub enum Trouble {
     RollingRestart,
 }
 
-impl Trouble {
-    /// All kinds of trouble.
-    pub const ALL: [Trouble; 6] = [
-        Trouble::None,
-        Trouble::Crash,
-        Trouble::LeaderCrash,
-        Trouble::Partition,
-        Trouble::SlowLink,
-        Trouble::RollingRestart,
+impl FaultClass {
+    /// All fault classes.
+    pub const ALL: [FaultClass; 6] = [
+        FaultClass::None,
+        FaultClass::Crash,
+        FaultClass::LeaderCrash,
+        FaultClass::Partition,
+        FaultClass::SlowLink,
+        FaultClass::RollingRestart,
     ];
 
     /// A short description.
     pub fn words(self) -> &'static str {
         match self {
-            Trouble::None => "nothing happens",
-            Trouble::Crash => "a node loses power",
-            Trouble::LeaderCrash => "a leader loses power",
-            Trouble::Partition => "a node is cut off",
-            Trouble::SlowLink => "a slow link",
-            Trouble::RollingRestart => "all are restarted",
+            FaultClass::None => "nothing happens",
+            FaultClass::Crash => "a node loses power",
+            FaultClass::LeaderCrash => "a leader loses power",
+            FaultClass::Partition => "a node is cut off",
+            FaultClass::SlowLink => "a slow link",
+            FaultClass::RollingRestart => "all are restarted",
         }
     }
 }
@@ -113,14 +111,14 @@ impl Choice {
 }
 
 /// The base setting, which all others vary.
-const PLAIN: Setting = Setting {
+const BASELINE: Setting = Setting {
     architecture: 0,
     nodes: 3,
     near_percent: 0,
     delay_ms: 0,
     qos: 1,
     choice: Choice::Nearest,
-    trouble: Trouble::None,
+    trouble: FaultClass::None,
 };
 
 /// How much is compared.
@@ -128,7 +126,7 @@ const PLAIN: Setting = Setting {
 pub enum Extent {
     /// Only the settings that answer the main questions. This takes minutes.
     Quick,
-    /// Every combination of nodes, places, delays and qualities of service.
+    /// Every combination of node count, locality, delay and QoS.
     Full,
 }
 
@@ -145,22 +143,22 @@ pub struct Row {
 pub fn settings(extent: Extent) -> Vec<Setting> {
     let mut settings = Vec::new();
     for architecture in 0..architectures::ALL.len() {
-        let plain = Setting { architecture, ..PLAIN };
-        settings.extend(Trouble::ALL.map(|trouble| Setting { trouble, ..plain }));
-        settings.extend(Choice::ALL.map(|choice| Setting { choice, delay_ms: 25, ..plain }));
+        let baseline = Setting { architecture, ..BASELINE };
+        settings.extend(FaultClass::ALL.map(|trouble| Setting { trouble, ..baseline }));
+        settings.extend(Choice::ALL.map(|choice| Setting { choice, delay_ms: 25, ..baseline }));
         match extent {
             Extent::Quick => {
-                settings.extend([5, 9].map(|nodes| Setting { nodes, ..plain }));
-                settings.extend([25, 50].map(|delay_ms| Setting { delay_ms, ..plain }));
-                settings.extend([0, 2].map(|qos| Setting { qos, ..plain }));
-                settings.push(Setting { near_percent: 100, ..plain });
+                settings.extend([5, 9].map(|nodes| Setting { nodes, ..baseline }));
+                settings.extend([25, 50].map(|delay_ms| Setting { delay_ms, ..baseline }));
+                settings.extend([0, 2].map(|qos| Setting { qos, ..baseline }));
+                settings.push(Setting { near_percent: 100, ..baseline });
             }
             Extent::Full => {
                 for nodes in [1, 3, 5, 9, 27] {
                     for (near_percent, delay_ms) in
                         [0, 50, 100].into_iter().flat_map(|near| [0, 25, 50].map(|delay| (near, delay)))
                     {
-                        let one = Setting { nodes, near_percent, delay_ms, ..plain };
+                        let one = Setting { nodes, near_percent, delay_ms, ..baseline };
                         settings.extend([0, 1, 2].map(|qos| Setting { qos, ..one }));
                     }
                 }
@@ -178,27 +176,27 @@ pub fn compare(settings: &[Setting], seeds: u64, jobs: usize, mut done: impl FnM
         settings.iter().flat_map(|setting| (0..seeds).map(|seed| (*setting, seed))).collect();
     let measured =
         in_order(&runs, jobs, |(setting, seed)| run(*setting, *seed), || true, |_| false, |_| done());
-    let mut together: BTreeMap<Setting, Vec<Measured>> = BTreeMap::new();
-    for (place, measured) in measured {
-        together.entry(runs[place].0).or_default().push(measured);
+    let mut by_setting: BTreeMap<Setting, Vec<Measured>> = BTreeMap::new();
+    for (index, measured) in measured {
+        by_setting.entry(runs[index].0).or_default().push(measured);
     }
     let row =
         |(setting, measured): (Setting, Vec<Measured>)| Row { setting, figures: Figures::of(&measured) };
-    together.into_iter().map(row).collect()
+    by_setting.into_iter().map(row).collect()
 }
 
-/// Makes one run and counts its results.
+/// Executes one run and measures it.
 fn run(setting: Setting, seed: u64) -> Measured {
-    let scenario = scene::scenario(setting, seed, Work::Steady);
+    let scenario = scenario::build(setting, seed, Work::Steady);
     let outcome = trial::perform(&scenario);
-    // Nodes also talk to each other when nobody publishes. That traffic is not a cost of a publish.
+    // Subtract the idle traffic between nodes, which is not a cost of publishing.
     let idle = match setting.trouble {
-        Trouble::None => trial::perform(&scene::scenario(setting, seed, Work::None)).stats,
+        FaultClass::None => trial::perform(&scenario::build(setting, seed, Work::None)).stats,
         _ => outcome.stats,
     };
     let mut measured = measure::measure(&scenario, &outcome, idle);
-    if setting == (Setting { architecture: setting.architecture, delay_ms: setting.delay_ms, ..PLAIN }) {
-        let scenario = scene::scenario(setting, seed, Work::WhileSubscribing);
+    if setting == (Setting { architecture: setting.architecture, delay_ms: setting.delay_ms, ..BASELINE }) {
+        let scenario = scenario::build(setting, seed, Work::WhileSubscribing);
         measured.missed_ms = measure::missed_ms(&scenario, &trial::perform(&scenario));
     }
     measured
@@ -228,31 +226,34 @@ mod by_name {
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
-    pub(super) fn serialize<S: Serializer>(place: &usize, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(ALL[*place].name)
+    pub(super) fn serialize<S: Serializer>(index: &usize, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(ALL[*index].name)
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
         let name = String::deserialize(from)?;
-        let place = ALL.iter().position(|one| one.name == name);
-        place.ok_or_else(|| D::Error::custom(format!("there is no architecture '{name}'")))
+        let index = ALL.iter().position(|one| one.name == name);
+        index.ok_or_else(|| D::Error::custom(format!("there is no architecture '{name}'")))
     }
 }
+
+#[doc(hidden)]
+pub use crate::compat::compare::*;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn figures(name: &str, trouble: Trouble) -> Figures {
+    fn figures(name: &str, trouble: FaultClass) -> Figures {
         let architecture = architectures::ALL.iter().position(|one| one.name == name).expect("it is one");
-        let setting = Setting { architecture, trouble, ..PLAIN };
+        let setting = Setting { architecture, trouble, ..BASELINE };
         compare(&[setting], 2, 2, || {}).remove(0).figures
     }
 
     #[test]
-    fn nothing_is_lost_when_nothing_happens() {
+    fn nothing_is_lost_without_faults() {
         for architecture in &architectures::ALL {
-            let figures = figures(architecture.name, Trouble::None);
+            let figures = figures(architecture.name, FaultClass::None);
             assert!(figures.published > 300, "{} {figures:?}", architecture.name);
             assert_eq!((figures.lost, figures.doubled, figures.late), (0, 0, 0), "{}", architecture.name);
         }
@@ -260,16 +261,16 @@ mod tests {
 
     #[test]
     fn a_flood_costs_a_message_and_its_answer_for_each_other_node() {
-        let figures = figures("flooding", Trouble::None);
+        let figures = figures("flooding", FaultClass::None);
         assert!((3.9..4.6).contains(&figures.frames_each), "{figures:?}");
         assert!(figures.frames_each > 0.0 && figures.latency_ms.p50 > 0.0);
     }
 
     #[test]
-    fn a_subscription_counts_later_than_suback_only_where_nodes_tell_each_other_afterwards() {
+    fn messages_are_missed_after_suback_only_with_asynchronous_route_propagation() {
         let missed_ms = |name: &str| {
             let architecture = architectures::ALL.iter().position(|one| one.name == name).expect("it is one");
-            compare(&[Setting { architecture, delay_ms: 25, ..PLAIN }], 1, 1, || {})
+            compare(&[Setting { architecture, delay_ms: 25, ..BASELINE }], 1, 1, || {})
                 .remove(0)
                 .figures
                 .missed_ms
@@ -279,8 +280,9 @@ mod tests {
     }
 
     #[test]
-    fn a_file_names_architectures_so_that_another_one_moves_none() {
-        let text = serde_json::to_string(&Setting { architecture: 1, ..PLAIN }).expect("it can be written");
+    fn architectures_are_serialized_by_name() {
+        let text =
+            serde_json::to_string(&Setting { architecture: 1, ..BASELINE }).expect("it can be written");
         assert!(text.contains(architectures::ALL[1].name), "{text}");
         let read: Setting = serde_json::from_str(&text).expect("it is one");
         assert_eq!(read.architecture, 1);
@@ -291,7 +293,7 @@ mod tests {
 
     #[test]
     fn a_partition_loses_what_is_forwarded_from_memory_only() {
-        assert!(figures("flooding-memory", Trouble::Partition).lost > 0);
-        assert_eq!(figures("flooding", Trouble::Partition).lost, 0);
+        assert!(figures("flooding-memory", FaultClass::Partition).lost > 0);
+        assert_eq!(figures("flooding", FaultClass::Partition).lost, 0);
     }
 }

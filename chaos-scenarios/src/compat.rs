@@ -17,6 +17,23 @@ pub(crate) mod checkers {
     pub use crate::checkers::Violation as Because;
 }
 
+pub(crate) mod compare {
+    pub use crate::compare::FaultClass as Trouble;
+}
+
+pub(crate) mod engines {
+    pub use crate::engines::subprocess as apart;
+}
+
+pub(crate) mod subprocess {
+    pub use crate::engines::subprocess::RunReport as Account;
+}
+
+#[cfg(not(madsim))]
+pub(crate) mod process {
+    pub use crate::engines::process::{AbortOn as Watch, ProcessOptions as Means};
+}
+
 pub(crate) mod model {
     pub use crate::model::{
         FaultTimeline as Ground, LifetimeId as LifeNo, RecordIndex as Place, SessionLifetime as Life,

@@ -1,10 +1,9 @@
-//! `chaos compare --deployment`: the clients of a user's own site, as a file, simulated on each
-//! architecture.
+//! `chaos compare --deployment`: simulates a user's deployment, described in a file, on each architecture.
 
 mod charts;
 mod file;
-mod plan;
 mod plot;
+mod scenario;
 mod tally;
 mod topics;
 
@@ -19,10 +18,10 @@ use serde::{Deserialize, Serialize};
 use sim::{Production, RunOptions};
 use tally::Tally;
 
-/// A run is given up after this many events for each client and second, because time does not pass.
+/// The event limit per client and second. A run that exceeds it is livelocked.
 const EVENTS_MAX: u64 = 100_000;
 
-/// What a deployment needs on one architecture.
+/// The results of a deployment on one architecture.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// The name of the deployment.
@@ -31,7 +30,7 @@ pub struct Row {
     pub clients: u64,
     /// The name of the architecture.
     pub architecture: String,
-    /// The seed, with which `chaos compare` makes the same row again.
+    /// The seed that reproduces this row.
     pub seed: u64,
     /// The figures.
     pub figures: Figures,
@@ -42,31 +41,30 @@ pub struct Row {
 pub struct Figures {
     /// Messages that were acknowledged. With QoS 0, messages that were sent.
     pub published: u64,
-    /// How often subscribers got one of them, copies not counted.
+    /// Deliveries to subscribers, without duplicates.
     pub delivered: u64,
-    /// How often one of them never reached a subscriber that was owed it.
+    /// Deliveries that were owed and never happened.
     pub lost: u64,
-    /// Copies beyond the first.
+    /// Duplicate deliveries.
     pub doubled: u64,
     /// Messages that arrived after a later message of the same publisher.
     pub late: u64,
     /// The time from sending to arrival, in milliseconds.
     pub latency_ms: Percentiles,
-    /// How long clients that had lost their connection were without one, in milliseconds.
+    /// The time that disconnected clients took to reconnect, in milliseconds.
     pub away_ms: Percentiles,
-    /// The most packets that a node had with its clients in one second.
+    /// The peak rate of client packets at one node, per second.
     pub packets_per_s: u64,
-    /// Frames between nodes for each message, with all that nodes say anyway.
+    /// Peer frames per message, including idle traffic.
     pub frames_each: f64,
-    /// The bytes of all these frames a second.
+    /// Peer traffic, in bytes per second.
     pub frame_bytes_per_s: u64,
 }
 
-/// Simulates each deployment on each of the architectures, on `jobs` threads. Calls `done` after each
-/// run.
+/// Simulates each deployment on each architecture, on `jobs` threads. Calls `done` after each run.
 ///
 /// # Errors
-/// Which run did not come to an end, and why.
+/// If a run does not terminate.
 pub fn compare(
     deployments: &[Deployment],
     architectures: &[&'static Architecture],
@@ -84,7 +82,7 @@ pub fn compare(
 }
 
 fn run(deployment: &Deployment, architecture: &'static Architecture, seed: u64) -> Result<Row, String> {
-    let scenario = plan::scenario(deployment, architecture.kind, seed);
+    let scenario = scenario::build(deployment, architecture.kind, seed);
     let clients = scenario.clients.len() as u64;
     let events_max = EVENTS_MAX.saturating_mul(clients.saturating_add(1)).saturating_mul(deployment.seconds);
     let outcome = sim::run(&scenario, &Production, RunOptions { events_max, ..RunOptions::default() });
@@ -96,10 +94,10 @@ fn run(deployment: &Deployment, architecture: &'static Architecture, seed: u64) 
     Ok(Row { deployment, clients, architecture, seed, figures })
 }
 
-/// The architectures with these names, or all.
+/// The architectures with these names, or all if there are no names.
 ///
 /// # Errors
-/// Which name is none.
+/// If a name is unknown.
 pub fn architectures<'n>(
     names: impl ExactSizeIterator<Item = &'n str>,
 ) -> Result<Vec<&'static Architecture>, String> {

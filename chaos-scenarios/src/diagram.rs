@@ -1,5 +1,4 @@
-//! Draws a sequence diagram of what passes between clients and nodes. The run is watched at the
-//! interface of each node's core.
+//! Draws a sequence diagram of the messages between clients and nodes, as observed at each core's interface.
 
 use crate::wire::Framing;
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
@@ -18,17 +17,17 @@ use std::fmt::Write as _;
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// When the message is published: long after the cluster has come to rest.
+/// When the message is published: long after leadership has settled.
 const PUBLISHED_MS: u64 = 8_000;
 
 /// A row of the diagram.
 #[derive(Clone, Debug)]
 enum DiagramRow {
-    Said { from: String, to: String, what: String },
+    Message { from: String, to: String, what: String },
     Note { over: NodeId, what: &'static str },
 }
 
-/// What was seen so far.
+/// The observations so far.
 #[derive(Debug, Default)]
 struct DiagramState {
     clients: BTreeMap<ConnId, String>,
@@ -36,8 +35,8 @@ struct DiagramState {
     rows: Vec<DiagramRow>,
 }
 
-/// A node's core, watched at its interface.
-struct Watched {
+/// Wraps a node's core to record its inputs and outputs.
+struct ObservedBroker {
     node: NodeId,
     core: Box<dyn Broker>,
     seen: Rc<RefCell<DiagramState>>,
@@ -52,17 +51,17 @@ struct Watched {
 pub fn exchange(from: u64) -> String {
     let found = (from..from + 100).find_map(|seed| {
         let seen = Rc::new(RefCell::new(DiagramState::default()));
-        let watching = seen.clone();
+        let shared = seen.clone();
         let open = move |setup: Setup, recovered: Recovered, now: Instant| {
             let node = setup.node;
             let core = Production.open(setup, recovered, now)?;
-            Ok(Box::new(Watched { node, core, seen: watching.clone() }) as Box<dyn Broker>)
+            Ok(Box::new(ObservedBroker { node, core, seen: shared.clone() }) as Box<dyn Broker>)
         };
         sim::run(&scenario(seed), &open, RunOptions::default());
         let seen = seen.borrow();
-        (seen.leader == Some(NodeId(2))).then(|| drawn(seed, &seen.rows))
+        (seen.leader == Some(NodeId(2))).then(|| render(seed, &seen.rows))
     });
-    found.expect("some node leads, and it is as likely this one as another")
+    found.expect("node 2 leads in one of 100 seeds")
 }
 
 fn scenario(seed: u64) -> Scenario {
@@ -88,9 +87,9 @@ fn scenario(seed: u64) -> Scenario {
     scenario
 }
 
-impl Watched {
-    fn said(&self, from: String, to: String, what: String) {
-        self.seen.borrow_mut().rows.push(DiagramRow::Said { from, to, what });
+impl ObservedBroker {
+    fn record_message(&self, from: String, to: String, what: String) {
+        self.seen.borrow_mut().rows.push(DiagramRow::Message { from, to, what });
     }
 
     fn client(&self, conn: ConnId) -> String {
@@ -98,17 +97,17 @@ impl Watched {
     }
 }
 
-impl Broker for Watched {
+impl Broker for ObservedBroker {
     fn handle(&mut self, now: Instant, input: Input) {
         match &input {
             Input::ClientBytes { conn, bytes } => {
                 for packet in packets(bytes) {
-                    self.said(self.client(*conn), name(self.node), packet.to_owned());
+                    self.record_message(self.client(*conn), name(self.node), packet.to_owned());
                 }
             }
             Input::PeerFrame { peer, frame } => {
                 if let Some(what) = describe_frame(frame) {
-                    self.said(name(*peer), name(self.node), what);
+                    self.record_message(name(*peer), name(self.node), what);
                 }
             }
             Input::Persisted { .. } => {
@@ -126,7 +125,7 @@ impl Broker for Watched {
             match output {
                 Output::SendClient { conn, bytes } => {
                     for packet in packets(bytes) {
-                        self.said(name(self.node), self.client(*conn), packet.to_owned());
+                        self.record_message(name(self.node), self.client(*conn), packet.to_owned());
                     }
                 }
                 Output::Event(Event::Connected { conn, client_id, .. }) => {
@@ -194,10 +193,10 @@ fn packets(bytes: &[u8]) -> Vec<&'static str> {
 }
 
 /// Draws the rows from the PUBLISH of the publisher to the last PUBCOMP.
-fn drawn(seed: u64, rows: &[DiagramRow]) -> String {
-    let begins = |row: &DiagramRow| matches!(row, DiagramRow::Said { from, what, .. } if from == "publisher" && what == "PUBLISH");
+fn render(seed: u64, rows: &[DiagramRow]) -> String {
+    let begins = |row: &DiagramRow| matches!(row, DiagramRow::Message { from, what, .. } if from == "publisher" && what == "PUBLISH");
     let begin = rows.iter().position(begins).unwrap_or(rows.len());
-    let ends = |row: &DiagramRow| matches!(row, DiagramRow::Said { what, .. } if what == "PUBCOMP");
+    let ends = |row: &DiagramRow| matches!(row, DiagramRow::Message { what, .. } if what == "PUBCOMP");
     let last = rows.iter().rposition(ends).map_or(rows.len(), |last| last + 1);
     let mut text = String::from("```mermaid\nsequenceDiagram\n");
     // Writing to a string cannot fail.
@@ -206,7 +205,7 @@ fn drawn(seed: u64, rows: &[DiagramRow]) -> String {
     text.push_str("    participant node3 as node 3, gateway\n    participant subscriber\n");
     for row in &rows[begin..last] {
         let _ = match row {
-            DiagramRow::Said { from, to, what } => writeln!(text, "    {from}->>{to}: {what}"),
+            DiagramRow::Message { from, to, what } => writeln!(text, "    {from}->>{to}: {what}"),
             DiagramRow::Note { over, what } => writeln!(text, "    Note over {}: {what}", name(*over)),
         };
     }
@@ -222,15 +221,16 @@ mod tests {
     fn nothing_is_acknowledged_before_two_disks_have_it() {
         let text = exchange(0);
         let rows: Vec<&str> = text.lines().map(str::trim).collect();
-        let place = |row: &str| {
+        let position_of = |row: &str| {
             rows.iter().position(|line| *line == row).unwrap_or_else(|| panic!("{row} in\n{text}"))
         };
-        let publish = place("publisher->>node1: PUBLISH");
-        let answer = place("node1->>publisher: PUBREC");
+        let publish = position_of("publisher->>node1: PUBLISH");
+        let answer = position_of("node1->>publisher: PUBREC");
         let disks = rows[publish..answer].iter().filter(|line| line.ends_with(": on disk")).count();
         assert!(disks >= 2, "{text}");
         assert!(
-            answer < place("node1->>publisher: PUBCOMP") && place("node3->>subscriber: PUBLISH") > publish
+            answer < position_of("node1->>publisher: PUBCOMP")
+                && position_of("node3->>subscriber: PUBLISH") > publish
         );
     }
 }

@@ -1,5 +1,4 @@
-//! How long clients wait when the leader of a shard dies or stops in order. All times are
-//! simulated.
+//! Measures failover times after a shard leader crashes or shuts down. All times are simulated.
 
 use crate::model::{Model, Published};
 use broker_core::event::Event;
@@ -10,7 +9,7 @@ use sim::history::{FaultId, NodeDown, Qos, What};
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What the end of a leader meant for the clients of its shards.
+/// The unavailability that clients saw after the loss of a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failover {
     /// The time until a publish to one of its shards was acknowledged. Only publishes count that
@@ -20,30 +19,29 @@ pub struct Failover {
     pub delivered: Option<Duration>,
 }
 
-/// What each crash of a node that led shards meant for its clients.
+/// The failover after each crash of a node that led shards.
 pub fn failovers(model: &Model<'_>) -> Vec<Failover> {
     failovers_after(model, |why| matches!(why, NodeDown::Killed | NodeDown::PowerLost))
 }
 
-/// The same for the ends that `is_counted`. The other nodes see at once that a process is killed:
-/// its connections end. When a machine loses power, it is only silent.
+/// Like [`failovers`], for the causes that `is_counted` accepts. Peers detect a killed process at once,
+/// because its connections close; they detect a power loss only by a timeout.
 pub fn failovers_after(model: &Model<'_>, is_counted: impl Fn(&NodeDown) -> bool) -> Vec<Failover> {
-    let ends = ends_of_leaders(model, |what| match what {
+    let ends = leader_losses(model, |what| match what {
         What::NodeDown { node, why } if is_counted(why) => Some(*node),
         _ => None,
     });
     ends.into_iter().map(|(at, led)| failover(model, at, &led)).collect()
 }
 
-/// What each orderly stop of a leader meant for its clients, with one result for each shard that it
-/// led.
+/// The failover after each graceful shutdown of a leader, one for each shard that it led.
 pub fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
     let stops = model.scenario.faults.iter().filter_map(|fault| match fault.kind {
         FaultKind::Stop { node } => Some((fault.id, node)),
         _ => None,
     });
     let stops: BTreeMap<FaultId, NodeId> = stops.collect();
-    let ends = ends_of_leaders(model, |what| match what {
+    let ends = leader_losses(model, |what| match what {
         What::FaultStarted { fault } => stops.get(fault).copied(),
         _ => None,
     });
@@ -53,8 +51,8 @@ pub fn planned_stops(model: &Model<'_>) -> Vec<Failover> {
     ends.into_iter().flat_map(one_by_one).map(|(at, led)| failover(model, at, &led)).collect()
 }
 
-/// Each time at which a leader met an end that `ends` recognizes, with the shards that it led.
-fn ends_of_leaders(
+/// The time of each record that `ends` attributes to a leader, with the shards that the node led.
+fn leader_losses(
     model: &Model<'_>,
     ends: impl Fn(&What) -> Option<NodeId>,
 ) -> Vec<(Instant, BTreeSet<ShardId>)> {
@@ -92,8 +90,8 @@ fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> Failov
     let deliveries = model.deliveries.iter().flatten();
     let delivered = deliveries.filter(|delivery| delivery.tag.is_some_and(|tag| tags.contains(&tag)));
     Failover {
-        acknowledged: acknowledged.map(|place| since(model.at(place))),
-        delivered: delivered.map(|delivery| delivery.place).min().map(|place| since(model.at(place))),
+        acknowledged: acknowledged.map(|index| since(model.at(index))),
+        delivered: delivered.map(|delivery| delivery.place).min().map(|index| since(model.at(index))),
     }
 }
 
@@ -103,7 +101,7 @@ fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> Failov
 /// # Panics
 /// If `percent` is not from 1 to 100.
 pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
-    assert!((1..=100).contains(&percent), "a share of all");
+    assert!((1..=100).contains(&percent), "`percent` must be from 1 to 100");
     let rank = (times.len() * percent).div_ceil(100);
     times.get(rank.checked_sub(1)?).copied()
 }
@@ -114,7 +112,7 @@ mod tests {
     use crate::{families, trial};
 
     #[test]
-    fn percentiles_are_those_of_the_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let times: Vec<Duration> = (1..=200).map(Duration::from_millis).collect();
         let of = |percent| percentile(&times, percent);
         assert_eq!(
@@ -126,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn a_killed_leader_is_missed_sooner_than_one_without_power() {
-        let story = families::find("leader-killed").expect("it is told");
+    fn failover_is_faster_after_a_kill_than_after_a_power_loss() {
+        let family = families::find("leader-killed").expect("the scenario family exists");
         let (mut killed, mut without_power) = (Vec::new(), Vec::new());
         for seed in 0..20 {
-            let scenario = story.scenario(seed);
+            let scenario = family.scenario(seed);
             let outcome = trial::perform(&scenario);
             let model = Model::new(&scenario, &outcome.history);
             let waited = |is_counted: fn(&NodeDown) -> bool| {
@@ -143,14 +141,14 @@ mod tests {
         without_power.sort_unstable();
         let medians = [killed, without_power].map(|times| percentile(&times, 50).expect("some were seen"));
         assert!(medians[0] < Duration::from_millis(500), "its connections end: {medians:?}");
-        assert!(medians[1] > Duration::from_millis(1_000), "only silence tells of it: {medians:?}");
+        assert!(medians[1] > Duration::from_millis(1_000), "only a timeout detects it: {medians:?}");
     }
 
     #[test]
-    fn a_leader_that_stops_in_order_is_hardly_missed() {
-        let story = families::find("rolling-restart").expect("it is told");
+    fn graceful_stop_needs_no_election_timeout() {
+        let family = families::find("rolling-restart").expect("the scenario family exists");
         let stops = (0..12).flat_map(|seed| {
-            let scenario = story.scenario(seed);
+            let scenario = family.scenario(seed);
             let outcome = trial::perform(&scenario);
             planned_stops(&Model::new(&scenario, &outcome.history))
         });

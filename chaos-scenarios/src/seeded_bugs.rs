@@ -1,6 +1,5 @@
-//! Mistakes that can be planted around the core while it runs. They show what it is like to find
-//! and to explain a mistake. Mistakes inside the core are the patches in
-//! `chaos-scenarios/mistakes`.
+//! Seeded bugs that wrap the core and can be enabled at run time, to demonstrate how a bug is found and
+//! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/mistakes`.
 
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::ids::{ConnId, Lsn, ShardId};
@@ -16,21 +15,20 @@ use sim::{Opener, Production};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The cores of a run: as they are, or with a mistake around them.
+/// The seeded bug that is enabled in every node of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SeededBug {
-    /// The production core as it is.
+    /// The unmodified production core.
     #[default]
     None,
-    /// The core is told that a write is on disk as soon as it hands out the write.
+    /// The core is told that a write is durable as soon as it issues the write.
     EarlyAcknowledgement,
-    /// Nodes that flood messages to each other also pass on what they receive from each other, as
-    /// bridges between brokers do.
+    /// Flooding nodes also forward the messages that they receive from peers, as broker bridges do.
     PassedOn,
 }
 
 impl SeededBug {
-    /// All there is to choose from.
+    /// All variants.
     pub const ALL: [SeededBug; 3] = [SeededBug::None, SeededBug::EarlyAcknowledgement, SeededBug::PassedOn];
 
     /// Its name on the command line.
@@ -55,7 +53,7 @@ impl Opener for SeededBug {
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        Ok(self.around(Production.open_as(program, setup, recovered, now)?, now))
+        Ok(self.wrap(Production.open_as(program, setup, recovered, now)?, now))
     }
 
     fn open_federated(
@@ -68,26 +66,26 @@ impl Opener for SeededBug {
         if *self == SeededBug::PassedOn && federation.policy == RoutingPolicy::Flooding {
             federation.policy = RoutingPolicy::Bridges;
         }
-        Ok(self.around(Production.open_federated(federation, setup, recovered, now)?, now))
+        Ok(self.wrap(Production.open_federated(federation, setup, recovered, now)?, now))
     }
 }
 
 impl SeededBug {
-    fn around(self, core: Box<dyn Broker>, now: Instant) -> Box<dyn Broker> {
+    fn wrap(self, core: Box<dyn Broker>, now: Instant) -> Box<dyn Broker> {
         match self {
             SeededBug::None | SeededBug::PassedOn => core,
-            SeededBug::EarlyAcknowledgement => Box::new(Hasty { core, now }),
+            SeededBug::EarlyAcknowledgement => Box::new(EarlyAckBroker { core, now }),
         }
     }
 }
 
 /// A core that does not wait for its disk.
-struct Hasty {
+struct EarlyAckBroker {
     core: Box<dyn Broker>,
     now: Instant,
 }
 
-impl Broker for Hasty {
+impl Broker for EarlyAckBroker {
     fn handle(&mut self, now: Instant, input: Input) {
         self.now = now;
         if !matches!(input, Input::Persisted { .. }) {

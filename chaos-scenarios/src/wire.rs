@@ -1,4 +1,4 @@
-//! Finds where packets begin and end in the bytes between a client and a node.
+//! Splits the byte stream between a client and a node into MQTT packets.
 
 /// The names of control packets, by their type.
 const NAMES: [&str; 16] = [
@@ -27,7 +27,7 @@ pub(crate) struct Framing {
 }
 
 impl Framing {
-    /// Adds `bytes`, and returns the names of the packets that are now whole.
+    /// Appends `bytes`, and returns the names of the packets that are now complete.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Vec<&'static str> {
         self.unfinished.extend_from_slice(bytes);
         let mut names = Vec::new();
@@ -41,7 +41,7 @@ impl Framing {
     }
 }
 
-/// The length of the packet that begins here, if there are enough bytes to tell.
+/// The length of the packet at the start of `bytes`, if its fixed header is complete.
 fn length(bytes: &[u8]) -> Option<usize> {
     let digits = bytes.get(1..)?;
     let last = digits.iter().position(|digit| digit & 0x80 == 0)?;
@@ -54,7 +54,7 @@ mod tests {
     use super::Framing;
 
     #[test]
-    fn packets_are_told_when_they_are_whole() {
+    fn packets_are_reported_once_complete() {
         let long: Vec<u8> = [0x30, 0x80, 0x01].into_iter().chain([7; 128]).chain([0xc0, 0]).collect();
         assert_eq!(Framing::default().push(&long), ["PUBLISH", "PINGREQ"]);
         let mut framing = Framing::default();

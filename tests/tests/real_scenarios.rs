@@ -3,7 +3,7 @@
 
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::engines::conformance::{SCRIPTS, difference, promised};
-use chaos_scenarios::engines::process::{self, Means, Watch};
+use chaos_scenarios::engines::process::{self, AbortOn, ProcessOptions};
 use chaos_scenarios::families::ScenarioFamily;
 use chaos_scenarios::trial;
 use sim::history::{History, What};
@@ -20,7 +20,7 @@ fn real_nodes_play_the_scripts_as_the_simulator_does() {
     if !has_loopback_network() {
         return;
     }
-    let means = Means::find(Some(quorate_binary()), Watch::Nothing).expect("it was just built");
+    let means = ProcessOptions::find(Some(quorate_binary()), AbortOn::Nothing).expect("it was just built");
     // They mostly wait, and do so together.
     thread::scope(|scope| {
         for script in &SCRIPTS {
@@ -44,7 +44,7 @@ fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_
     }
 }
 
-fn play(script: &ScenarioFamily, means: &Means) {
+fn play(script: &ScenarioFamily, means: &ProcessOptions) {
     let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("scripts are for every engine");
     let real = process::perform(&scenario, false, means);
     let trial = trial::judge(script, &scenario, &real);

@@ -1,6 +1,6 @@
 //! The questions that a comparison answers, and the figures that answer each.
 
-use super::{Choice, Figures, PLAIN, Row, Setting, Trouble};
+use super::{BASELINE, Choice, FaultClass, Figures, Row, Setting};
 use crate::architectures;
 
 /// One question, with a figure for each architecture and case.
@@ -21,14 +21,15 @@ pub struct Chart {
 /// All questions that `rows` can answer.
 pub fn charts(rows: &[Row]) -> Vec<Chart> {
     let nodes = |nodes: u32| {
-        (format!("{nodes} node{}", if nodes == 1 { "" } else { "s" }), Setting { nodes, ..PLAIN })
+        (format!("{nodes} node{}", if nodes == 1 { "" } else { "s" }), Setting { nodes, ..BASELINE })
     };
-    let delay = |delay_ms: u64| (format!("{delay_ms} ms apart"), Setting { delay_ms, ..PLAIN });
-    let trouble = |trouble: Trouble| (trouble.words().to_owned(), Setting { trouble, ..PLAIN });
-    let quality = |qos: u8| (format!("QoS {qos}"), Setting { qos, ..PLAIN });
-    let troubles = || Trouble::ALL.into_iter().filter(|one| *one != Trouble::None).map(trouble).collect();
-    let choice = |choice: Choice| (choice.words().to_owned(), Setting { choice, delay_ms: 25, ..PLAIN });
-    let near = ("subscriber at the same node".to_owned(), Setting { near_percent: 100, ..PLAIN });
+    let delay = |delay_ms: u64| (format!("{delay_ms} ms apart"), Setting { delay_ms, ..BASELINE });
+    let trouble = |trouble: FaultClass| (trouble.words().to_owned(), Setting { trouble, ..BASELINE });
+    let quality = |qos: u8| (format!("QoS {qos}"), Setting { qos, ..BASELINE });
+    let fault_cases =
+        || FaultClass::ALL.into_iter().filter(|one| *one != FaultClass::None).map(trouble).collect();
+    let choice = |choice: Choice| (choice.words().to_owned(), Setting { choice, delay_ms: 25, ..BASELINE });
+    let near = ("subscriber at the same node".to_owned(), Setting { near_percent: 100, ..BASELINE });
     let share = |count: u64, of: u64| (count as f64 * 10_000.0 / of.max(1) as f64).round() / 100.0;
     let questions = [
         chart(
@@ -83,7 +84,7 @@ pub fn charts(rows: &[Row]) -> Vec<Chart> {
             "How many acknowledged messages are lost?",
             "Percent of the messages of QoS 1 of a run of 14 s, of which the trouble lasts 6 s. A client whose node is silent for three seconds goes to another one, and stays there. Where nobody leads, the first node stands for the leader.",
             " %",
-            troubles(),
+            fault_cases(),
             rows,
             |figures| share(figures.lost, figures.published),
         ),
@@ -91,7 +92,7 @@ pub fn charts(rows: &[Row]) -> Vec<Chart> {
             "How many messages come twice, or behind later ones?",
             "Percent of the messages of the same runs. QoS 1 allows it.",
             " %",
-            troubles(),
+            fault_cases(),
             rows,
             |figures| share(figures.doubled + figures.late, figures.published),
         ),
@@ -99,7 +100,7 @@ pub fn charts(rows: &[Row]) -> Vec<Chart> {
             "How much can clients of the node that has the trouble still publish?",
             "What is acknowledged to them while it lasts, in percent of what is without. Here long bars are good.",
             " %",
-            troubles(),
+            fault_cases(),
             rows,
             |figures| figures.served_percent[0],
         ),
@@ -107,7 +108,7 @@ pub fn charts(rows: &[Row]) -> Vec<Chart> {
             "And clients of the other nodes?",
             "The same of all others. With one node there are none. Here, too, long bars are good.",
             " %",
-            troubles(),
+            fault_cases(),
             rows,
             |figures| figures.served_percent[1],
         ),
@@ -115,7 +116,7 @@ pub fn charts(rows: &[Row]) -> Vec<Chart> {
             "How long does a subscriber hear nothing?",
             "The longest silence of a run: of 100 subscribers 99 have one no longer than that. Somebody publishes for each five times a second.",
             " ms",
-            troubles(),
+            fault_cases(),
             rows,
             |figures| figures.silence_ms.p99,
         ),

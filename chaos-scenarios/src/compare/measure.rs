@@ -1,6 +1,6 @@
 //! Counts the results of one run, and combines those of many.
 
-use super::scene::{BEGIN_MS, END_MS, PAIRS, PAUSE_MS, TROUBLE_ENDS_MS, TROUBLE_MS, subscriber, topic};
+use super::scenario::{BEGIN_MS, END_MS, FAULT_END_MS, FAULT_START_MS, PAIRS, PAUSE_MS, subscriber, topic};
 use crate::model::{Copy, Model};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
@@ -17,13 +17,13 @@ pub struct Measured {
     lost: u64,
     doubled: u64,
     late: u64,
-    /// How many publishes would be acknowledged during the trouble if there were none, and how many
-    /// were. Both count the clients at the troubled node first, then all others.
-    asked: [u64; 2],
+    /// The publishes that would be acknowledged during the fault window without a fault, and those that were.
+    /// Index 0 counts the clients of the faulty node, index 1 all others.
+    expected: [u64; 2],
     served: [u64; 2],
     /// The time from sending to arrival of each message, in microseconds.
     latencies: Vec<u64>,
-    /// For each subscriber, the longest time in which it heard nothing, in milliseconds.
+    /// For each subscriber, the longest gap between deliveries, in milliseconds.
     silences: Vec<u64>,
     frames: u64,
     frame_bytes: u64,
@@ -42,20 +42,19 @@ pub struct Figures {
     pub published: u64,
     /// Messages that never reached their subscriber.
     pub lost: u64,
-    /// Copies beyond the first.
+    /// Duplicate deliveries.
     pub doubled: u64,
     /// Messages that arrived after a later message of the same publisher.
     pub late: u64,
-    /// Publishes that were acknowledged during the trouble, in percent of those without trouble.
-    /// The first figure is for clients at the troubled node, the second for all others.
+    /// Publishes acknowledged during the fault, in percent of the fault-free rate. The first figure is for
+    /// the clients of the faulty node, the second for all others.
     pub served_percent: [f64; 2],
     /// The time from sending to arrival, in milliseconds.
     pub latency_ms: Percentiles,
-    /// The longest time in which a subscriber heard nothing, in milliseconds. Somebody publishes
-    /// for it five times a second.
+    /// Each subscriber's longest gap between deliveries, in milliseconds. Its publisher sends five messages a
+    /// second.
     pub silence_ms: Percentiles,
-    /// Frames between nodes for each message. Frames that nodes exchange anyway do not count. The
-    /// figure is 0 if there was trouble.
+    /// Peer frames per message, without idle traffic. 0 if a fault was injected.
     pub frames_each: f64,
     /// The bytes of these frames for each message.
     pub bytes_each: f64,
@@ -71,11 +70,11 @@ pub struct Figures {
 /// Percentiles of a set of measurements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Percentiles {
-    /// Half of all measurements are no greater.
+    /// The median.
     pub p50: f64,
-    /// 99 of 100 measurements are no greater.
+    /// The 99th percentile.
     pub p99: f64,
-    /// 999 of 1,000 measurements are no greater.
+    /// The 99.9th percentile.
     pub p999: f64,
 }
 
@@ -93,12 +92,12 @@ pub(super) fn measure(scenario: &Scenario, outcome: &Outcome, idle: Stats) -> Me
         What::NodeDown { node, .. } => Some(node),
         _ => None,
     });
-    // Faults that cut off or slow down a node always strike the first node.
-    let troubled = went_down.unwrap_or(NodeId(1));
-    let trouble = Instant::from_millis(TROUBLE_MS)..Instant::from_millis(TROUBLE_ENDS_MS);
+    // Partitions and slow links always affect the first node.
+    let faulty_node = went_down.unwrap_or(NodeId(1));
+    let trouble = Instant::from_millis(FAULT_START_MS)..Instant::from_millis(FAULT_END_MS);
     for pair in 0..PAIRS {
         let mut arrivals: BTreeMap<Tag, Vec<Instant>> = BTreeMap::new();
-        let mut heard = vec![Instant::from_millis(BEGIN_MS)];
+        let mut delivery_times = vec![Instant::from_millis(BEGIN_MS)];
         let mut newest = None;
         let own = |delivery: &&crate::model::Delivery<'_>| delivery.client.0 == subscriber(pair);
         let mut deliveries: Vec<_> = model.deliveries.iter().flatten().filter(own).collect();
@@ -109,21 +108,22 @@ pub(super) fn measure(scenario: &Scenario, outcome: &Outcome, idle: Stats) -> Me
             measured.late += u64::from(copies.is_empty() && newest > Some(tag));
             copies.push(at);
             newest = newest.max(Some(tag));
-            heard.push(at);
+            delivery_times.push(at);
         }
-        heard.retain(|at| *at <= Instant::from_millis(END_MS));
-        heard.push(Instant::from_millis(END_MS));
-        let gaps = heard.windows(2).map(|pair| pair[1].saturating_since(pair[0]).as_nanos() / 1_000_000);
+        delivery_times.retain(|at| *at <= Instant::from_millis(END_MS));
+        delivery_times.push(Instant::from_millis(END_MS));
+        let gaps =
+            delivery_times.windows(2).map(|pair| pair[1].saturating_since(pair[0]).as_nanos() / 1_000_000);
         measured.silences.push(gaps.max().map_or(0, |longest| longest as u64));
         let topic = topic(scenario.seed, pair);
         let counts = |message: &&crate::model::Published<'_>| {
-            let is_taken = message.acknowledged.is_some() || message.qos == Qos::AtMostOnce;
-            message.topic.as_str() == topic && is_taken
+            let is_accepted = message.acknowledged.is_some() || message.qos == Qos::AtMostOnce;
+            message.topic.as_str() == topic && is_accepted
         };
-        let is_elsewhere = usize::from(NodeId(pair % nodes + 1) != troubled);
+        let is_elsewhere = usize::from(NodeId(pair % nodes + 1) != faulty_node);
         let own = model.published.values().filter(|message| message.topic.as_str() == topic);
-        let acknowledged = own.filter_map(|message| message.acknowledged).map(|place| model.at(place));
-        measured.asked[is_elsewhere] += (TROUBLE_ENDS_MS - TROUBLE_MS) / PAUSE_MS;
+        let acknowledged = own.filter_map(|message| message.acknowledged).map(|index| model.at(index));
+        measured.expected[is_elsewhere] += (FAULT_END_MS - FAULT_START_MS) / PAUSE_MS;
         measured.served[is_elsewhere] += acknowledged.filter(|at| trouble.contains(at)).count() as u64;
         for message in model.published.values().filter(counts) {
             measured.published += 1;
@@ -194,7 +194,7 @@ impl Figures {
             served_percent: [0, 1].map(|side| {
                 let of =
                     |counts: fn(&Measured) -> [u64; 2]| runs.iter().map(|run| counts(run)[side]).sum::<u64>();
-                round(of(|run| run.served) as f64 * 100.0 / of(|run| run.asked).max(1) as f64).min(100.0)
+                round(of(|run| run.served) as f64 * 100.0 / of(|run| run.expected).max(1) as f64).min(100.0)
             }),
             latency_ms: Percentiles::of(runs.iter().flat_map(|run| run.latencies.iter().copied()), 1_000.0),
             silence_ms: Percentiles::of(runs.iter().flat_map(|run| run.silences.iter().copied()), 1.0),
@@ -207,19 +207,19 @@ impl Figures {
 }
 
 impl Percentiles {
-    /// Of all values, in other units: so many of theirs are one.
+    /// The percentiles of `all`, each divided by `unit`.
     pub(crate) fn of(all: impl Iterator<Item = u64>, unit: f64) -> Self {
         let mut all: Vec<u64> = all.collect();
         all.sort_unstable();
         let at = |per_mille: usize| {
             let rank = (all.len() * per_mille).div_ceil(1_000);
-            rank.checked_sub(1).map_or(0.0, |place| round(all[place] as f64 / unit))
+            rank.checked_sub(1).map_or(0.0, |index| round(all[index] as f64 / unit))
         };
         Percentiles { p50: at(500), p99: at(990), p999: at(999) }
     }
 }
 
-/// Rounds to hundredths. More digits would say nothing.
+/// Rounds to two decimal places.
 pub(crate) fn round(value: f64) -> f64 {
     (value * 100.0).round() / 100.0
 }
@@ -229,7 +229,7 @@ mod tests {
     use super::Percentiles;
 
     #[test]
-    fn percentiles_are_those_of_the_nearest_rank() {
+    fn percentiles_use_the_nearest_rank() {
         let all = Percentiles::of(1..=1_000, 10.0);
         assert_eq!((all.p50, all.p99, all.p999), (50.0, 99.0, 99.9));
         assert_eq!(Percentiles::of(std::iter::empty(), 1.0), Percentiles::default());

@@ -4,7 +4,7 @@ use super::{Figures, Row};
 use crate::architectures;
 use crate::compare::{Chart, round};
 
-/// A question, what its figures mean, their unit, and which they are.
+/// A chart's question, explanation, unit, and the function that selects its value.
 type Question = (&'static str, &'static str, &'static str, fn(&Figures) -> f64);
 
 /// All questions, with a figure for each architecture and deployment.

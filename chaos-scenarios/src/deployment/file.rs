@@ -1,29 +1,29 @@
-//! A deployment as a file.
+//! The deployment file format.
 
 use super::topics::Topic;
-use crate::compare::Trouble;
+use crate::compare::FaultClass;
 use broker_core::TopicFilter;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// The most clients of a deployment.
+/// The maximum number of clients.
 const CLIENTS_MAX: u64 = 200_000;
-/// The most nodes of a deployment.
+/// The maximum number of nodes.
 const NODES_MAX: u32 = 100;
 /// The longest run, in seconds.
 const SECONDS_MAX: u64 = 3_600;
-/// The most messages that clients publish in a run. Every one that is received is kept until the end.
+/// The maximum number of messages in a run. Received messages stay in memory until the run ends.
 const MESSAGES_MAX: f64 = 2_000_000.0;
 
-/// What a site or a company runs: its nodes, and its clients by kind.
+/// A deployment: its nodes and its groups of clients.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Deployment {
-    /// The name; that of the file, if it gives none.
+    /// The name. Defaults to the file's name.
     #[serde(default)]
     pub name: String,
-    /// What it is, in a sentence.
+    /// A one-sentence description.
     pub about: String,
     /// How many nodes there are. The centralized architecture uses only one of them.
     pub nodes: u32,
@@ -32,47 +32,47 @@ pub struct Deployment {
     pub apart_ms: u64,
     /// How long clients work, in simulated seconds.
     pub seconds: u64,
-    /// What goes wrong in the middle, for a fifth of the time.
+    /// The fault that is injected in the middle of the run, for a fifth of its duration.
     #[serde(default)]
-    pub trouble: Option<Trouble>,
-    /// The kinds of clients.
+    pub trouble: Option<FaultClass>,
+    /// The client groups.
     pub clients: Vec<Clients>,
 }
 
-/// Clients that all do the same.
+/// A group of clients with the same behaviour.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Clients {
-    /// What they are, in one word.
+    /// The group's name, in one word.
     pub name: String,
     /// How many there are.
     pub count: u64,
-    /// What each publishes to.
+    /// The topic that each client publishes to.
     #[serde(default)]
     pub publish: Option<String>,
     /// The pause between two messages of a client, on average, in seconds.
     #[serde(default)]
     pub every_s: f64,
-    /// The bytes of a payload.
-    #[serde(default = "usual_bytes")]
+    /// The payload size, in bytes.
+    #[serde(default = "default_bytes")]
     pub bytes: u32,
     /// Whether messages are retained.
     #[serde(default)]
     pub retain: bool,
-    /// What each subscribes to.
+    /// The filters that each client subscribes to.
     #[serde(default)]
     pub subscribe: Vec<String>,
     /// The quality of service of all publishes and subscriptions.
-    #[serde(default = "usual_qos")]
+    #[serde(default = "default_qos")]
     pub qos: u8,
     /// Whether their sessions outlive a connection.
     #[serde(default)]
     pub session: Session,
     /// The keep alive, in seconds.
-    #[serde(default = "usual_keep_alive_s")]
+    #[serde(default = "default_keep_alive_s")]
     pub keep_alive_s: u16,
-    /// How many percent of them are connected at which second. In between it changes evenly. All of
-    /// them, if this is empty.
+    /// The percentage of connected clients over time, interpolated linearly between these points. If empty,
+    /// all clients are connected.
     #[serde(default)]
     pub connected: Vec<(f64, f64)>,
 }
@@ -81,24 +81,24 @@ pub struct Clients {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Session {
-    /// Subscribers have one that does, others do not.
+    /// Persistent for subscribers, clean for other clients.
     #[default]
     Usual,
-    /// It does: messages wait for the client.
+    /// Persistent: messages are queued while the client is offline.
     Kept,
-    /// It does not.
+    /// The session ends with the connection.
     Clean,
 }
 
-fn usual_bytes() -> u32 {
+fn default_bytes() -> u32 {
     64
 }
 
-fn usual_qos() -> u8 {
+fn default_qos() -> u8 {
     1
 }
 
-fn usual_keep_alive_s() -> u16 {
+fn default_keep_alive_s() -> u16 {
     30
 }
 
@@ -114,10 +114,10 @@ impl Clients {
 }
 
 impl Deployment {
-    /// Reads a file.
+    /// Reads a deployment file.
     ///
     /// # Errors
-    /// Says what is wrong in it, and where.
+    /// If the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
         let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
@@ -128,12 +128,12 @@ impl Deployment {
         Ok(deployment)
     }
 
-    /// Reads the text of a file.
+    /// Parses the text of a deployment file.
     ///
     /// # Errors
-    /// Says what is wrong in it.
+    /// If the text is invalid.
     pub fn parse(text: &str) -> Result<Self, String> {
-        // Some editors begin a file with this mark.
+        // Skip a byte order mark.
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let deployment: Deployment = toml::from_str(text).map_err(|error| error.to_string())?;
         deployment.check()?;
@@ -145,10 +145,10 @@ impl Deployment {
         self.clients.iter().map(|kind| kind.count).sum()
     }
 
-    /// The same with so many clients, of each kind in proportion, but at least one.
+    /// Scales the deployment to `clients` clients, with at least one in each group.
     ///
     /// # Errors
-    /// If these are too many.
+    /// If the result exceeds the limits.
     pub fn with_clients(&self, clients: u64) -> Result<Self, String> {
         let (mut scaled, size) = (self.clone(), u128::from(self.size()));
         for kind in &mut scaled.clients {

@@ -3,7 +3,7 @@
 
 use super::Figures;
 use super::file::Deployment;
-use super::plan::{READY_MS, end_ms};
+use super::scenario::{READY_MS, end_ms};
 use crate::compare::{Percentiles, round};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -15,28 +15,28 @@ use std::collections::BTreeMap;
 
 /// A message that is sent when its subscriber leaves may be lost if the session ends with the
 /// connection.
-const UNDER_WAY_MS: u64 = 1_000;
+const IN_FLIGHT_MS: u64 = 1_000;
 
 /// A message.
 #[derive(Debug)]
 struct Message {
     topic: usize,
     sent: Instant,
-    /// Whether it was acknowledged; one of QoS 0, whether it was sent.
-    is_taken: bool,
+    /// Whether the message was acknowledged or, with QoS 0, sent.
+    is_accepted: bool,
 }
 
 /// A client that has subscribed.
 #[derive(Debug, Default)]
 struct Subscriber {
     since: Option<Instant>,
-    /// When it was connected, each time.
+    /// The intervals in which it was connected.
     connected: Vec<(Instant, Instant)>,
 }
 
 /// The subscribers of one filter.
 #[derive(Debug)]
-struct Heard {
+struct FilterSubscribers {
     filter: TopicFilter,
     clients: Vec<ClientNo>,
 }
@@ -51,12 +51,12 @@ pub(super) struct Tally<'a> {
     messages: Vec<Vec<Message>>,
     topics: Vec<TopicName>,
     places: BTreeMap<String, usize>,
-    /// Who has got which message when, and whether as a retained one.
+    /// Each delivery: the client, the message, the time and the retain flag.
     arrivals: Vec<(ClientNo, Tag, Instant, bool)>,
     subscribers: BTreeMap<ClientNo, Subscriber>,
     /// The packet identifiers that are not acknowledged.
     open: BTreeMap<(ClientNo, u16), Tag>,
-    /// Since when clients have no connection that they want.
+    /// When each reconnecting client lost its connection.
     without: BTreeMap<ClientNo, Instant>,
     away_ms: Vec<u64>,
     /// The node of each connection.
@@ -128,7 +128,7 @@ impl<'a> Tally<'a> {
             self.open.insert((client, publish.id), tag);
         }
         let own = &mut self.messages[client.index()];
-        // It is sent again if its place is taken.
+        // A message that is already recorded is a retransmission.
         if own.len() == tag.number as usize {
             let topic = self.places.get(&*publish.topic).copied().unwrap_or_else(|| {
                 self.places.insert(publish.topic.to_string(), self.topics.len());
@@ -136,7 +136,7 @@ impl<'a> Tally<'a> {
                     .push(TopicName::parse(publish.topic.clone()).expect("a client publishes to topics"));
                 self.topics.len() - 1
             });
-            own.push(Message { topic, sent: at, is_taken: publish.qos == Qos::AtMostOnce });
+            own.push(Message { topic, sent: at, is_accepted: publish.qos == Qos::AtMostOnce });
         }
     }
 
@@ -147,7 +147,7 @@ impl<'a> Tally<'a> {
             }
             Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason < 0x80 => {
                 if let Some(tag) = self.open.remove(&(client, ack.id)) {
-                    self.messages[tag.publisher.index()][tag.number as usize].is_taken = true;
+                    self.messages[tag.publisher.index()][tag.number as usize].is_accepted = true;
                 }
             }
             Packet::ConnAck(answer) if answer.reason == 0 => {
@@ -172,7 +172,7 @@ impl<'a> Tally<'a> {
 
     /// The figures.
     pub(super) fn figures(mut self) -> Figures {
-        // Of each client the copies of a message stand together then, in the order in which they came.
+        // The stable sort groups each client's copies of a message, in arrival order.
         self.arrivals.sort_by_key(|(client, tag, ..)| (*client, *tag));
         let mut figures = Figures::default();
         let mut latencies = Vec::new();
@@ -195,7 +195,7 @@ impl<'a> Tally<'a> {
             let is_same = (pair[0].0, pair[0].1) == (pair[1].0, pair[1].1);
             figures.late += u64::from(is_same && pair[1].3 < pair[0].3);
         }
-        let taken = || self.messages.iter().flatten().filter(|message| message.is_taken);
+        let taken = || self.messages.iter().flatten().filter(|message| message.is_accepted);
         figures.published = taken().count() as u64;
         figures.lost = self.lost();
         let heal_at = Instant::from_millis(end_ms(self.deployment));
@@ -213,36 +213,36 @@ impl<'a> Tally<'a> {
         }
     }
 
-    /// How often a message that was taken did not come to one who was owed it.
+    /// The number of owed deliveries of accepted messages that never happened.
     fn lost(&self) -> u64 {
-        let mut filters: BTreeMap<&str, Heard> = BTreeMap::new();
+        let mut filters: BTreeMap<&str, FilterSubscribers> = BTreeMap::new();
         for client in self.subscribers.keys() {
             let load = self.scenario.clients[client.index()].workload.iter();
             for subscription in load.flat_map(|load| &load.subscriptions) {
-                let heard = filters.entry(&*subscription.filter).or_insert_with(|| Heard {
+                let heard = filters.entry(&*subscription.filter).or_insert_with(|| FilterSubscribers {
                     filter: TopicFilter::parse(&subscription.filter).expect("the file was checked"),
                     clients: Vec::new(),
                 });
                 heard.clients.push(*client);
             }
         }
-        // Most filters of many clients are topics.
+        // In large deployments, most filters have no wildcard.
         let is_wild = |text: &str| text.contains(['+', '#', '$']);
-        let wild: Vec<&Heard> =
+        let wild: Vec<&FilterSubscribers> =
             filters.iter().filter(|(text, _)| is_wild(text)).map(|(_, heard)| heard).collect();
         let of_topic = |topic: &TopicName| {
             let same = filters.get(topic.as_str()).into_iter();
             same.chain(wild.iter().copied().filter(|heard| heard.filter.matches(topic))).collect::<Vec<_>>()
         };
-        let heard: Vec<Vec<&Heard>> = self.topics.iter().map(of_topic).collect();
+        let heard: Vec<Vec<&FilterSubscribers>> = self.topics.iter().map(of_topic).collect();
         let has = |client: &ClientNo, tag: Tag| {
             self.arrivals.binary_search_by_key(&(*client, tag), |(client, tag, ..)| (*client, *tag)).is_ok()
         };
         let mut lost = 0;
         for (publisher, own) in self.messages.iter().enumerate() {
-            for (number, message) in own.iter().enumerate().filter(|(_, message)| message.is_taken) {
+            for (number, message) in own.iter().enumerate().filter(|(_, message)| message.is_accepted) {
                 let tag = Tag { publisher: ClientNo(publisher as u32), number: number as u32 };
-                for Heard { filter, clients } in &heard[message.topic] {
+                for FilterSubscribers { filter, clients } in &heard[message.topic] {
                     let mut owed = clients.iter().filter(|client| self.is_owed(**client, message.sent));
                     lost += match filter.share() {
                         None => owed.filter(|client| !has(client, tag)).count() as u64,
@@ -260,7 +260,7 @@ impl<'a> Tally<'a> {
     /// Whether a client must get a message that it has subscribed to and that was sent at this time.
     fn is_owed(&self, client: ClientNo, sent: Instant) -> bool {
         let subscriber = &self.subscribers[&client];
-        let until = sent + Duration::from_millis(UNDER_WAY_MS);
+        let until = sent + Duration::from_millis(IN_FLIGHT_MS);
         subscriber.since.is_some_and(|since| since < sent)
             && (self.scenario.clients[client.index()].keeps_session()
                 || subscriber.connected.iter().any(|(from, to)| *from < sent && until < *to))

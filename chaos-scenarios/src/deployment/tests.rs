@@ -30,7 +30,7 @@ fn run(text: &str, name: &str) -> Row {
 }
 
 #[test]
-fn every_message_comes_to_all_who_want_it() {
+fn every_message_reaches_all_subscribers() {
     for name in ["centralized", "ownership", "routes"] {
         let Row { clients, figures, .. } = run(SMALL, name);
         // Each of 30 sensors has about 9 messages. Both stores get all, and workers share a third.
@@ -46,13 +46,13 @@ fn every_message_comes_to_all_who_want_it() {
 
 #[test]
 fn clients_of_a_node_that_loses_power_find_another_one() {
-    let troubled = SMALL
+    let faulty_node = SMALL
         .replace("seconds = 20", "seconds = 60\ntrouble = \"crash\"")
         .replace("every_s = 2", "every_s = 2\nkeep_alive_s = 2");
-    let Row { figures, .. } = run(&troubled, "ownership");
+    let Row { figures, .. } = run(&faulty_node, "ownership");
     assert_eq!(figures.lost, 0, "{figures:?}");
     assert!(figures.away_ms.p50 > 0.0, "{figures:?}");
-    assert_eq!(run(&troubled, "ownership").figures, figures, "the same seed gives the same figures");
+    assert_eq!(run(&faulty_node, "ownership").figures, figures, "the same seed gives the same figures");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_deployment_can_be_larger_or_smaller() {
 }
 
 #[test]
-fn more_than_can_be_simulated_is_refused_at_once() {
+fn oversized_deployment_is_rejected() {
     let busy = SMALL.replace("count = 30", "count = 3000").replace("every_s = 2", "every_s = 0.001");
     let error = Deployment::parse(&busy).expect_err("60 million messages");
     assert!(error.contains("60000000 messages, and at most 2000000"), "{error}");

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// A topic with places for numbers.
+/// A topic template with numeric placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Topic(Vec<Piece>);
 
@@ -11,25 +11,27 @@ enum Piece {
     Text(String),
     /// The client's number among those of its kind, from 0.
     Number,
-    /// That number, divided.
+    /// The client's number divided by this value.
     Quotient(u64),
-    /// What is left over by that division.
-    Rest(u64),
+    /// The client's number modulo this value.
+    Remainder(u64),
     /// The number of the client's site, from 1.
     Site,
 }
 
 impl Topic {
-    /// Reads a topic.
+    /// Parses a topic template.
     ///
     /// # Errors
-    /// Says what is wrong in it.
+    /// If a placeholder is invalid.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut pieces = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('{') {
             pieces.push(Piece::Text(before.to_owned()));
-            let piece = after.split_once('}').and_then(|(place, after)| Some((Piece::parse(place)?, after)));
+            let piece = after
+                .split_once('}')
+                .and_then(|(placeholder, after)| Some((Piece::parse(placeholder)?, after)));
             let Some((piece, after)) = piece else {
                 return Err(format!(
                     "'{text}' has a placeholder that is none of {{n}}, {{site}}, {{n/10}} and {{n%10}} (with any number)"
@@ -51,7 +53,7 @@ impl Topic {
                 Piece::Text(piece) => text.write_str(piece),
                 Piece::Number => write!(text, "{number}"),
                 Piece::Quotient(by) => write!(text, "{}", number / by),
-                Piece::Rest(by) => write!(text, "{}", number % by),
+                Piece::Remainder(by) => write!(text, "{}", number % by),
                 Piece::Site => write!(text, "{site}"),
             };
         }
@@ -60,14 +62,14 @@ impl Topic {
 }
 
 impl Piece {
-    fn parse(place: &str) -> Option<Self> {
+    fn parse(placeholder: &str) -> Option<Self> {
         let by = |digits: &str| digits.parse().ok().filter(|by| *by > 0);
-        match place {
+        match placeholder {
             "n" => Some(Piece::Number),
             "site" => Some(Piece::Site),
-            _ => match place.strip_prefix("n/") {
+            _ => match placeholder.strip_prefix("n/") {
                 Some(digits) => by(digits).map(Piece::Quotient),
-                None => by(place.strip_prefix("n%")?).map(Piece::Rest),
+                None => by(placeholder.strip_prefix("n%")?).map(Piece::Remainder),
             },
         }
     }

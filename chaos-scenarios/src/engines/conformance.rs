@@ -1,6 +1,5 @@
-//! Checks that the engines agree. The faults of these scripts have fixed times, so every engine
-//! must reach the same result in everything that the protocol promises. An engine that gives wrong
-//! results is worse than none.
+//! Checks that the engines agree. The faults of these scripts have fixed times, so every engine must produce
+//! the same client-visible behaviour wherever the protocol specifies it.
 
 use crate::families::ScenarioFamily;
 use broker_core::ids::{NodeId, ShardId};
@@ -13,36 +12,35 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// When a cluster has surely elected its leaders, in milliseconds.
 const READY_MS: u64 = 4_000;
-/// When faults begin and how long they last, in milliseconds. They last longer than a link survives
-/// silence.
+/// The start and duration of faults, in milliseconds. The duration exceeds the peer link's idle timeout.
 const FAULT_MS: (u64, u64) = (7_000, 5_000);
 
-/// The scripts. They are judged like stories, but no campaign runs them.
+/// The conformance scripts. They are checked like any scenario family, but no campaign runs them.
 pub const SCRIPTS: [ScenarioFamily; 4] = [
     ScenarioFamily::new(
         "script/node-dies",
-        "the node of a subscriber dies, and its session goes on",
+        "a session does not survive the crash of its subscriber's node",
         "ours",
         node_dies,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/leader-cut-off",
-        "the leader of a shard is cut off for a while",
+        "messages are lost or reordered while a shard leader is isolated",
         "ours",
         leader_cut_off,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/wills-and-retained",
-        "who subscribes late, and who is gone",
+        "a late subscriber misses a retained message, or a will is not published",
         "ours",
         wills_and_retained,
     )
     .of_one_version(),
     ScenarioFamily::new(
         "script/session-moves",
-        "a session is taken over from node to node",
+        "messages are lost or reordered when a session is taken over across nodes",
         "ours",
         session_moves,
     )
@@ -79,8 +77,8 @@ fn wills_and_retained(seed: u64) -> Scenario {
     let publisher = script.client("publisher", 1);
     let witness = script.client("witness", 2);
     let late = script.client("late", 3);
-    let mortal = script.client("mortal", 3);
-    script.scenario.clients[mortal.index()].will = Some(WillSpec {
+    let will_owner = script.client("mortal", 3);
+    script.scenario.clients[will_owner.index()].will = Some(WillSpec {
         topic: "t/will".to_owned(),
         qos: Qos::AtLeastOnce,
         retain: false,
@@ -94,7 +92,7 @@ fn wills_and_retained(seed: u64) -> Scenario {
         let spec = PublishSpec { payload_bytes, ..PublishSpec::new(topic, Qos::AtLeastOnce).retained() };
         script.then(publisher, 50, Action::Publish(spec));
     }
-    script.then(mortal, 200, Action::Drop);
+    script.then(will_owner, 200, Action::Drop);
     script.then(late, 500, subscription("t/#"));
     script.end()
 }
@@ -175,18 +173,18 @@ fn subscription(filter: &str) -> Action {
     Action::Subscribe { filters, subscription_id: None }
 }
 
-/// What the clients of a run can rely on, one line each: the result of each request, the order in
-/// which each client received each publisher's messages, whether sessions were found again, and
-/// whether members lost each other during a fault. Resends do not count. Times, packet identifiers
-/// and the number of retries are left out, because they differ between engines.
+/// The engine-independent, client-visible behaviour of a run, one fact a line: the result of each request,
+/// the order in which each client received each publisher's messages, whether sessions were resumed, and
+/// whether peer links went down during a fault. Retransmissions, times and packet identifiers are omitted,
+/// because they differ between engines.
 pub fn promised(history: &History) -> Vec<String> {
-    let mut heard: BTreeMap<(ClientNo, String, Qos, bool), Vec<Tag>> = BTreeMap::new();
+    let mut received: BTreeMap<(ClientNo, String, Qos, bool), Vec<Tag>> = BTreeMap::new();
     let mut known: BTreeSet<(ClientNo, Tag)> = BTreeSet::new();
     let mut sessions: BTreeMap<ClientNo, bool> = BTreeMap::new();
     let mut answered: BTreeMap<(ClientNo, Tag), u8> = BTreeMap::new();
     let mut granted = Vec::new();
     let mut open: BTreeMap<(ClientNo, u16), Tag> = BTreeMap::new();
-    let (mut active, mut parted) = (0, false);
+    let (mut active, mut peer_link_lost) = (0, false);
     for record in &history.records {
         match &record.what {
             What::Sent { client, packet: Packet::Publish(publish), .. } => {
@@ -206,24 +204,24 @@ pub fn promised(history: &History) -> Vec<String> {
                 }
                 Packet::Publish(publish) => {
                     if let Some(tag) = publish.tag().filter(|tag| known.insert((*client, *tag))) {
-                        let place = (*client, publish.topic.to_string(), publish.qos, publish.retain);
-                        heard.entry(place).or_default().push(tag);
+                        let key = (*client, publish.topic.to_string(), publish.qos, publish.retain);
+                        received.entry(key).or_default().push(tag);
                     }
                 }
                 _ => {}
             },
             What::FaultStarted { .. } => active += 1,
             What::FaultEnded { .. } => active -= 1,
-            What::PeerDown { .. } => parted |= active > 0,
+            What::PeerDown { .. } => peer_link_lost |= active > 0,
             _ => {}
         }
     }
     let mut lines = granted;
-    lines.push(format!("members lost each other during a fault: {parted}"));
+    lines.push(format!("members lost each other during a fault: {peer_link_lost}"));
     lines.extend(
         answered.iter().map(|((client, tag), reason)| format!("{client} published {tag}: {reason:#04x}")),
     );
-    lines.extend(heard.iter().map(|((client, topic, qos, retain), tags)| {
+    lines.extend(received.iter().map(|((client, topic, qos, retain), tags)| {
         let tags: Vec<String> = tags.iter().map(Tag::to_string).collect();
         format!("{client} heard on {topic}, {qos:?}, retained {retain}: {}", tags.join(" "))
     }));
@@ -233,9 +231,9 @@ pub fn promised(history: &History) -> Vec<String> {
     lines
 }
 
-/// The first line in which two accounts differ, as each of them has it.
+/// The first pair of lines in which two results of [`promised`] differ.
 pub fn difference(one: &[String], other: &[String]) -> Option<(String, String)> {
-    let place = (0..one.len().max(other.len())).find(|place| one.get(*place) != other.get(*place))?;
-    let line = |lines: &[String]| lines.get(place).cloned().unwrap_or_else(|| "nothing".to_owned());
+    let index = (0..one.len().max(other.len())).find(|index| one.get(*index) != other.get(*index))?;
+    let line = |lines: &[String]| lines.get(index).cloned().unwrap_or_else(|| "nothing".to_owned());
     Some((line(one), line(other)))
 }

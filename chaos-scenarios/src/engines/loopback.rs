@@ -20,9 +20,8 @@ pub fn check_available() -> io::Result<()> {
     })
 }
 
-/// Finds a loopback network that nobody else uses, in which the hosts 1 to `hosts` are free. Avoids
-/// 127.0.0.x: a program that connects from there borrows any port, even one that a killed node
-/// needs again.
+/// Finds an unused loopback /24 in which the hosts 1 to `hosts` are free. Avoids 127.0.0.x: outgoing
+/// connections take ephemeral ports there, possibly one that a killed node needs when it restarts.
 ///
 /// # Panics
 /// If no network is free, or [`check_available`] would fail.
@@ -39,7 +38,7 @@ pub fn free_net(hosts: u8) -> Ipv4Addr {
     let is_free = |net: &Ipv4Addr| {
         (1..=hosts).all(|host| TcpListener::bind((host_of(*net, host), MEMBERS_PORT)).is_ok())
     };
-    nets.take(0xFFFF).find(is_free).expect("the addresses 127.x.y.z are many")
+    nets.take(0xFFFF).find(is_free).expect("127.0.0.0/8 has a free /24")
 }
 
 /// The address of a host in a network that [`free_net`] returned.

@@ -2,8 +2,8 @@
 //! order. madsim also controls the clock and the randomness of the C library.
 
 use super::clients::connect_client;
-use super::machine::{Addresses, Machine};
-use super::stage::{SharedStage, Stage};
+use super::run_context::{RunContext, SharedRunContext};
+use super::sim_node::{Addresses, SimNode};
 use super::supervisor::{Hosts, Supervisor};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -21,102 +21,105 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 
-/// How often the supervisor looks after the nodes.
+/// How often the supervisor runs.
 const TICK: Duration = Duration::from_millis(1);
-/// The least latency of a message, and the limit that its latency stays below.
+/// The range of a message's latency; the upper bound is exclusive.
 const LATENCY: (Duration, Duration) = (Duration::from_micros(100), Duration::from_millis(5));
 const CLIENTS_PORT: u16 = 1883;
 const PEERS_PORT: u16 = 7001;
 
-/// What the tasks of a run share. All of them run on one thread, but madsim does not know that. It
-/// accepts only tasks that could start on any thread, so they find this state in a thread-local
-/// variable.
-struct Cast {
-    stage: SharedStage,
-    machines: BTreeMap<NodeId, Rc<Machine>>,
+/// State shared by the tasks of a run. They all run on one thread, but madsim requires `Send` task
+/// constructors, so the state is passed through a thread-local variable.
+struct Participants {
+    run_context: SharedRunContext,
+    sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
     addresses: Rc<BTreeMap<NodeId, Addresses>>,
 }
 
 thread_local! {
-    static CAST: RefCell<Option<Cast>> = const { RefCell::new(None) };
+    static PARTICIPANTS: RefCell<Option<Participants>> = const { RefCell::new(None) };
 }
 
 /// Runs a scenario.
-pub(super) fn perform(scenario: &Scenario, events: bool) -> Outcome {
+pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
     let mut config = madsim::Config::default();
     config.net.send_latency = LATENCY.0..LATENCY.1;
     let runtime = Runtime::with_seed_and_config(scenario.seed, config);
     let time = runtime.block_on(async { TimeHandle::current() });
-    let stage = Stage::new(scenario.clone(), events, move || Instant::ZERO + time.elapsed());
+    let run_context = RunContext::new(scenario.clone(), events, move || Instant::ZERO + time.elapsed());
     let mut supervisor = Supervisor::new(scenario);
-    let addresses = supervisor.machines().keys().map(|node| (*node, addresses_of(*node)));
-    let cast = Cast {
-        stage: stage.clone(),
-        machines: supervisor.machines().clone(),
+    let addresses = supervisor.sim_nodes().keys().map(|node| (*node, addresses_of(*node)));
+    let participants = Participants {
+        run_context: run_context.clone(),
+        sim_nodes: supervisor.sim_nodes().clone(),
         addresses: Rc::new(addresses.collect()),
     };
-    CAST.set(Some(cast));
+    PARTICIPANTS.set(Some(participants));
     // A task that panics ends the whole run.
     let hosts = RefCell::new(Vec::new());
-    let ended = catch_unwind(AssertUnwindSafe(|| runtime.block_on(conduct(&stage, &mut supervisor, &hosts))));
-    let crash =
-        ended.unwrap_or_else(|_| super::panics::take().or_else(|| Some("a panic without words".to_owned())));
-    // The shared state is free once the tasks are gone. Killed tasks go when the scheduler looks at
-    // them once more.
-    let parting = || {
+    let ended =
+        catch_unwind(AssertUnwindSafe(|| runtime.block_on(drive(&run_context, &mut supervisor, &hosts))));
+    let crash = ended
+        .unwrap_or_else(|_| super::panics::take().or_else(|| Some("a panic without a message".to_owned())));
+    // Dropping the tasks releases the shared state. Killed tasks are dropped on the scheduler's next pass.
+    let kill_hosts = || {
         runtime.block_on(async {
             hosts.take().into_iter().for_each(|host: NodeHandle| Handle::current().kill(host.id()));
             madsim::time::sleep(TICK).await;
         });
     };
-    if catch_unwind(AssertUnwindSafe(parting)).is_err() {
-        eprintln!("a task panicked again when it was to end");
+    if catch_unwind(AssertUnwindSafe(kill_hosts)).is_err() {
+        eprintln!("a task panicked again during teardown");
     }
-    CAST.set(None);
+    PARTICIPANTS.set(None);
     drop((runtime, supervisor));
-    Stage::finish(stage, crash)
+    RunContext::finish(run_context, crash)
 }
 
-async fn conduct(
-    stage: &SharedStage,
+async fn drive(
+    run_context: &SharedRunContext,
     supervisor: &mut Supervisor,
     hosts: &RefCell<Vec<NodeHandle>>,
 ) -> Option<String> {
     let handle = Handle::current();
-    let nodes = supervisor.machines().keys().map(|node| (*node, host(&handle, *node)));
+    let nodes = supervisor.sim_nodes().keys().map(|node| (*node, host(&handle, *node)));
     let mut network = Network { handle: handle.clone(), nodes: nodes.collect() };
     hosts.borrow_mut().extend(network.nodes.values().cloned());
-    hosts.borrow_mut().extend(stage.clients().map(|client| visitor(&handle, client)));
+    hosts.borrow_mut().extend(run_context.clients().map(|client| client_host(&handle, client)));
     supervisor.started();
-    while !supervisor.tend(stage, &mut network) {
+    while !supervisor.tick(run_context, &mut network) {
         madsim::time::sleep(TICK).await;
     }
     supervisor.crash()
 }
 
-/// Creates the machine of a node. Its process starts at once, and again at every restart.
+/// Creates the host of a node. Its process starts immediately, and again at every restart.
 fn host(handle: &Handle, node: NodeId) -> NodeHandle {
-    let life = move || {
-        CAST.with_borrow(|cast| {
-            let cast = cast.as_ref().expect("a run is under way");
-            cast.machines[&node].clone().live(cast.stage.clone(), TokioNet, cast.addresses.clone())
+    let process = move || {
+        PARTICIPANTS.with_borrow(|participants| {
+            let participants = participants.as_ref().expect("a run is under way");
+            participants.sim_nodes[&node].clone().run(
+                participants.run_context.clone(),
+                TokioNet,
+                participants.addresses.clone(),
+            )
         })
     };
     let name = format!("node {node}");
-    handle.create_node().name(name).ip(addresses_of(node).clients.ip()).init(life).build()
+    handle.create_node().name(name).ip(addresses_of(node).clients.ip()).init(process).build()
 }
 
-/// The machine of a client.
-fn visitor(handle: &Handle, client: ClientNo) -> NodeHandle {
-    let life = move || {
-        CAST.with_borrow(|cast| {
-            let cast = cast.as_ref().expect("a run is under way");
-            let addresses = cast.addresses.clone();
+/// Creates the host of a client.
+fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
+    let process = move || {
+        PARTICIPANTS.with_borrow(|participants| {
+            let participants = participants.as_ref().expect("a run is under way");
+            let addresses = participants.addresses.clone();
             let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
-            connect_client(cast.stage.clone(), TokioNet, client, address_of, Duration::ZERO)
+            connect_client(participants.run_context.clone(), TokioNet, client, address_of, Duration::ZERO)
         })
     };
-    handle.create_node().name(client.to_string()).ip(ip(1, client.0)).init(life).build()
+    handle.create_node().name(client.to_string()).ip(ip(1, client.0)).init(process).build()
 }
 
 fn addresses_of(node: NodeId) -> Addresses {
@@ -141,7 +144,7 @@ impl Hosts for Network {
     }
 
     fn tear_down(&mut self, node: NodeId, _silently: bool) {
-        // madsim always tells connected peers. It has no machine that vanishes silently.
+        // madsim always resets the connections of a killed host, so it cannot model a silent failure.
         self.handle.kill(self.nodes[&node].id());
     }
 
@@ -152,9 +155,9 @@ impl Hosts for Network {
         }
     }
 
-    fn set_road(&mut self, from: NodeId, to: NodeId, weather: PeerWeather) {
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather) {
         let (from, to) = (self.nodes[&from].id(), self.nodes[&to].id());
-        match weather.blocked || weather.clogged {
+        match faults.blocked || faults.clogged {
             true => NetSim::current().clog_link(from, to),
             false => NetSim::current().unclog_link(from, to),
         }

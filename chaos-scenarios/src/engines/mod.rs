@@ -7,22 +7,22 @@
 //! | `madsim` | the same, with tasks in random order; needs its own build (`ci/madsim.toml`) |
 //! | `process` | everything: real `quorate serve` processes on this machine, in real time |
 
-mod able;
-pub mod apart;
+mod capabilities;
 mod clients;
 pub mod conformance;
 #[cfg(not(madsim))]
-mod encrypted;
-#[cfg(not(madsim))]
 pub mod loopback;
-mod machine;
 #[cfg(madsim)]
 mod madsim;
 mod panics;
 #[cfg(not(madsim))]
 pub mod process;
-mod stage;
+mod run_context;
+mod sim_node;
+pub mod subprocess;
 mod supervisor;
+#[cfg(not(madsim))]
+mod tls;
 #[cfg(not(madsim))]
 pub mod torture;
 #[cfg(not(madsim))]
@@ -60,20 +60,20 @@ impl Engine {
         }
     }
 
-    /// Adapts a scenario to this engine by removing the faults that the engine cannot inject.
-    /// Returns `None` if the scenario needs something that the engine lacks. Also returns `None` if
-    /// the scenario had faults and none is left, because the run would then tell another story.
+    /// Adapts a scenario to this engine by removing the faults that the engine cannot inject. Returns `None`
+    /// if the scenario needs a feature that the engine lacks, or if all of its faults were removed, because
+    /// the run would then test something else.
     pub fn adapted(self, mut scenario: Scenario) -> Option<Scenario> {
-        let changes = scenario.topology.nodes.iter().any(|node| node.joins);
-        let plays = scenario.acl.is_empty() && (self == Engine::Process || !changes);
+        let has_joins = scenario.topology.nodes.iter().any(|node| node.joins);
+        let is_supported = scenario.acl.is_empty() && (self == Engine::Process || !has_joins);
         let had_faults = !scenario.faults.is_empty();
         scenario.faults.retain(|fault| self.can(&fault.kind));
-        let plays = plays && (!had_faults || !scenario.faults.is_empty());
+        let is_supported = is_supported && (!had_faults || !scenario.faults.is_empty());
         #[cfg(not(madsim))]
         if self == Engine::Process {
             scenario = process::adapted(scenario)?;
         }
-        (self == Engine::Des || plays).then_some(scenario)
+        (self == Engine::Des || is_supported).then_some(scenario)
     }
 
     /// The command that replays a run.
@@ -82,9 +82,9 @@ impl Engine {
         format!("chaos replay {option}{} {}", trial.story, trial.seed)
     }
 
-    /// Whether this engine can play `story` with `seed`.
-    pub fn plays(self, story: &ScenarioFamily, seed: u64) -> bool {
-        self.adapted(story.scenario(seed)).is_some()
+    /// Whether this engine supports the scenario that `family` generates for `seed`.
+    pub fn plays(self, family: &ScenarioFamily, seed: u64) -> bool {
+        self.adapted(family.scenario(seed)).is_some()
     }
 
     /// Whether this build contains the engine. In a madsim build, madsim replaces libraries that
@@ -107,20 +107,23 @@ impl Engine {
             Engine::Des => sim::run(scenario, &Production, RunOptions { events, ..RunOptions::default() }),
             #[cfg(not(madsim))]
             Engine::Turmoil => {
-                panics::listen();
-                turmoil::perform(scenario, events)
+                panics::install_hook();
+                turmoil::run(scenario, events)
             }
             #[cfg(not(madsim))]
             Engine::Process => {
-                let means = process::Means::find(None, process::Watch::Nothing);
-                process::perform(scenario, events, &means.unwrap_or_else(|words| panic!("{words}")))
+                let options = process::ProcessOptions::find(None, process::AbortOn::Nothing);
+                process::perform(scenario, events, &options.unwrap_or_else(|message| panic!("{message}")))
             }
             #[cfg(madsim)]
             Engine::Madsim => {
-                panics::listen();
-                madsim::perform(scenario, events)
+                panics::install_hook();
+                madsim::run(scenario, events)
             }
             other => panic!("{} is in another build", other.name()),
         }
     }
 }
+
+#[doc(hidden)]
+pub use crate::compat::engines::*;

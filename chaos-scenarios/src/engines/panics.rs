@@ -1,12 +1,11 @@
-//! Catches panics of the program under test. A task that panics ends by itself, and nobody else
-//! would notice.
+//! Records panics of the system under test. A panic ends only its own task and would otherwise go unnoticed.
 
 use std::sync::{Mutex, PoisonError};
 
 static FIRST: Mutex<Option<String>> = Mutex::new(None);
 
 /// Records the first panic from now on.
-pub(super) fn listen() {
+pub(super) fn install_hook() {
     take();
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");

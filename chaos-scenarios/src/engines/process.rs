@@ -3,34 +3,35 @@
 //!
 //! ```text
 //!   clients ──TCP──► node 1 ──TCP──► relay ──TCP──► node 2 ◄──TCP── clients
-//!                      │ log           ▲ holds up       │ log
+//!                      │ log           ▲ delays         │ log
 //!                      └────► history ◄┴── conductor ◄──┘
 //! ```
-//! A run is never the same twice.
+//! Runs are not deterministic.
 
-mod account;
-mod fleet;
-mod link_watch;
+pub(super) mod faketime;
+mod log_parser;
+mod nodes;
 mod operator;
-mod road;
+mod reconnect_loop;
+mod relay;
 mod setup;
 pub(super) mod volume;
-pub(super) mod wall;
 
 use super::clients::connect_client;
-use super::encrypted::{Certificates, EncryptedNet, is_encrypted};
 use super::loopback::{self, free_net};
-use super::stage::{SharedStage, Stage};
+use super::run_context::{RunContext, SharedRunContext};
+use super::tls::{Certificates, EncryptedNet, is_encrypted};
 use crate::campaign::Task;
 use crate::families;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
-use fleet::{Berth, Fleet};
+use faketime::WallClock;
+use nodes::{ProcessNode, ProcessNodes};
 use operator::Operator;
 use real_runtime::internal::os::signals::StopSignals;
 use real_runtime::{Net, ShutdownSignal as _, TokioNet};
-use road::Roads;
+use relay::Relays;
 use sim::Outcome;
 use sim::conductor::Cue;
 use sim::scenario::{FaultKind, Scenario};
@@ -46,28 +47,27 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
 use tokio::time::{MissedTickBehavior, interval};
 use volume::Volume;
-use wall::WallClock;
 
-/// How often the engine does what is due.
-const HEARTBEAT: Duration = Duration::from_millis(2);
+/// How often the engine advances the scenario.
+const TICK: Duration = Duration::from_millis(2);
 /// How long a cluster may take to serve clients before the run begins.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// The scenarios that need real sockets and disks most.
 const FREQUENT: [&str; 3] = ["packet-loss", "restarts-in-a-row", "backlog-fills-members"];
 
-/// What runs of real processes need.
+/// Options of the `process` engine.
 #[derive(Clone, Debug)]
-pub struct Means {
+pub struct ProcessOptions {
     /// The `quorate` under test.
     pub quorate: PathBuf,
-    /// What ends a run early.
-    pub watch: Watch,
+    /// The events that abort a run.
+    pub watch: AbortOn,
 }
 
-/// What ends a run early. The run then cleans up after itself.
+/// The events that abort a run. An aborted run still cleans up its processes and files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Watch {
-    /// Nothing.
+pub enum AbortOn {
+    /// The run is never aborted.
     Nothing,
     /// SIGINT and SIGTERM. This process handles both from then on.
     Signals,
@@ -75,60 +75,58 @@ pub enum Watch {
     SignalsAndInput,
 }
 
-impl Means {
+impl ProcessOptions {
     /// Uses the `quorate` at `path`, or else the one beside this program.
     ///
     /// # Errors
     /// If there is none.
-    pub fn find(path: Option<&Path>, watch: Watch) -> Result<Self, String> {
+    pub fn find(path: Option<&Path>, watch: AbortOn) -> Result<Self, String> {
         let beside = || std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("quorate")));
         let quorate = path.map(Path::to_owned).or_else(beside).unwrap_or_default();
         if quorate.is_file() {
-            return Ok(Means { quorate, watch });
+            return Ok(ProcessOptions { quorate, watch });
         }
         let release = if cfg!(debug_assertions) { "" } else { "--release " };
         Err(format!(
-            "there is no {}, the program to be broken; `cargo build {release}-p real-runtime --bin quorate` makes it, and --quorate names \
+            "there is no {}, the program under test; `cargo build {release}-p real-runtime --bin quorate` makes it, and --quorate names \
              another one",
             quorate.display()
         ))
     }
 }
 
-/// The faults that this machine does not allow, and why. This is for users who wonder why a fault
-/// never happens.
+/// Describes the faults that this host cannot inject, and why.
 pub fn left_out() -> Vec<&'static str> {
-    let disks = (!volume::can_be_filled())
-        .then_some("no disk will be full or small: only root may mount the small file systems for that");
-    let clocks = (!wall::can_be_wrong())
-        .then_some("no clock will be wrong: `faketime` is not installed, which tells a process another time");
+    let disks = (!volume::can_mount())
+        .then_some("disk-full and small-disk faults are skipped: mounting a tmpfs requires root");
+    let clocks =
+        (!faketime::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
     disks.into_iter().chain(clocks).collect()
 }
 
-/// The runs of a campaign. Real processes play only a few hundred seeds an hour, so every fourth
-/// seed goes to packet loss, restarts in a row or small disks.
+/// The runs of a campaign. This engine completes only a few hundred seeds an hour, so every fourth seed goes
+/// to packet loss, consecutive restarts or small disks.
 pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
-    let story = |seed: u64| match seed % 4 {
+    let family = |seed: u64| match seed % 4 {
         0 => {
             families::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
         }
         _ => families::cluster::turn(seed),
     };
     let seeds = from..from.saturating_add(seeds);
-    seeds.map(|seed| Task { story: story(seed), seed, regression: false }).collect()
+    seeds.map(|seed| Task { story: family(seed), seed, regression: false }).collect()
 }
 
-/// Adapts a scenario to this engine. Returns `None` if the engine cannot play it.
+/// Adapts a scenario to this engine. Returns `None` if the engine does not support it.
 pub(super) fn adapted(mut scenario: Scenario) -> Option<Scenario> {
     setup::fit(&mut scenario);
     setup::is_possible(&scenario).then_some(scenario)
 }
 
-/// Runs a scenario that this engine can play. If `events` is set, the outcome includes the events
-/// of the trace.
-pub fn perform(scenario: &Scenario, events: bool, means: &Means) -> Outcome {
+/// Runs an adapted scenario. If `events` is set, the outcome includes the trace events.
+pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> Outcome {
     let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
-    let runtime = runtime.expect("a process can have a runtime");
+    let runtime = runtime.expect("the tokio runtime starts");
     // The clock of the run starts when the cluster serves.
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
     let clock = begun.clone();
@@ -136,22 +134,22 @@ pub fn perform(scenario: &Scenario, events: bool, means: &Means) -> Outcome {
         let passed = clock.get().map_or(Duration::ZERO, |begun| begun.elapsed());
         Instant::ZERO + passed
     };
-    let stage = Stage::new(scenario.clone(), events, now);
+    let run_context = RunContext::new(scenario.clone(), events, now);
     let crash = runtime.block_on(async {
         let folder = tempfile::Builder::new().prefix("quorate-chaos-").tempdir()?;
-        let cast = found(&stage, scenario, means, folder.path()).await?;
-        let ended = conduct(&stage, scenario, &cast, &begun, means.watch).await;
-        cast.fleet.end().await;
-        Ok::<_, io::Error>(ended?.or_else(|| cast.fleet.finding()))
+        let participants = set_up(&run_context, scenario, options, folder.path()).await?;
+        let ended = drive(&run_context, scenario, &participants, &begun, options.watch).await;
+        participants.processes.end().await;
+        Ok::<_, io::Error>(ended?.or_else(|| participants.processes.finding()))
     });
     drop(runtime);
-    Stage::finish(stage, crash.unwrap_or_else(|error| Some(format!("the engine broke off: {error}"))))
+    RunContext::finish(run_context, crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))))
 }
 
 /// All participants except the clients.
-struct Cast {
-    fleet: Fleet,
-    roads: Roads,
+struct Participants {
+    processes: ProcessNodes,
+    relays: Relays,
     operator: Rc<Operator>,
     /// The loopback network that holds all addresses of the run.
     net: Ipv4Addr,
@@ -160,16 +158,21 @@ struct Cast {
 }
 
 /// Prepares the nodes and the relays between them.
-async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: &Path) -> io::Result<Cast> {
+async fn set_up(
+    run_context: &SharedRunContext,
+    scenario: &Scenario,
+    options: &ProcessOptions,
+    folder: &Path,
+) -> io::Result<Participants> {
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     loopback::check_available()?;
-    let net = free_net(u8::try_from(nodes.len()).expect("nodes are few"));
-    let roads = Roads::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
+    let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"));
+    let relays = Relays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
     let certs = folder.join("certs");
     let certificates = is_encrypted(scenario.seed)
         .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
         .transpose()?;
-    let (mut berths, mut founders) = (Vec::new(), Vec::new());
+    let (mut process_nodes, mut founders) = (Vec::new(), Vec::new());
     for spec in &scenario.topology.nodes {
         let node = spec.node;
         let mut volume = Volume::new(folder.join(node.to_string()))?;
@@ -178,7 +181,7 @@ async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: 
             FaultKind::SmallDisk { node: small, bytes } if small == node => Some(bytes),
             _ => None,
         });
-        if let Some(bytes) = capacity.or(may_fail.then_some(volume::ROOMY_BYTES))
+        if let Some(bytes) = capacity.or(may_fail.then_some(volume::DEFAULT_CAPACITY_BYTES))
             && let Err(error) = volume.mount(bytes)
         {
             eprintln!(
@@ -192,39 +195,39 @@ async fn found(stage: &SharedStage, scenario: &Scenario, means: &Means, folder: 
         if !spec.joins {
             founders.push(path.clone());
         }
-        let is_set =
-            |kind: &FaultKind| matches!(kind, FaultKind::WallJump { node: whose, .. } if *whose == node);
-        let wall = scenario.faults.iter().any(|fault| is_set(&fault.kind));
+        let is_wall_jump =
+            |kind: &FaultKind| matches!(kind, FaultKind::WallJump { node: target, .. } if *target == node);
+        let wall = scenario.faults.iter().any(|fault| is_wall_jump(&fault.kind));
         let wall = wall.then(|| WallClock::new(folder.join(format!("{node}.wall")))).transpose()?;
-        berths.push(Berth::new(spec, path, volume, may_fail, config.cluster.is_none(), wall));
+        process_nodes.push(ProcessNode::new(spec, path, volume, may_fail, config.cluster.is_none(), wall));
         for to in nodes.iter().copied().filter(|to| *to != node) {
             let listener = TokioNet.bind(setup::relay_address(net, node, to)).await?;
-            roads.open(node, to, listener, setup::members_address(net, to));
+            relays.open(node, to, listener, setup::members_address(net, to));
         }
     }
-    let operator = Rc::new(Operator::new(means.quorate.clone(), founders));
-    let fleet = Fleet::new(stage.clone(), means.quorate.clone(), berths, scenario);
-    // No client accepts connections.
+    let operator = Rc::new(Operator::new(options.quorate.clone(), founders));
+    let processes = ProcessNodes::new(run_context.clone(), options.quorate.clone(), process_nodes, scenario);
+    // Clients never listen, so the peer port is irrelevant.
     let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
-    Ok(Cast { fleet, roads, operator, net, encrypted })
+    Ok(Participants { processes, relays, operator, net, encrypted })
 }
 
-/// Runs the scenario to its end. Returns why the run was broken off, if it was.
-async fn conduct(
-    stage: &SharedStage,
+/// Runs the scenario to its end. Returns the reason if the run was aborted.
+async fn drive(
+    run_context: &SharedRunContext,
     scenario: &Scenario,
-    Cast { fleet, roads, operator, net, encrypted }: &Cast,
+    Participants { processes, relays, operator, net, encrypted }: &Participants,
     begun: &Cell<Option<std::time::Instant>>,
-    watch: Watch,
+    watch: AbortOn,
 ) -> io::Result<Option<String>> {
     let mut signals = match watch {
-        Watch::Nothing => None,
-        Watch::Signals => Some(StopSignals::install()?),
-        Watch::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
+        AbortOn::Nothing => None,
+        AbortOn::Signals => Some(StopSignals::install()?),
+        AbortOn::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
     };
-    let at_work = operator.clone();
-    spawn_local(async move { at_work.work().await });
-    let mut heartbeat = interval(HEARTBEAT);
+    let operator_task = operator.clone();
+    spawn_local(async move { operator_task.run().await });
+    let mut heartbeat = interval(TICK);
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = std::time::Instant::now();
     loop {
@@ -238,55 +241,64 @@ async fn conduct(
             return Ok(Some(format!("the run was ended by {name}")));
         }
         if begun.get().is_some() {
-            if stage.advance() {
+            if run_context.advance() {
                 return Ok(None);
             }
-        } else if fleet.is_ready() {
+        } else if processes.is_ready() {
             begun.set(Some(std::time::Instant::now()));
             match encrypted {
-                None => open_doors(stage, scenario, *net, &TokioNet),
-                Some(encrypted) => open_doors(stage, scenario, *net, encrypted),
+                None => start_clients(run_context, scenario, *net, &TokioNet),
+                Some(encrypted) => start_clients(run_context, scenario, *net, encrypted),
             }
-        } else if started.elapsed() > START_LIMIT {
-            return Ok(Some(format!("the cluster did not serve within {} s", START_LIMIT.as_secs())));
+        } else if started.elapsed() > START_TIMEOUT {
+            return Ok(Some(format!("the cluster did not serve within {} s", START_TIMEOUT.as_secs())));
         }
-        while let Some(cue) = stage.order() {
+        while let Some(cue) = run_context.next_cue() {
             match cue {
-                Cue::ResetPeers(a, b) => roads.reset(a, b),
+                Cue::ResetPeers(a, b) => relays.reset(a, b),
                 Cue::Begin(FaultKind::Join { node }) => {
-                    operator.want(format!("join {node} {}", setup::members_address(*net, node)));
+                    operator.request(format!("join {node} {}", setup::members_address(*net, node)));
                 }
-                Cue::Begin(FaultKind::Leave { node }) => operator.want(format!("leave {node}")),
-                Cue::Begin(FaultKind::Drain { node }) => operator.want(format!("drain {node}")),
-                Cue::End(FaultKind::Drain { node }) => operator.want(format!("serve {node}")),
+                Cue::Begin(FaultKind::Leave { node }) => operator.request(format!("leave {node}")),
+                Cue::Begin(FaultKind::Drain { node }) => operator.request(format!("drain {node}")),
+                Cue::End(FaultKind::Drain { node }) => operator.request(format!("serve {node}")),
                 Cue::Begin(FaultKind::SetReplicas { replicas }) => {
-                    operator.want(format!("replicas {replicas}"));
+                    operator.request(format!("replicas {replicas}"));
                 }
-                Cue::Begin(FaultKind::PermanentFailure { node }) => fleet.lose(node)?,
+                Cue::Begin(FaultKind::PermanentFailure { node }) => processes.fail_permanently(node)?,
                 Cue::Begin(FaultKind::Replace { old, new, lost }) => {
                     if lost {
-                        fleet.lose(old)?;
+                        processes.fail_permanently(old)?;
                     }
-                    operator.want(format!("replace {old} {new} {}", setup::members_address(*net, new)));
+                    operator.request(format!("replace {old} {new} {}", setup::members_address(*net, new)));
                 }
-                cue => fleet.follow(&cue)?,
+                cue => processes.apply_cue(&cue)?,
             }
         }
-        roads.set(|from, to| (stage.peer_weather(from, to), stage.packet_loss(from, to)));
-        fleet.tend()?;
-        if let Some(finding) = fleet.finding() {
+        relays.set(|from, to| (run_context.peer_weather(from, to), run_context.packet_loss(from, to)));
+        processes.tick()?;
+        if let Some(finding) = processes.finding() {
             return Ok(Some(finding));
         }
     }
 }
 
 /// Starts the clients.
-fn open_doors<N>(stage: &SharedStage, scenario: &Scenario, net: Ipv4Addr, over: &N)
+fn start_clients<N>(run_context: &SharedRunContext, scenario: &Scenario, net: Ipv4Addr, over: &N)
 where
     N: Net + Clone + 'static,
 {
     let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| setup::clients_address(net, node));
     for client in (0..).map(sim::history::ClientNo).take(scenario.clients.len()) {
-        spawn_local(connect_client(stage.clone(), over.clone(), client, address_of.clone(), Duration::ZERO));
+        spawn_local(connect_client(
+            run_context.clone(),
+            over.clone(),
+            client,
+            address_of.clone(),
+            Duration::ZERO,
+        ));
     }
 }
+
+#[doc(hidden)]
+pub use crate::compat::process::*;

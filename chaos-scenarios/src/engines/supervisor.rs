@@ -1,8 +1,7 @@
-//! Applies a scenario's faults to the simulated nodes of an engine, and handles processes that end
-//! by themselves.
+//! Applies a scenario's faults to an engine's simulated nodes, and handles their exits.
 
-use super::machine::{Fate, Machine};
-use super::stage::SharedStage;
+use super::run_context::SharedRunContext;
+use super::sim_node::{NodeExit, SimNode};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::fault::{Effects, Restart};
@@ -16,28 +15,27 @@ use std::rc::Rc;
 pub(super) trait Hosts {
     /// Starts the process of a node.
     fn start(&mut self, node: NodeId);
-    /// Removes the process of a node with all its tasks. If `silently`, the machine has lost its
-    /// power, so nobody is told.
+    /// Removes a node's process with all its tasks. `silently` models a power loss: peers see no close.
     fn tear_down(&mut self, node: NodeId, silently: bool);
     /// Pauses the process of a node, or resumes it.
     fn pause(&mut self, node: NodeId, on: bool);
     /// Sets the state of the network from one node to another.
-    fn set_road(&mut self, from: NodeId, to: NodeId, weather: PeerWeather);
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather);
 }
 
 /// Keeps the nodes of a scenario running, except where its faults bring them down.
 pub(super) struct Supervisor {
-    machines: BTreeMap<NodeId, Rc<Machine>>,
-    roads: BTreeMap<(NodeId, NodeId), PeerWeather>,
+    sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
+    links: BTreeMap<(NodeId, NodeId), PeerWeather>,
     up: BTreeSet<NodeId>,
-    /// Nodes that refused their disks.
+    /// Nodes that refused to start because of the data on their disks.
     refused: BTreeSet<NodeId>,
     paused: BTreeSet<NodeId>,
     /// Nodes that a fault stops. They start again when the fault is over.
     stopped: BTreeSet<NodeId>,
-    /// Nodes that were told to stop and are still running. A second request would end them at once.
+    /// Nodes that are shutting down. A second request would terminate them immediately.
     stopping: BTreeSet<NodeId>,
-    /// When to restart the processes that ended by themselves.
+    /// When to restart the processes that exited.
     restarts: BTreeMap<NodeId, Instant>,
     crash: Option<String>,
 }
@@ -45,12 +43,12 @@ pub(super) struct Supervisor {
 impl Supervisor {
     pub(super) fn new(scenario: &Scenario) -> Self {
         let specs = scenario.topology.nodes.iter();
-        let machines: BTreeMap<_, _> = specs.map(|spec| (spec.node, Machine::new(scenario, spec))).collect();
-        let pairs = machines.keys().flat_map(|from| machines.keys().map(|to| (*from, *to)));
-        let roads = pairs.filter(|(from, to)| from != to).map(|pair| (pair, PeerWeather::default()));
+        let sim_nodes: BTreeMap<_, _> = specs.map(|spec| (spec.node, SimNode::new(scenario, spec))).collect();
+        let pairs = sim_nodes.keys().flat_map(|from| sim_nodes.keys().map(|to| (*from, *to)));
+        let links = pairs.filter(|(from, to)| from != to).map(|pair| (pair, PeerWeather::default()));
         Supervisor {
-            roads: roads.collect(),
-            machines,
+            links: links.collect(),
+            sim_nodes,
             up: BTreeSet::new(),
             refused: BTreeSet::new(),
             paused: BTreeSet::new(),
@@ -61,14 +59,14 @@ impl Supervisor {
         }
     }
 
-    /// The machines of all nodes.
-    pub(super) fn machines(&self) -> &BTreeMap<NodeId, Rc<Machine>> {
-        &self.machines
+    /// All nodes.
+    pub(super) fn sim_nodes(&self) -> &BTreeMap<NodeId, Rc<SimNode>> {
+        &self.sim_nodes
     }
 
     /// Notes that the processes of all nodes have been started.
     pub(super) fn started(&mut self) {
-        self.up = self.machines.keys().copied().collect();
+        self.up = self.sim_nodes.keys().copied().collect();
     }
 
     /// Takes the message with which the program under test crashed, if it did.
@@ -76,17 +74,17 @@ impl Supervisor {
         self.crash.take()
     }
 
-    /// Does everything that is due. Returns true when the run is over.
-    pub(super) fn tend(&mut self, stage: &SharedStage, hosts: &mut impl Hosts) -> bool {
-        let is_over = stage.advance();
-        while let Some(cue) = stage.order() {
-            self.follow(stage, hosts, cue);
+    /// Applies the cues, exits and restarts that are due. Returns true when the run is over.
+    pub(super) fn tick(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts) -> bool {
+        let is_over = run_context.advance();
+        while let Some(cue) = run_context.next_cue() {
+            self.apply_cue(run_context, hosts, cue);
         }
-        for (node, machine) in self.machines.clone() {
-            if let Some(fate) = machine.take_fate() {
-                self.ended(stage, hosts, node, fate);
+        for (node, sim_node) in self.sim_nodes.clone() {
+            if let Some(exit) = sim_node.take_exit() {
+                self.ended(run_context, hosts, node, exit);
             }
-            let paused = stage.ground(node).paused;
+            let paused = run_context.ground(node).paused;
             if paused != self.paused.contains(&node) {
                 if paused {
                     self.paused.insert(node)
@@ -96,64 +94,64 @@ impl Supervisor {
                 hosts.pause(node, paused);
             }
         }
-        for ((from, to), known) in &mut self.roads {
-            let weather = stage.peer_weather(*from, *to);
-            if weather != *known {
-                *known = weather;
-                hosts.set_road(*from, *to, weather);
+        for ((from, to), known) in &mut self.links {
+            let faults = run_context.peer_weather(*from, *to);
+            if faults != *known {
+                *known = faults;
+                hosts.set_link_faults(*from, *to, faults);
             }
         }
-        let now = stage.now();
+        let now = run_context.now();
         let due: Vec<NodeId> =
             self.restarts.iter().filter(|(_, at)| **at <= now).map(|(node, _)| *node).collect();
         due.into_iter().for_each(|node| self.start(hosts, node));
         is_over || self.crash.is_some()
     }
 
-    fn follow(&mut self, stage: &SharedStage, hosts: &mut impl Hosts, cue: Cue) {
+    fn apply_cue(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, cue: Cue) {
         match cue {
-            Cue::Begin(kind) => self.strike(stage, hosts, &kind),
-            Cue::End(kind) => self.relieve(stage, hosts, &kind),
+            Cue::Begin(kind) => self.inject(run_context, hosts, &kind),
+            Cue::End(kind) => self.clear(run_context, hosts, &kind),
             // No simulated network can reset links. A flapping link alternates between cut and
             // free.
             Cue::ResetPeers(..) => {}
             Cue::Heal => {
-                for node in self.machines.keys().copied().collect::<Vec<_>>() {
+                for node in self.sim_nodes.keys().copied().collect::<Vec<_>>() {
                     self.start(hosts, node);
                 }
             }
-            other => unreachable!("{other:?} is the clients' business"),
+            other => unreachable!("{other:?} is handled by the client connections"),
         }
     }
 
-    fn strike(&mut self, stage: &SharedStage, hosts: &mut impl Hosts, kind: &FaultKind) {
-        let Some(machine) = kind.node().and_then(|node| self.machines.get(&node)).cloned() else {
+    fn inject(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, kind: &FaultKind) {
+        let Some(sim_node) = kind.node().and_then(|node| self.sim_nodes.get(&node)).cloned() else {
             return;
         };
-        let node = machine.spec.node;
+        let node = sim_node.spec.node;
         if let Some(Effects { down, blow, .. }) = kind.effects() {
             if let Some(power) = down {
                 let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
-                self.bring_down(stage, hosts, node, why);
+                self.bring_down(run_context, hosts, node, why);
             }
-            machine.host.borrow_mut().inject(blow);
-            machine.note_room(stage.is_full(node));
+            sim_node.host.borrow_mut().inject(blow);
+            sim_node.set_disk_full(run_context.is_full(node));
         } else if matches!(kind, FaultKind::Stop { .. }) && self.up.contains(&node) {
             self.stopped.insert(node);
             if self.stopping.insert(node) {
-                machine.stop();
+                sim_node.stop();
             }
         }
     }
 
-    fn relieve(&mut self, stage: &SharedStage, hosts: &mut impl Hosts, kind: &FaultKind) {
-        let Some(machine) = kind.node().and_then(|node| self.machines.get(&node)).cloned() else {
+    fn clear(&mut self, run_context: &SharedRunContext, hosts: &mut impl Hosts, kind: &FaultKind) {
+        let Some(sim_node) = kind.node().and_then(|node| self.sim_nodes.get(&node)).cloned() else {
             return;
         };
-        let node = machine.spec.node;
+        let node = sim_node.spec.node;
         if let Some(Effects { blow, back, .. }) = kind.effects() {
-            machine.host.borrow_mut().clear(blow);
-            machine.note_room(stage.is_full(node));
+            sim_node.host.borrow_mut().clear(blow);
+            sim_node.set_disk_full(run_context.is_full(node));
             if back != Restart::Never {
                 self.start(hosts, node);
             }
@@ -163,57 +161,69 @@ impl Supervisor {
         }
     }
 
-    /// Handles a process that ended by itself.
-    fn ended(&mut self, stage: &SharedStage, hosts: &mut impl Hosts, node: NodeId, fate: Fate) {
-        let machine = self.machines[&node].clone();
-        let is_crashed = machine.host.borrow().disk.is_crashed();
-        match fate {
-            Fate::Stopped => {
-                self.bring_down(stage, hosts, node, NodeDown::Stopped);
+    /// Handles a process that exited without being killed.
+    fn ended(
+        &mut self,
+        run_context: &SharedRunContext,
+        hosts: &mut impl Hosts,
+        node: NodeId,
+        exit: NodeExit,
+    ) {
+        let sim_node = self.sim_nodes[&node].clone();
+        let is_crashed = sim_node.host.borrow().disk.is_crashed();
+        match exit {
+            NodeExit::Stopped => {
+                self.bring_down(run_context, hosts, node, NodeDown::Stopped);
                 // The stop may have taken longer than the fault lasted.
                 if !self.stopped.contains(&node) {
                     self.start(hosts, node);
                 }
             }
-            Fate::DiskFailed(_) if is_crashed => {
-                let (power, _) = machine.host.borrow_mut().take_crash();
+            NodeExit::DiskFailed(_) if is_crashed => {
+                let (power, _) = sim_node.host.borrow_mut().take_crash();
                 let why = if power { NodeDown::PowerLost } else { NodeDown::Killed };
-                self.bring_down(stage, hosts, node, why);
+                self.bring_down(run_context, hosts, node, why);
             }
-            Fate::DiskFailed(words) => {
-                self.bring_down(stage, hosts, node, NodeDown::DiskFailed(words));
-                self.restart_later(stage, node);
+            NodeExit::DiskFailed(message) => {
+                self.bring_down(run_context, hosts, node, NodeDown::DiskFailed(message));
+                self.restart_later(run_context, node);
             }
-            Fate::Refused(why) => {
+            NodeExit::Refused(why) => {
                 self.up.remove(&node);
                 self.refused.insert(node);
                 hosts.tear_down(node, false);
-                stage.record(What::NodeRefused { node, why });
+                run_context.record(What::NodeRefused { node, why });
             }
-            Fate::Bug(words) => {
-                self.crash = Some(words.clone());
-                self.bring_down(stage, hosts, node, NodeDown::Panicked(words));
+            NodeExit::Bug(message) => {
+                self.crash = Some(message.clone());
+                self.bring_down(run_context, hosts, node, NodeDown::Panicked(message));
             }
         }
     }
 
-    fn restart_later(&mut self, stage: &SharedStage, node: NodeId) {
-        let after = Duration::from_millis(self.machines[&node].spec.restart_ms);
-        self.restarts.insert(node, stage.now() + after);
+    fn restart_later(&mut self, run_context: &SharedRunContext, node: NodeId) {
+        let after = Duration::from_millis(self.sim_nodes[&node].spec.restart_ms);
+        self.restarts.insert(node, run_context.now() + after);
     }
 
-    fn bring_down(&mut self, stage: &SharedStage, hosts: &mut impl Hosts, node: NodeId, why: NodeDown) {
+    fn bring_down(
+        &mut self,
+        run_context: &SharedRunContext,
+        hosts: &mut impl Hosts,
+        node: NodeId,
+        why: NodeDown,
+    ) {
         self.restarts.remove(&node);
         self.stopping.remove(&node);
         if !self.up.remove(&node) {
             return;
         }
-        let machine = &self.machines[&node];
+        let sim_node = &self.sim_nodes[&node];
         hosts.tear_down(node, why == NodeDown::PowerLost);
-        // Discard an end that the process reported in its last moment: it came too late.
-        machine.take_fate();
-        machine.host.borrow_mut().halt(why == NodeDown::PowerLost);
-        stage.node_down(node, why);
+        // Discard an exit that raced with the teardown.
+        sim_node.take_exit();
+        sim_node.host.borrow_mut().halt(why == NodeDown::PowerLost);
+        run_context.node_down(node, why);
     }
 
     fn start(&mut self, hosts: &mut impl Hosts, node: NodeId) {

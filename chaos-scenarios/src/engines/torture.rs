@@ -1,5 +1,5 @@
-//! The engine for foreign brokers, which are all except ours. It runs them as real processes,
-//! breaks them with signals or commands, and judges them by what their clients saw.
+//! The engine for third-party brokers. It runs them as real processes, injects faults with signals or
+//! commands, and checks the history that their clients observed.
 
 mod host;
 mod recipe;
@@ -9,7 +9,7 @@ pub use recipe::Recipe;
 use super::clients::connect_client;
 use super::loopback::{self, free_net};
 use super::process;
-use super::stage::{SharedStage, Stage};
+use super::run_context::{RunContext, SharedRunContext};
 use crate::checkers::CONVERGES;
 use crate::families::{self, ScenarioFamily};
 use crate::report::Report;
@@ -37,16 +37,16 @@ use tokio::runtime::{Builder, LocalOptions};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 
-/// How often the engine does what is due.
-const HEARTBEAT: Duration = Duration::from_millis(2);
+/// How often the engine advances the scenario.
+const TICK: Duration = Duration::from_millis(2);
 /// The keep alive for clients that have none of their own, in seconds.
 const KEEP_ALIVE_S: u16 = 60;
 /// How long the nodes may take until all of them listen.
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The stories that any broker can play. They need no limits, access lists or disks of ours. They
-/// also avoid overlapping subscriptions, because a broker may send one copy for each of them.
-const STORIES: [&str; 7] = [
+/// The scenario families that apply to any broker. They need none of Quorate's limits, access lists or disk
+/// faults, and avoid overlapping subscriptions, for which a broker may send one copy each.
+const FAMILIES: [&str; 7] = [
     "queued-at-crash",
     "qos2-replay",
     "pubcomp-without-delivery",
@@ -56,32 +56,31 @@ const STORIES: [&str; 7] = [
     "session-expiry-crash",
 ];
 
-/// Promises that are not judged here. They depend on a node's own account, on limits that only our
-/// broker has, or on what MQTT leaves open.
-const OURS_ONLY: [u8; 5] = [2, 33, 36, 39, 41];
+/// Invariants that are not checked here. They depend on broker events, on limits that only Quorate has, or on
+/// behaviour that MQTT leaves unspecified.
+const QUORATE_ONLY: [u8; 5] = [2, 33, 36, 39, 41];
 
-/// The story that `seed` selects.
+/// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
-    let names: Vec<&str> = recipe.stories().collect();
+    let names: Vec<&str> = recipe.families().collect();
     let name = names[usize::try_from(seed % names.len() as u64).expect("below a length")];
     let found =
         if recipe.nodes > 1 { families::find(&format!("cluster/{name}")) } else { families::find(name) };
-    found.expect("it is told")
+    found.expect("every listed family exists")
 }
 
-/// The scenario of a seed, adapted to a foreign broker. Returns `None` if the broker cannot play
-/// it.
-fn scenario(recipe: &Recipe, story: &ScenarioFamily, seed: u64, faults: bool) -> Option<Scenario> {
-    let scenario = story.scenario(seed);
+/// The scenario of a seed, adapted to a third-party broker. Returns `None` if it does not apply.
+fn scenario(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -> Option<Scenario> {
+    let scenario = family.scenario(seed);
     let nodes = usize::from(recipe.nodes);
     // A scenario for more nodes is reduced to the nodes that there are.
     let scenario = match scenario.topology.nodes.len() {
         count if count > nodes => with_nodes(&scenario, nodes)?,
         _ => scenario,
     };
-    let is_fair = STORIES.iter().any(|name| story.name.ends_with(name));
-    let mut scenario = process::adapted(scenario).filter(|_| is_fair)?;
-    // Foreign nodes cannot be cut off from each other, and their disks cannot be manipulated.
+    let is_portable = FAMILIES.iter().any(|name| family.name.ends_with(name));
+    let mut scenario = process::adapted(scenario).filter(|_| is_portable)?;
+    // Network partitions between nodes and disk faults are not available for third-party brokers.
     let can = |kind: &FaultKind| {
         kind.client().is_some()
             || matches!(
@@ -100,16 +99,16 @@ fn scenario(recipe: &Recipe, story: &ScenarioFamily, seed: u64, faults: bool) ->
 /// A run and its result.
 #[derive(Debug)]
 pub struct Attempt {
-    /// The scenario that was played.
+    /// The scenario that was run.
     pub scenario: Scenario,
     /// What the clients saw.
     pub outcome: Outcome,
-    /// The promises that were broken.
+    /// The verdict, with the violated invariants.
     pub trial: Trial,
 }
 
 impl Attempt {
-    /// Explains what led to the gravest of the broken promises, if there is one.
+    /// Explains the most severe violation, if there is one.
     pub fn account(&self) -> Option<String> {
         let trial = Trial { crash: None, ..self.trial.clone() };
         let Attempt { scenario, outcome, .. } = self;
@@ -118,18 +117,18 @@ impl Attempt {
     }
 }
 
-/// Runs a seed and judges what the clients saw. Without `faults`, the result shows what the broker
-/// does differently in any case.
+/// Runs a seed and checks the clients' history. Without `faults`, the result is a baseline: the violations
+/// that the broker shows even without faults.
 ///
 /// # Errors
-/// If the broker cannot play the scenario or does not start. The error is a readable message.
-pub fn torture(recipe: &Recipe, story: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
-    let scenario = scenario(recipe, story, seed, faults).ok_or("this story cannot be told to this broker")?;
+/// If the scenario does not apply to the broker, or the broker does not start.
+pub fn torture(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
+    let scenario =
+        scenario(recipe, family, seed, faults).ok_or("this scenario family does not apply to this broker")?;
     let outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
-    let mut trial = trial::judge(story, &scenario, &outcome);
-    trial.broken.retain(|broken| !OURS_ONLY.contains(&broken.number));
-    // Convergence counts only if a client did not come to rest. Which node should have led does not
-    // matter here.
+    let mut trial = trial::judge(family, &scenario, &outcome);
+    trial.broken.retain(|broken| !QUORATE_ONLY.contains(&broken.number));
+    // Convergence is checked for clients only: leadership is not observable here.
     trial.broken.retain(|broken| broken.number != CONVERGES || broken.because.client.is_some());
     Ok(Attempt { scenario, outcome, trial })
 }
@@ -139,16 +138,16 @@ fn perform(recipe: &Recipe, scenario: &Scenario) -> io::Result<Outcome> {
     let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
     let clock = begun.clone();
     let now = move || Instant::ZERO + clock.get().map_or(Duration::ZERO, |begun| begun.elapsed());
-    let stage = Stage::new(scenario.clone(), false, now);
+    let run_context = RunContext::new(scenario.clone(), false, now);
     let folder = tempfile::Builder::new().prefix("quorate-torture-").tempdir()?;
-    let ended = runtime.block_on(conduct(&stage, recipe, scenario, folder.path(), &begun));
+    let ended = runtime.block_on(drive(&run_context, recipe, scenario, folder.path(), &begun));
     drop(runtime);
-    ended.map(|finding| Stage::finish(stage, finding))
+    ended.map(|finding| RunContext::finish(run_context, finding))
 }
 
-/// Runs the scenario to its end. Returns what a node did that no broker may do, if one did.
-async fn conduct(
-    stage: &SharedStage,
+/// Runs the scenario to its end. Returns a description of the first unexpected node exit, if any.
+async fn drive(
+    run_context: &SharedRunContext,
     recipe: &Recipe,
     scenario: &Scenario,
     folder: &Path,
@@ -164,11 +163,11 @@ async fn conduct(
     }
     let started = std::time::Instant::now();
     while !hosts.iter().all(|host| host.serves) {
-        if started.elapsed() > START_LIMIT {
+        if started.elapsed() > START_TIMEOUT {
             return Err(io::Error::other(format!("{} does not listen", recipe.name)));
         }
-        hosts.iter_mut().try_for_each(|host| host.tend(stage))?;
-        pause(HEARTBEAT, &mut signals).await?;
+        hosts.iter_mut().try_for_each(|host| host.tick(run_context))?;
+        pause(TICK, &mut signals).await?;
     }
     pause(Duration::from_millis(recipe.settles_ms), &mut signals).await?;
     begun.set(Some(std::time::Instant::now()));
@@ -176,19 +175,19 @@ async fn conduct(
         let addresses: Vec<SocketAddr> = hosts.iter().map(|host| host.address(spec.version)).collect();
         let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> =
             Rc::new(move |node| addresses[node.0 as usize - 1]);
-        spawn_local(connect_client(stage.clone(), TokioNet, client, address_of, Duration::ZERO));
+        spawn_local(connect_client(run_context.clone(), TokioNet, client, address_of, Duration::ZERO));
     }
-    while !stage.advance() {
-        while let Some(cue) = stage.order() {
+    while !run_context.advance() {
+        while let Some(cue) = run_context.next_cue() {
             match cue {
-                Cue::Begin(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].kill(stage)?,
-                Cue::End(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].start_at(stage.now()),
-                Cue::Heal => hosts.iter_mut().for_each(|host| host.start_at(stage.now())),
+                Cue::Begin(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].kill(run_context)?,
+                Cue::End(FaultKind::Kill { node }) => hosts[node.0 as usize - 1].start_at(run_context.now()),
+                Cue::Heal => hosts.iter_mut().for_each(|host| host.start_at(run_context.now())),
                 _ => {}
             }
         }
-        hosts.iter_mut().try_for_each(|host| host.tend(stage))?;
-        pause(HEARTBEAT, &mut signals).await?;
+        hosts.iter_mut().try_for_each(|host| host.tick(run_context))?;
+        pause(TICK, &mut signals).await?;
     }
     Ok(hosts.iter_mut().find_map(|host| host.finding.take()))
 }

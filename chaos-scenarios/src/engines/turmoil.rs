@@ -7,10 +7,10 @@
 mod net;
 
 use super::clients::connect_client;
-use super::encrypted::{Certificates, is_encrypted};
-use super::machine::{Addresses, Machine};
-use super::stage::{SharedStage, Stage};
+use super::run_context::{RunContext, SharedRunContext};
+use super::sim_node::{Addresses, SimNode};
 use super::supervisor::{Hosts, Supervisor};
+use super::tls::{Certificates, is_encrypted};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
@@ -34,8 +34,8 @@ const LATENCY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_
 /// accepted. The seed picks the limit, so that sockets are always full in some runs and never in
 /// others.
 const SEGMENTS_MAX: [usize; 3] = [32, 128, 1_024];
-/// How long a client's closed socket stays. Without it, turmoil answers what a node still sends to
-/// it with a reset, which can overtake the client's last bytes. TCP does not accept such a reset.
+/// How long a client's closed socket lingers. Otherwise turmoil answers a node's late segments with a reset
+/// that can overtake the client's last bytes, which real TCP would not accept.
 const LINGER: Duration = Duration::from_millis(20);
 const CLIENTS_PORT: u16 = 1883;
 const PEERS_PORT: u16 = 7001;
@@ -44,10 +44,10 @@ const PEERS_PORT: u16 = 7001;
 struct Network<'sim> {
     sim: turmoil::Sim<'sim>,
     net: TurmoilNet,
-    /// Nodes whose machines have no power. Nobody hears from them.
-    dark: BTreeSet<NodeId>,
+    /// Nodes that are powered off.
+    powered_off: BTreeSet<NodeId>,
     /// The state of the network from one node to another, where it was ever set.
-    roads: BTreeMap<(NodeId, NodeId), PeerWeather>,
+    links: BTreeMap<(NodeId, NodeId), PeerWeather>,
     nodes: Vec<NodeId>,
     clients: Vec<ClientNo>,
 }
@@ -55,13 +55,13 @@ struct Network<'sim> {
 impl Network<'_> {
     /// Applies the state of the network between two nodes. Most of turmoil's settings count for
     /// both directions and replace the earlier ones, so this sets all of them again.
-    fn lay(&self, a: NodeId, b: NodeId) {
-        let road = |from, to| self.roads.get(&(from, to)).copied().unwrap_or_default();
-        let (there, back) = (road(a, b), road(b, a));
-        let is_dark = self.dark.contains(&a) || self.dark.contains(&b);
+    fn apply_link(&self, a: NodeId, b: NodeId) {
+        let link = |from, to| self.links.get(&(from, to)).copied().unwrap_or_default();
+        let (there, back) = (link(a, b), link(b, a));
+        let is_powered_off = self.powered_off.contains(&a) || self.powered_off.contains(&b);
         let (a, b) = (name(a), name(b));
         let (a, b) = (a.as_str(), b.as_str());
-        if is_dark {
+        if is_powered_off {
             return self.sim.partition(a, b);
         }
         if there.clogged || back.clogged {
@@ -79,12 +79,12 @@ impl Network<'_> {
         self.sim.set_link_max_message_latency(a, b, LATENCY.1 + extra);
     }
 
-    /// Cuts a node off from everybody if it has no power. Otherwise reconnects the node, as far as
-    /// the network between the nodes allows.
-    fn lay_all(&self, node: NodeId) {
-        self.nodes.iter().filter(|other| **other != node).for_each(|other| self.lay(node, *other));
+    /// Isolates a powered-off node from all hosts. Otherwise restores its links, subject to the active
+    /// faults.
+    fn apply_links_of(&self, node: NodeId) {
+        self.nodes.iter().filter(|other| **other != node).for_each(|other| self.apply_link(node, *other));
         for client in &self.clients {
-            match self.dark.contains(&node) {
+            match self.powered_off.contains(&node) {
                 true => self.sim.partition(name(node), client.to_string()),
                 false => self.sim.repair(name(node), client.to_string()),
             }
@@ -94,35 +94,35 @@ impl Network<'_> {
 
 impl Hosts for Network<'_> {
     fn start(&mut self, node: NodeId) {
-        if self.dark.remove(&node) {
-            self.lay_all(node);
+        if self.powered_off.remove(&node) {
+            self.apply_links_of(node);
         }
-        self.net.vacant.borrow_mut().remove(&self.sim.lookup(name(node)));
+        self.net.without_process.borrow_mut().remove(&self.sim.lookup(name(node)));
         self.sim.bounce(name(node));
     }
 
     fn tear_down(&mut self, node: NodeId, silently: bool) {
         if silently {
-            self.dark.insert(node);
-            self.lay_all(node);
+            self.powered_off.insert(node);
+            self.apply_links_of(node);
         } else {
-            self.net.vacant.borrow_mut().insert(self.sim.lookup(name(node)));
+            self.net.without_process.borrow_mut().insert(self.sim.lookup(name(node)));
         }
         self.sim.crash(name(node));
     }
 
     fn pause(&mut self, _: NodeId, _: bool) {
-        unreachable!("hosts of turmoil cannot stand still, and no scenario for it asks for that")
+        unreachable!("turmoil cannot pause hosts, and `Engine::adapted` removes pause faults")
     }
 
-    fn set_road(&mut self, from: NodeId, to: NodeId, weather: PeerWeather) {
-        self.roads.insert((from, to), weather);
-        self.lay(from, to);
+    fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather) {
+        self.links.insert((from, to), faults);
+        self.apply_link(from, to);
     }
 }
 
 /// Runs a scenario.
-pub(super) fn perform(scenario: &Scenario, events: bool) -> Outcome {
+pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
     let mut builder = turmoil::Builder::new();
     builder
         .rng_seed(scenario.seed)
@@ -137,31 +137,32 @@ pub(super) fn perform(scenario: &Scenario, events: bool) -> Outcome {
     let reached = Rc::new(Cell::new(Duration::ZERO));
     let clock = reached.clone();
     let now = move || Instant::ZERO + turmoil::sim_elapsed().unwrap_or(clock.get()).max(clock.get());
-    let stage = Stage::new(scenario.clone(), events, now);
+    let run_context = RunContext::new(scenario.clone(), events, now);
     let mut supervisor = Supervisor::new(scenario);
 
     let address = |node: &NodeId| sim.lookup(name(*node));
-    let addresses = supervisor.machines().keys().map(|node| {
+    let addresses = supervisor.sim_nodes().keys().map(|node| {
         let ip = address(node);
         let own = Addresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() };
         (*node, own)
     });
     let addresses: Rc<BTreeMap<NodeId, Addresses>> = Rc::new(addresses.collect());
     let clients = (0..).map(ClientNo).take(scenario.clients.len());
-    let cast = Cast { stage: &stage, machines: supervisor.machines(), addresses: &addresses };
+    let participants =
+        Participants { run_context: &run_context, sim_nodes: supervisor.sim_nodes(), addresses: &addresses };
     if is_encrypted(scenario.seed) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let ips = addresses.values().map(|own| own.clients.ip());
         let secure =
             Certificates::make(folder.path(), ips).and_then(|made| made.net(net.clone(), PEERS_PORT));
-        cast.enter(&mut sim, &secure.expect("certificates that were just made"), clients.clone());
+        participants.add_hosts(&mut sim, &secure.expect("certificates that were just made"), clients.clone());
     } else {
-        cast.enter(&mut sim, &net, clients.clone());
+        participants.add_hosts(&mut sim, &net, clients.clone());
     }
     supervisor.started();
     let nodes = addresses.keys().copied().collect();
-    let (dark, roads) = (BTreeSet::new(), BTreeMap::new());
-    let mut network = Network { sim, net, dark, roads, nodes, clients: clients.collect() };
+    let (powered_off, links) = (BTreeSet::new(), BTreeMap::new());
+    let mut network = Network { sim, net, powered_off, links, nodes, clients: clients.collect() };
     let mut crash = None;
     let mut over = false;
     while !over {
@@ -170,47 +171,48 @@ pub(super) fn perform(scenario: &Scenario, events: bool) -> Outcome {
             break;
         }
         reached.set(network.sim.elapsed());
-        over = supervisor.tend(&stage, &mut network);
+        over = supervisor.tick(&run_context, &mut network);
         crash = super::panics::take().or_else(|| supervisor.crash());
         over |= crash.is_some();
     }
     // Dropping the tasks releases the state that they share.
     drop(network);
     drop((supervisor, addresses));
-    Stage::finish(stage, crash)
+    RunContext::finish(run_context, crash)
 }
 
-/// Who takes part in a run.
-struct Cast<'a> {
-    stage: &'a SharedStage,
-    machines: &'a BTreeMap<NodeId, Rc<Machine>>,
+/// The nodes of a run and their shared state.
+struct Participants<'a> {
+    run_context: &'a SharedRunContext,
+    sim_nodes: &'a BTreeMap<NodeId, Rc<SimNode>>,
     addresses: &'a Rc<BTreeMap<NodeId, Addresses>>,
 }
 
-impl Cast<'_> {
-    /// Makes a host of each node and each client, which reach each other over `net`.
-    fn enter<N: Net + Clone + 'static>(
+impl Participants<'_> {
+    /// Adds a host for each node and each client. They communicate over `net`.
+    fn add_hosts<N: Net + Clone + 'static>(
         &self,
         sim: &mut turmoil::Sim<'_>,
         net: &N,
         clients: impl Iterator<Item = ClientNo>,
     ) {
-        for machine in self.machines.values() {
-            let (stage, machine) = (self.stage.clone(), machine.clone());
+        for sim_node in self.sim_nodes.values() {
+            let (run_context, sim_node) = (self.run_context.clone(), sim_node.clone());
             let (net, addresses) = (net.clone(), self.addresses.clone());
-            sim.host(name(machine.spec.node), move || {
-                let life = machine.clone().live(stage.clone(), net.clone(), addresses.clone());
+            sim.host(name(sim_node.spec.node), move || {
+                let process = sim_node.clone().run(run_context.clone(), net.clone(), addresses.clone());
                 async move {
-                    life.await;
+                    process.await;
                     Ok(())
                 }
             });
         }
         for client in clients {
-            let (stage, net, addresses) = (self.stage.clone(), net.clone(), self.addresses.clone());
+            let (run_context, net, addresses) =
+                (self.run_context.clone(), net.clone(), self.addresses.clone());
             let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
             sim.client(client.to_string(), async move {
-                connect_client(stage, net, client, address_of, LINGER).await;
+                connect_client(run_context, net, client, address_of, LINGER).await;
                 Ok(())
             });
         }

@@ -1,4 +1,4 @@
-//! A client loses a right while messages for it are queued and retained.
+//! A client loses a read permission while messages for it are queued and retained.
 
 use super::ScenarioFamily;
 use super::builder::{RELIABLE, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario, W
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "access-list-replay",
-    "queued and retained messages reach a client that lost the right to them",
+    "queued or retained messages reach a client whose permission to read them was revoked",
     "BIT-nats-2026-58209",
     make,
 );

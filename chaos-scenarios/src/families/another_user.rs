@@ -1,7 +1,7 @@
-//! Another user asks for a session, again and again.
+//! Another user repeatedly tries to take a session.
 //!
-//! This does not begin in the first two seconds. A new cluster uses the first level until its
-//! members have met. A session from that time belongs to nobody until somebody resumes it.
+//! The attempts start after two seconds: a new cluster runs at feature level 1 until its members have met,
+//! and a session from that time has no owner until it is resumed.
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
@@ -10,7 +10,7 @@ use sim::scenario::{CleanStart, FaultKind, Scenario, Weights};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "another-user",
-    "a client takes the session of another user over, or destroys it with all that is queued",
+    "a client takes over or destroys the session of another user",
     "ours",
     make,
 );

@@ -1,4 +1,4 @@
-//! The building blocks of stories: a scenario under construction, and a stream of randomness.
+//! The builder for the scenarios of named families: a scenario under construction and its random stream.
 
 use crate::generator::{LIVENESS_MS, cluster};
 use broker_core::ids::NodeId;
@@ -10,23 +10,22 @@ use sim::scenario::{
     Weights, When, WillSpec, Workload,
 };
 
-/// The only node of a single-node story.
+/// The only node of a single-node scenario.
 pub(super) const NODE: NodeId = NodeId(1);
 
-/// By this time the members of a cluster have found each other, and each leads the shards that it
-/// should lead.
-pub(super) const CALM_MS: u64 = 15_000;
+/// By this time the cluster has formed, and each shard has its preferred leader.
+pub(super) const SETTLED_MS: u64 = 15_000;
 
 /// A scenario under construction.
 pub(super) struct ScenarioBuilder {
     pub(super) scenario: Scenario,
     pub(super) rng: Rng,
-    /// The nodes of the cluster. Empty in a single-node story.
+    /// The nodes of the cluster. Empty in a single-node scenario.
     pub(super) nodes: Vec<NodeId>,
 }
 
 impl ScenarioBuilder {
-    /// An empty story with the seed's randomness. `name` gives each story its own random numbers.
+    /// An empty single-node scenario. `name` gives each family its own random stream.
     pub(super) fn new(name: &str, seed: u64) -> Self {
         let mut rng = Rng::from_seed(seed).fork(name);
         let mut scenario = Scenario::single_node(name, seed);
@@ -36,8 +35,8 @@ impl ScenarioBuilder {
         ScenarioBuilder { scenario, rng, nodes: Vec::new() }
     }
 
-    /// The same on several nodes. The story begins when the nodes have found each other. Its
-    /// clients know all nodes and connect to any of them.
+    /// Like `new`, for a cluster. The workload starts once the cluster has formed. Clients know all nodes and
+    /// connect to any of them.
     pub(super) fn in_cluster(name: &str, seed: u64) -> Self {
         let mut builder = ScenarioBuilder::new(name, seed);
         cluster::found(&mut builder.scenario, &mut builder.rng);
@@ -45,7 +44,8 @@ impl ScenarioBuilder {
         builder
     }
 
-    /// The same on three nodes, so that each has a replica of every shard. The number of shards is one of these.
+    /// Like `in_cluster`, on three nodes, so that each has a replica of every shard. The shard count is drawn
+    /// from the given values.
     pub(super) fn on_three_nodes(name: &str, seed: u64, shards: &[u16]) -> Self {
         let mut builder = ScenarioBuilder::in_cluster(name, seed);
         builder.nodes.truncate(3);
@@ -55,17 +55,17 @@ impl ScenarioBuilder {
         builder
     }
 
-    /// Any node.
+    /// A random node.
     pub(super) fn any_node(&mut self) -> NodeId {
         if self.nodes.is_empty() { NODE } else { *self.rng.pick(&self.nodes) }
     }
 
     /// Lets a client connect to `node` first. The client moves on to another node only when `node`
-    /// turns it away.
-    pub(super) fn at_home(&mut self, client: ClientNo, node: NodeId) {
+    /// refuses it.
+    pub(super) fn prefer_node(&mut self, client: ClientNo, node: NodeId) {
         let spec = self.spec(client);
-        let place = spec.nodes.iter().position(|known| *known == node);
-        spec.nodes.rotate_left(place.expect("the client knows all nodes"));
+        let index = spec.nodes.iter().position(|known| *known == node);
+        spec.nodes.rotate_left(index.expect("the client knows all nodes"));
         spec.roams = Roams::Stay;
     }
 
@@ -76,12 +76,12 @@ impl ScenarioBuilder {
         self.scenario.client(spec)
     }
 
-    /// A time between the two, in milliseconds.
+    /// A random time in this range, in milliseconds.
     pub(super) fn ms(&mut self, low: u64, high: u64) -> u64 {
         self.rng.between(low, high)
     }
 
-    /// A version of the protocol.
+    /// A random protocol version.
     pub(super) fn version(&mut self) -> Version {
         if self.rng.chance(1, 3) { Version::V311 } else { Version::V5 }
     }
@@ -91,29 +91,29 @@ impl ScenarioBuilder {
         if self.rng.chance(1, 2) { Qos::AtLeastOnce } else { Qos::ExactlyOnce }
     }
 
-    /// Any quality of service.
+    /// A random QoS.
     pub(super) fn any_qos(&mut self) -> Qos {
         *self.rng.pick(&[Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce])
     }
 
-    /// A client that keeps its session.
+    /// Adds a client with a persistent session.
     pub(super) fn durable(&mut self, client_id: &str) -> ClientNo {
         let version = self.version();
         self.client(ClientSpec::durable(client_id, version))
     }
 
-    /// A client of 5.0 that keeps its session.
+    /// Adds an MQTT 5 client with a persistent session.
     pub(super) fn durable_v5(&mut self, client_id: &str) -> ClientNo {
         self.client(ClientSpec::durable(client_id, Version::V5))
     }
 
-    /// A client whose session ends with its connection.
+    /// Adds a client whose session ends with its connection.
     pub(super) fn clean(&mut self, client_id: &str) -> ClientNo {
         let version = self.version();
         self.client(ClientSpec::clean(client_id, version))
     }
 
-    /// The specification of a client, to be changed.
+    /// Mutable access to a client's specification.
     pub(super) fn spec(&mut self, client: ClientNo) -> &mut ClientSpec {
         &mut self.scenario.clients[client.index()]
     }
@@ -145,22 +145,21 @@ impl ScenarioBuilder {
         self.at(at_ms, client, Action::Connect { clean_start: None, node: Some(node) })
     }
 
-    /// Lets a client go away, with or without a DISCONNECT.
+    /// Disconnects a client, with or without a DISCONNECT packet.
     pub(super) fn leave(&mut self, at_ms: u64, client: ClientNo) -> StepId {
         let action =
             if self.rng.chance(1, 2) { Action::Drop } else { Action::Disconnect(Disconnect::default()) };
         self.at(at_ms, client, action)
     }
 
-    /// Lets a client go away at `from_ms` and come back at `until_ms`.
+    /// Takes a client offline from `from_ms` to `until_ms`.
     pub(super) fn away(&mut self, client: ClientNo, from_ms: u64, until_ms: u64) {
         self.leave(from_ms, client);
         self.connect(until_ms, client);
     }
 
-    /// Shows how much time the shards of these topics count between two moments. Each topic retains a message
-    /// that expires, and new clients see how long it has left. They come one after another, because that
-    /// interval is told in whole seconds.
+    /// Makes the elapsed shard time observable. Each topic retains an expiring message, and new subscribers
+    /// see its remaining interval. They are staggered, because the interval has a resolution of one second.
     pub(super) fn read_shard_time(&mut self, topics: &[&str], from_ms: u64, until_ms: u64) {
         let writer = self.durable_v5("time-writer");
         for topic in topics {
@@ -192,7 +191,7 @@ impl ScenarioBuilder {
         self.crash_of(NODE, at_ms);
     }
 
-    /// The same for any node.
+    /// Like `crash`, for the given node.
     pub(super) fn crash_of(&mut self, node: NodeId, at_ms: u64) {
         let until_ms = at_ms + self.ms(20, 800);
         let ops = u32::try_from(self.ms(1, 12)).expect("a small number");
@@ -207,7 +206,7 @@ impl ScenarioBuilder {
 
     /// Makes syncs slow in half of the seeds, so that more happens between a write and the end of
     /// its sync.
-    pub(super) fn perhaps_slow_disk(&mut self) {
+    pub(super) fn maybe_slow_disk(&mut self) {
         if self.rng.chance(1, 2) {
             for node in &mut self.scenario.topology.nodes {
                 node.sync_us = Span { min: 5_000, max: 60_000 };
@@ -215,8 +214,8 @@ impl ScenarioBuilder {
         }
     }
 
-    /// Lets a client work during `span`. Its operations are drawn by `weights`, and it publishes to
-    /// `topics`.
+    /// Gives a client a random workload during `span`. Its operations are drawn by `weights`, and it
+    /// publishes to `topics`.
     pub(super) fn work(
         &mut self,
         client: ClientNo,

@@ -1,20 +1,20 @@
 //! Stories for clusters.
 
 mod bounds;
-mod busy;
+mod busy_shard;
 mod clients;
 mod delayed_refusal;
 pub(crate) mod endurance;
 mod failover;
 mod full_member;
-mod in_between;
 mod lost_answer;
-mod many;
+mod many_retained;
 mod members;
-mod passing;
 mod refused_duplicates;
-mod telling;
+mod subscribe_in_flight;
+mod sys_topics;
 mod unequal_disks;
+mod unlogged_publish;
 mod upgrades;
 
 use super::ScenarioFamily;
@@ -32,25 +32,25 @@ const OWN: [ScenarioFamily; 65] = [
     clients::takeover::FAMILY,
     clients::takeover::IN_A_ROW,
     clients::resumed::FAMILY,
-    failover::splits::FAMILY,
-    failover::stand_still::FAMILY,
+    failover::partitions::FAMILY,
+    failover::pause::FAMILY,
     failover::blackout::FAMILY,
     failover::restarts::FAMILY,
     clients::wills::FAMILY,
     clients::retained::FAMILY,
     clients::shared::FAMILY,
     failover::clog::FAMILY,
-    busy::FAMILY,
+    busy_shard::FAMILY,
     failover::leases::FAMILY,
-    failover::leases::SLEEPER,
+    failover::leases::LONG_PAUSE,
     members::JOIN,
     members::REPLACE,
-    members::ROTTEN,
+    members::CORRUPTED,
     members::WIPED,
     members::DRAIN,
     unequal_disks::FAMILY,
-    telling::FAMILY,
-    many::FAMILY,
+    sys_topics::FAMILY,
+    many_retained::FAMILY,
     bounds::SPAN,
     bounds::BEHIND,
     bounds::LARGE,
@@ -61,11 +61,11 @@ const OWN: [ScenarioFamily; 65] = [
     failover::clocks::FAMILY,
     full_member::FAMILY,
     clients::identifiers::FAMILY,
-    passing::FAMILY,
-    clients::hearer::FAMILY,
-    in_between::FAMILY,
+    unlogged_publish::FAMILY,
+    clients::delegated_ack::FAMILY,
+    subscribe_in_flight::FAMILY,
     failover::broken_link::FAMILY,
-    clients::heard_by_one::FAMILY,
+    clients::partial_fanout::FAMILY,
     clients::subscribing::FAMILY,
     lost_answer::FAMILY,
     failover::recovered::SNAPSHOT,
@@ -78,8 +78,8 @@ const OWN: [ScenarioFamily; 65] = [
     clients::takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
     failover::leases::WITHIN,
-    failover::left_behind::PUBLISH,
-    failover::left_behind::RELEASE,
+    failover::stale_requests::PUBLISH,
+    failover::stale_requests::RELEASE,
     members::REPLICA_COUNT,
     members::TWO_OF_FIVE,
     super::storage::backlog_fills_disk::IN_CLUSTER,

@@ -1,12 +1,16 @@
-//! Clients send what no client may send, beside others that behave.
+//! Some clients violate the protocol, while others behave correctly.
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use sim::history::{Qos, Subscription};
 use sim::scenario::{Action, Misdeed, Scenario, Weights};
 
-pub(super) const FAMILY: ScenarioFamily =
-    ScenarioFamily::new("hostile-clients", "a client that misbehaves harms others", "ours", make);
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "hostile-clients",
+    "a client that violates the protocol harms other clients",
+    "ours",
+    make,
+);
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("hostile-clients", seed);
@@ -25,9 +29,9 @@ fn make(seed: u64) -> Scenario {
         load.subscriptions = vec![Subscription::plain("t/#", Qos::AtLeastOnce)];
         for _ in 0..3 {
             let at_ms = builder.ms(200, 3_500);
-            let misdeed =
+            let violation =
                 if builder.rng.chance(1, 2) { Misdeed::TooManyInFlight } else { Misdeed::SecondConnect };
-            builder.at(at_ms, hostile, Action::Misdeed(misdeed));
+            builder.at(at_ms, hostile, Action::Misdeed(violation));
         }
     }
     builder.ends(4_500)

@@ -1,12 +1,16 @@
-//! Clients fall silent, because their link is dead or because they stand still.
+//! Clients fall silent, because their link is dead or because they are paused.
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Direction, FaultKind, Scenario, Weights};
 
-pub(super) const FAMILY: ScenarioFamily =
-    ScenarioFamily::new("keep-alive", "a silent client is kept, or a live one is thrown out", "ours", make);
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "keep-alive",
+    "a silent client stays connected, or a live client is disconnected",
+    "ours",
+    make,
+);
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::new("keep-alive", seed);

@@ -5,16 +5,16 @@ mod access_list_replay;
 mod another_user;
 mod builder;
 pub mod by_architecture;
-mod clock_set_right;
+mod clock_correction;
 pub mod cluster;
 mod delivery;
+mod disconnects;
 mod federated;
 mod general;
 mod hostile_clients;
 mod keep_alive;
-mod parting;
-mod right_regained;
-mod shared_rights;
+mod permission_restored;
+mod shared_permissions;
 mod storage;
 mod takeover_in_flight;
 mod will_and_takeover;
@@ -104,7 +104,7 @@ pub const ALL: &[ScenarioFamily] = &[
     storage::shutdown::FAMILY,
     delivery::bridge_resume::FAMILY,
     access_list_replay::FAMILY,
-    right_regained::FAMILY,
+    permission_restored::FAMILY,
     storage::session_expiry_crash::FAMILY,
     storage::retained_power_loss::FAMILY,
     delivery::subscribe_to_retained::FAMILY,
@@ -120,15 +120,15 @@ pub const ALL: &[ScenarioFamily] = &[
     hostile_clients::FAMILY,
     storage::upgrade::FAMILY,
     another_user::FAMILY,
-    clock_set_right::FAMILY,
-    storage::room_again::FAMILY,
-    delivery::in_one_go::FAMILY,
-    parting::HASTE,
-    parting::EXPIRY,
-    parting::PEACE,
+    clock_correction::FAMILY,
+    storage::disk_space_recovery::FAMILY,
+    delivery::pipelining::FAMILY,
+    disconnects::SEND_AND_DISCONNECT,
+    disconnects::EXPIRY,
+    disconnects::FAULT_FREE,
     storage::backlog_fills_disk::FAMILY,
     delivery::unseen_refusal::FAMILY,
-    shared_rights::FAMILY,
+    shared_permissions::FAMILY,
 ];
 
 impl ScenarioFamily {

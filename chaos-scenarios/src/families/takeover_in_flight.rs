@@ -1,4 +1,4 @@
-//! Sessions are taken over while messages are on their way in both directions.
+//! Sessions are taken over while messages are in flight in both directions.
 
 use super::ScenarioFamily;
 use super::builder::{NOTHING, ScenarioBuilder};
@@ -7,7 +7,7 @@ use sim::scenario::{Scenario, Weights};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-in-flight",
-    "a session is taken over before what was on its way has been settled",
+    "in-flight messages are lost or duplicated when their session is taken over",
     "rmqtt PR#477, vernemq#1744",
     make,
 );
@@ -21,7 +21,7 @@ fn make(seed: u64) -> Scenario {
     builder.spec(subscriber).conduct.ack_ms.max = builder.ms(0, 60);
     builder.work(subscriber, (300, 3_800), (20, 300), Weights { takeover: 1, ..NOTHING }, &[]);
     if builder.rng.chance(1, 2) {
-        // The same session on another machine.
+        // A second client with the same client identifier.
         let other = builder.durable("subscriber");
         builder.scenario.clients[other.index()].version =
             builder.scenario.clients[subscriber.index()].version;

@@ -1,4 +1,4 @@
-//! Clients with a will say goodbye, vanish, come back in time or too late, and take over their own
+//! Clients with a will disconnect gracefully, vanish, reconnect in time or too late, and take over their own
 //! sessions.
 
 use super::ScenarioFamily;
@@ -8,7 +8,7 @@ use sim::scenario::{Scenario, Weights};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "will-and-takeover",
-    "a will is sent although its client came back, or not sent although it did not",
+    "a will is published although its client reconnected, or is missing although it did not",
     "emqx#18565, emqx PR#11868",
     make,
 );

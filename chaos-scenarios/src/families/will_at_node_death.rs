@@ -7,7 +7,7 @@ use sim::scenario::Scenario;
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "will-at-node-death",
-    "after the death of the node a will is not sent, or sent twice",
+    "after the node dies a will is missing or duplicated",
     "emqx#1668",
     make,
 );

@@ -1,21 +1,20 @@
-//! Reduces a failing run to a small one. After each cut, what is left runs again. The cut stays if
-//! the same promise is broken for the same reason.
+//! Minimizes a failing run. The scenario runs again after each cut, and the cut is kept if the same invariant
+//! is violated for the same cause.
 //!
-//! Whole kinds of things go first, then halves, quarters and single ones (Zeller's delta
-//! debugging). On the way, what clients do of their own accord becomes a script, so that single
-//! operations can go too. The order of all tries is fixed, and so is the number of events
-//! that may be simulated. So the same run shrinks to the same rest on every machine.
+//! Whole categories are removed first, then halves, quarters and single items (Zeller's delta debugging).
+//! Random workloads are converted to explicit steps, so that single operations can be removed too. The order
+//! of the attempts and the event budget are fixed, so the result is the same on every machine.
 
-mod cuts;
-mod plain;
+mod reductions;
 mod script;
+mod simplify;
 
 use crate::case::Case;
 use crate::trial::{self, Cause, Trial};
-use cuts::{Many, compact, earlier, gaps, with_shards};
+use reductions::{ItemKind, compact, earlier, gaps, with_shards};
 use sans_io_sim::search::{Budget, Reducer, Tried};
 
-pub(crate) use cuts::with_nodes;
+pub(crate) use reductions::with_nodes;
 use serde::Serialize;
 use sim::scenario::Scenario;
 use sim::{Outcome, RunOptions};
@@ -23,11 +22,10 @@ use std::fmt;
 
 /// How many events may be simulated in total. This takes about a minute on two slow cores.
 const EVENTS_MAX: u64 = 30_000_000;
-/// How many events may be simulated without a cut that stays. What is left is then small, or each
-/// try is so long that waiting for the next cut is no use.
-const EVENTS_IN_VAIN_MAX: u64 = EVENTS_MAX / 4;
-/// A run that does not come to an end is known by this many events while it is reduced. Other runs
-/// have fewer.
+/// How many events may be simulated without a successful cut. By then the case is small, or each attempt is
+/// too slow to continue.
+const EVENTS_WITHOUT_PROGRESS_MAX: u64 = EVENTS_MAX / 4;
+/// The event limit that identifies a livelocked run during shrinking. Terminating runs stay below it.
 const ENDLESS_EVENTS: u64 = 100_000;
 /// How many seeds are tried for a cut that changes all random choices anyway.
 const SEEDS: u64 = 8;
@@ -62,52 +60,51 @@ pub struct Shrunk {
     pub runs: usize,
 }
 
-/// Reduces `case` on `jobs` threads. Each time the case gets smaller, calls `heard` with its size
-/// and the number of runs so far. Returns `None` if the case does not fail.
-pub fn shrink(case: &Case, jobs: usize, heard: &dyn Fn(Size, usize)) -> Option<Shrunk> {
-    shrink_while(case, jobs, heard, &|| true)
+/// Minimizes `case` on `jobs` threads. After each successful cut, calls `on_progress` with the size and the
+/// number of runs so far. Returns `None` if the case does not fail.
+pub fn shrink(case: &Case, jobs: usize, on_progress: &dyn Fn(Size, usize)) -> Option<Shrunk> {
+    shrink_while(case, jobs, on_progress, &|| true)
 }
 
-/// Like [`shrink`], but makes no more tries once `goes_on` returns false. The result is then the
-/// smallest case so far.
+/// Like [`shrink`], but stops once `should_continue` returns false, with the smallest case so far.
 pub fn shrink_while(
     case: &Case,
     jobs: usize,
-    heard: &dyn Fn(Size, usize),
-    goes_on: &(dyn Fn() -> bool + Sync),
+    on_progress: &dyn Fn(Size, usize),
+    should_continue: &(dyn Fn() -> bool + Sync),
 ) -> Option<Shrunk> {
     let outcome = case.perform(RunOptions::default());
     let judged = trial::judge(case.story, &case.scenario, &outcome);
     let cause = judged.cause()?;
     let before = Size::of(&case.scenario, &outcome);
-    let told = |size: &Size, runs: usize| heard(*size, runs);
+    let report_progress = |size: &Size, runs: usize| on_progress(*size, runs);
     let shrinker = |options: RunOptions| {
         let attempt = |scenario: &Scenario| attempt(case, &cause, scenario, options);
-        let budget = Budget { events: EVENTS_MAX, in_vain: EVENTS_IN_VAIN_MAX };
+        let budget = Budget { events: EVENTS_MAX, in_vain: EVENTS_WITHOUT_PROGRESS_MAX };
         let events = outcome.stats.events.min(options.events_max);
         let mut reducer =
             Reducer::new(case.scenario.clone(), before, events, budget, jobs, reseeded, &attempt);
-        (reducer.heard, reducer.goes_on) = (&told, goes_on);
+        (reducer.heard, reducer.goes_on) = (&report_progress, should_continue);
         let reducer = Shrinker { case, options, reducer }.shrink(&judged);
         let Reducer { case: scenario, size: after, runs, .. } = reducer;
         Shrunk { case: Case { scenario, ..case.clone() }, cause: cause.clone(), before, after, runs }
     };
-    let whole = RunOptions::default();
-    if outcome.stats.events > whole.events_max {
-        let shrunk = shrinker(RunOptions { events_max: ENDLESS_EVENTS, ..whole });
-        let outcome = shrunk.case.perform(whole);
+    let default_options = RunOptions::default();
+    if outcome.stats.events > default_options.events_max {
+        let shrunk = shrinker(RunOptions { events_max: ENDLESS_EVENTS, ..default_options });
+        let outcome = shrunk.case.perform(default_options);
         let small = &shrunk.case.scenario;
         if trial::judge(case.story, small, &outcome).cause().as_ref() == Some(&cause) {
             return Some(Shrunk { after: Size::of(small, &outcome), ..shrunk });
         }
     }
-    Some(shrinker(whole))
+    Some(shrinker(default_options))
 }
 
 /// A run that is being reduced.
 struct Shrinker<'a> {
     case: &'a Case,
-    /// How each try runs.
+    /// The options of each attempt.
     options: RunOptions,
     reducer: Reducer<'a, Scenario, Size>,
 }
@@ -115,36 +112,35 @@ struct Shrinker<'a> {
 impl<'a> Shrinker<'a> {
     /// Reduces the case, whose run was `judged`.
     fn shrink(mut self, judged: &Trial) -> Reducer<'a, Scenario, Size> {
-        let asked = self.reducer.case.seed;
-        self.heal_sooner(judged);
+        let original_seed = self.reducer.case.seed;
+        self.heal_earlier(judged);
         self.reduce();
         self.reducer.try_harder(SEEDS);
         self.reduce();
         self.first(&[()], |scenario, ()| Some(compact(scenario)));
-        // Many small runs fail with any seed, and then with the one that the user knows.
-        self.first_with(1, &[()], |scenario, ()| Some(Scenario { seed: asked, ..scenario.clone() }));
+        // Many small runs fail with any seed. Prefer the original one.
+        self.first_with(1, &[()], |scenario, ()| Some(Scenario { seed: original_seed, ..scenario.clone() }));
         self.reducer
     }
 
-    /// Cuts what it can, until nothing more can go.
+    /// Applies all reductions until none makes progress.
     fn reduce(&mut self) {
         loop {
-            let before = written(&self.reducer.case).len();
-            self.thin(Many::Faults);
-            self.thin(Many::Clients);
+            let before = to_json(&self.reducer.case).len();
+            self.thin(ItemKind::Faults);
+            self.thin(ItemKind::Clients);
             self.fewer_nodes();
-            self.write_down();
-            self.thin(Many::Steps);
+            self.script_workloads();
+            self.thin(ItemKind::Steps);
             self.close_gaps();
-            self.make_plain();
-            if written(&self.reducer.case).len() >= before || self.reducer.is_over() {
+            self.simplify();
+            if to_json(&self.reducer.case).len() >= before || self.reducer.is_over() {
                 return;
             }
         }
     }
 
-    /// Makes the first of `cuts` that changes something and after which the case still fails.
-    /// Returns its place.
+    /// Applies the first of `cuts` that changes the scenario and preserves the failure. Returns its index.
     fn first<C: Sync>(
         &mut self,
         cuts: &[C],
@@ -160,18 +156,18 @@ impl<'a> Shrinker<'a> {
         cuts: &[C],
         cut: impl Fn(&Scenario, &C) -> Option<Scenario> + Sync,
     ) -> Option<usize> {
-        let now = written(&self.reducer.case);
-        let cut = |scenario: &Scenario, one: &C| cut(scenario, one).filter(|rest| written(rest) != now);
+        let now = to_json(&self.reducer.case);
+        let cut = |scenario: &Scenario, one: &C| cut(scenario, one).filter(|rest| to_json(rest) != now);
         self.reducer.first_with(seeds, cuts, cut)
     }
 
-    /// Removes as many of `what` as possible.
-    fn thin(&mut self, what: Many) {
-        self.reducer.thin(|scenario| what.count(scenario), |scenario, places| what.without(scenario, places));
+    /// Removes as many items of `kind` as possible.
+    fn thin(&mut self, kind: ItemKind) {
+        self.reducer.thin(|scenario| kind.count(scenario), |scenario, range| kind.without(scenario, range));
     }
 
     /// Ends the faults and the work earlier, at the latest soon after the failure can be seen.
-    fn heal_sooner(&mut self, judged: &Trial) {
+    fn heal_earlier(&mut self, judged: &Trial) {
         let seen_ms = judged.seen_at().as_millis() + 1;
         let safety_ms = self.reducer.case.phases.safety_ms;
         let mut ends: Vec<u64> = [1, 2, 4, 6].map(|eighths| safety_ms * eighths / 8).to_vec();
@@ -199,8 +195,8 @@ impl<'a> Shrinker<'a> {
         }
     }
 
-    /// Replaces what clients do of their own accord by a script that does the same.
-    fn write_down(&mut self) {
+    /// Replaces the random workloads by equivalent explicit steps.
+    fn script_workloads(&mut self) {
         if self.reducer.is_over() {
             return;
         }
@@ -215,29 +211,29 @@ impl<'a> Shrinker<'a> {
             let mut from = 0;
             while let Some(rest) = gaps(&self.reducer.case).get(from..) {
                 match self.first(rest, |scenario, gap| earlier(scenario, gap, part)) {
-                    Some(place) => from += place,
+                    Some(index) => from += index,
                     None => break,
                 }
             }
         }
     }
 
-    /// Simplifies whatever is special about the rest.
-    fn make_plain(&mut self) {
-        let edits = plain::edits(&self.reducer.case);
+    /// Resets the parameters that the failure does not depend on.
+    fn simplify(&mut self) {
+        let edits = simplify::edits(&self.reducer.case);
         let mut from = 0;
-        let edited = |scenario: &Scenario, edit: &plain::Edit| {
+        let edited = |scenario: &Scenario, edit: &simplify::Edit| {
             let mut scenario = scenario.clone();
             edit(&mut scenario);
             Some(scenario)
         };
-        while let Some(place) = self.first(&edits[from..], edited) {
-            from += place + 1;
+        while let Some(index) = self.first(&edits[from..], edited) {
+            from += index + 1;
         }
     }
 }
 
-/// Runs and judges what a cut has left of a case.
+/// Runs and checks a candidate scenario.
 fn attempt(case: &Case, cause: &Cause, scenario: &Scenario, options: RunOptions) -> Tried<Size> {
     let outcome = sim::run(scenario, &case.mistake, options);
     let judged = trial::judge(case.story, scenario, &outcome);
@@ -249,7 +245,7 @@ fn reseeded(scenario: Scenario, more: u64) -> Scenario {
     Scenario { seed: scenario.seed.wrapping_add(more), ..scenario }
 }
 
-fn written(scenario: &Scenario) -> String {
+fn to_json(scenario: &Scenario) -> String {
     serde_json::to_string(scenario).expect("a scenario can be written")
 }
 
@@ -258,7 +254,7 @@ impl Size {
     pub fn of(scenario: &Scenario, outcome: &Outcome) -> Self {
         Size {
             nodes: scenario.topology.nodes.len(),
-            clients: Many::Clients.count(scenario),
+            clients: ItemKind::Clients.count(scenario),
             faults: scenario.faults.len(),
             published: outcome.stats.published,
             simulated_ms: outcome.stats.simulated_ms,

@@ -1,54 +1,53 @@
-//! Turns what clients did of their own accord into a script.
+//! Converts the clients' random workloads into explicit steps.
 
 use sim::history::{ClientNo, Closer, Connect, Disconnect, History, Packet, Publish, Record, What};
 use sim::scenario::{Action, PublishSpec, Scenario, When};
 use std::collections::BTreeSet;
 
-/// Tells clients with a workload to do what they did in `history`, which is a run of the scenario.
-/// Returns `None` if no client has a workload. The script leaves out what a client does by itself
-/// in any case: it reconnects when it is cut off, and resends what was not answered. The script
-/// also leaves out misdeeds.
+/// Replaces each workload by the steps that it performed in `history`, a run of the scenario. Returns `None`
+/// if no client has a workload. Automatic behaviour (reconnects and retransmissions) and deliberate protocol
+/// violations are omitted.
 pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
-    let worked: BTreeSet<ClientNo> = (0..scenario.clients.len())
-        .filter(|place| scenario.clients[*place].workload.is_some())
-        .map(|place| ClientNo(place as u32))
+    let with_workload: BTreeSet<ClientNo> = (0..scenario.clients.len())
+        .filter(|index| scenario.clients[*index].workload.is_some())
+        .map(|index| ClientNo(index as u32))
         .collect();
-    if worked.is_empty() {
+    if with_workload.is_empty() {
         return None;
     }
-    let mut told = scenario.clone();
-    // The history also shows what the steps told these clients to do, so the steps can go.
-    told.steps.retain(|step| !worked.contains(&step.client));
+    let mut scripted = scenario.clone();
+    // The history also includes the effects of these clients' explicit steps, so drop those steps.
+    scripted.steps.retain(|step| !with_workload.contains(&step.client));
     let records = history.records.iter().take_while(|record| !matches!(record.what, What::Healed));
     let records: Vec<&Record> = records.collect();
-    for number in worked {
-        told.clients[number.index()].workload = None;
-        let mut actor = Actor::default();
+    for number in with_workload {
+        scripted.clients[number.index()].workload = None;
+        let mut actor = ClientState::default();
         for record in records.iter().filter(|record| record.what.client() == Some(number)) {
-            if let Some(action) = actor.did(&record.what) {
-                told.step(When::At(record.at), number, action);
+            if let Some(action) = actor.action_for(&record.what) {
+                scripted.step(When::At(record.at), number, action);
             }
         }
     }
-    told.steps.sort_by_key(|step| match step.when {
+    scripted.steps.sort_by_key(|step| match step.when {
         When::At(at) => Some(at),
         _ => None,
     });
-    Some(told)
+    Some(scripted)
 }
 
-/// What is known of a client while its history is read.
+/// The state of a client while its history is read.
 #[derive(Default)]
-struct Actor {
+struct ClientState {
     connections: u32,
     open: u32,
     /// Whether the client closed its connection itself. It would then stay away.
     left: bool,
-    said_goodbye: bool,
+    sent_disconnect: bool,
 }
 
-impl Actor {
-    fn did(&mut self, what: &What) -> Option<Action> {
+impl ClientState {
+    fn action_for(&mut self, what: &What) -> Option<Action> {
         match what {
             What::Opened { .. } => {
                 self.connections += 1;
@@ -58,7 +57,7 @@ impl Actor {
             What::Closed { by, .. } => {
                 self.open = self.open.saturating_sub(1);
                 let dropped =
-                    *by == Closer::Client && !std::mem::take(&mut self.said_goodbye) && self.open == 0;
+                    *by == Closer::Client && !std::mem::take(&mut self.sent_disconnect) && self.open == 0;
                 self.left |= dropped;
                 dropped.then_some(Action::Drop)
             }
@@ -70,11 +69,11 @@ impl Actor {
     fn sent(&mut self, packet: &Packet) -> Option<Action> {
         match packet {
             Packet::Connect(Connect { clean_start, .. }) => {
-                let is_told = self.connections > 1 && (std::mem::take(&mut self.left) || self.open > 1);
-                is_told.then_some(Action::Connect { clean_start: Some(*clean_start), node: None })
+                let is_scripted = self.connections > 1 && (std::mem::take(&mut self.left) || self.open > 1);
+                is_scripted.then_some(Action::Connect { clean_start: Some(*clean_start), node: None })
             }
             Packet::Disconnect(disconnect) => {
-                (self.left, self.said_goodbye) = (true, true);
+                (self.left, self.sent_disconnect) = (true, true);
                 Some(Action::Disconnect(Disconnect { ..*disconnect }))
             }
             Packet::Publish(publish) if !publish.dup => Some(Action::Publish(spec(publish))),

@@ -1,22 +1,21 @@
-use super::{Shrunk, shrink, shrink_while, written};
+use super::{Shrunk, shrink, shrink_while, to_json};
 use crate::case::Case;
 use crate::families;
 use crate::seeded_bugs::SeededBug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-fn case(seed: u64, mistake: SeededBug) -> Case {
-    Case::of(families::find("qos2-replay").expect("it is told"), seed, mistake)
+fn case(seed: u64, bug: SeededBug) -> Case {
+    Case::of(families::find("qos2-replay").expect("the scenario family exists"), seed, bug)
 }
 
-/// A case that reveals acknowledgements before the disk write. It does so by a crash that needs few
-/// messages before it.
+/// A case that fails because of the early-acknowledgement bug, with few messages before the crash.
 fn failing() -> Case {
     let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
-    cases.find(|case| case.trial().cause().is_some()).expect("it is noticed soon")
+    cases.find(|case| case.trial().cause().is_some()).expect("one of these seeds catches the bug")
 }
 
 #[test]
-fn what_is_left_of_a_failure_is_small_and_fails_by_the_same() {
+fn shrunk_case_is_small_and_has_the_same_cause() {
     let case = failing();
     let Shrunk { case: small, cause, before, after, .. } = shrink(&case, 2, &|_, _| {}).expect("it fails");
     assert_eq!(Some(&cause), case.trial().cause().as_ref());
@@ -28,18 +27,18 @@ fn what_is_left_of_a_failure_is_small_and_fails_by_the_same() {
 #[test]
 fn the_number_of_threads_makes_no_difference() {
     let case = failing();
-    let rest = |jobs| written(&shrink(&case, jobs, &|_, _| {}).expect("it fails").case.scenario);
+    let rest = |jobs| to_json(&shrink(&case, jobs, &|_, _| {}).expect("it fails").case.scenario);
     assert_eq!(rest(1), rest(3));
 }
 
 #[test]
-fn a_run_that_holds_has_nothing_to_explain() {
+fn passing_run_is_not_shrunk() {
     assert!(shrink(&case(0, SeededBug::None), 1, &|_, _| {}).is_none());
 }
 
 #[test]
-fn a_run_in_a_file_is_the_same_run() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+fn case_round_trips_through_a_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
     let (path, case) = (folder.path().join("run.json"), failing());
     case.store(&path).expect("it can be written");
     assert_eq!(Case::load(&path).expect("it was written").trial(), case.trial());
@@ -48,16 +47,16 @@ fn a_run_in_a_file_is_the_same_run() {
 }
 
 #[test]
-fn what_is_stopped_leaves_the_smallest_run_so_far() {
+fn interrupted_shrink_returns_the_smallest_case_so_far() {
     let case = failing();
     let runs = AtomicUsize::new(0);
-    let goes_on = || runs.fetch_add(1, Ordering::Relaxed) < 30;
+    let should_continue = || runs.fetch_add(1, Ordering::Relaxed) < 30;
     let Shrunk { case: smaller, cause, before, after, .. } =
-        shrink_while(&case, 1, &|_, _| {}, &goes_on).expect("it fails");
+        shrink_while(&case, 1, &|_, _| {}, &should_continue).expect("it fails");
     assert_eq!(smaller.trial().cause(), Some(cause));
     assert!(after.published < before.published, "{before:?} to {after:?}");
     let whole = shrink_while(&case, 1, &|_, _| {}, &|| false).expect("it fails");
-    assert_eq!(written(&whole.case.scenario), written(&case.scenario));
+    assert_eq!(to_json(&whole.case.scenario), to_json(&case.scenario));
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use chaos_scenarios::campaign::{self, Task};
 use chaos_scenarios::engines::conformance::{SCRIPTS, difference};
-use chaos_scenarios::engines::{Engine, apart};
+use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::families::{ScenarioFamily, cluster};
 use std::path::Path;
 
@@ -23,7 +23,7 @@ fn tasks(engine: Engine, count: usize) -> Vec<Task> {
 
 /// Checks that every promise holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
-    let perform = |task: &Task| apart::trial(program(), engine, task, &[]);
+    let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
     let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});
     println!("{}: {}", engine.name(), summary.line());
     assert!(summary.failures.is_empty(), "{:#?}", summary.failures);
@@ -33,12 +33,12 @@ pub(crate) fn seeds_hold(engine: Engine, count: usize) {
 /// Checks that a seed gives the same run, event by event, in another process.
 pub(crate) fn runs_repeat(engine: Engine, count: usize) {
     for Task { story, seed, .. } in tasks(engine, count) {
-        let account = || apart::run(program(), engine, story, seed, true).expect("it gives an account");
+        let account = || subprocess::run(program(), engine, story, seed, true).expect("it gives an account");
         let [one, other] = [account(), account()];
         let [first, second] =
             [&one, &other].map(|account| account.lines.as_deref().expect("it was asked for"));
         assert!(first.len() > 100, "{} {seed}: {} events", story.name, first.len());
-        if let Some(difference) = apart::first_difference(first, second) {
+        if let Some(difference) = subprocess::first_difference(first, second) {
             panic!("{} {seed}: {difference}", story.name);
         }
         assert_eq!(one.trial, other.trial);
@@ -48,7 +48,7 @@ pub(crate) fn runs_repeat(engine: Engine, count: usize) {
 /// Checks that each script gives its clients the same as in the simulator.
 pub(crate) fn agrees_with_the_simulator(engine: Engine) {
     let account = |engine, script: &ScenarioFamily| {
-        let account = apart::run(program(), engine, script, 1, false).expect("it gives an account");
+        let account = subprocess::run(program(), engine, script, 1, false).expect("it gives an account");
         assert!(
             account.trial.broken.is_empty(),
             "{} under {}: {:#?}",

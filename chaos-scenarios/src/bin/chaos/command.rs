@@ -1,7 +1,7 @@
 //! The command line of `chaos`.
 
 use chaos_scenarios::architectures;
-use chaos_scenarios::engines::{Engine, apart};
+use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::seeded_bugs::SeededBug;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command, value_parser};
@@ -15,14 +15,14 @@ pub(crate) fn command() -> Command {
     Command::new("chaos")
         .max_term_width(HELP_WIDTH)
         .version(env!("CARGO_PKG_VERSION"))
-        .about("Breaks the broker on purpose and checks its promises. The same seed gives the same run")
+        .about("Injects faults into the broker and checks its invariants. The same seed gives the same run")
         .after_help(
-            "Examples:\n  chaos run --seeds 2000                break one node in 2,000 ways\n  \
-             chaos run --cluster --seeds 1000      break clusters\n  \
+            "Examples:\n  chaos run --seeds 2000                run 2,000 single-node seeds\n  \
+             chaos run --cluster --seeds 1000      run 1,000 cluster seeds\n  \
              chaos run plant.toml --seeds 1000     run your own scenario file\n  \
-             chaos replay qos2-replay 5            make one run again\n  \
-             chaos shrink qos2-replay 5            make a run that fails small, and explain it\n\n\
-             Exit status: 0 all promises hold, 1 one is violated, 2 wrong use, 3 something stays stuck after everything \
+             chaos replay qos2-replay 5            replay one run\n  \
+             chaos shrink qos2-replay 5            minimize a failing run and explain it\n\n\
+             Exit status: 0 all invariants hold, 1 an invariant is violated, 2 usage error, 3 no progress after all faults have \
              healed, 4 the broker panicked, 5 a run was not deterministic.",
         )
         .subcommand_required(true)
@@ -36,23 +36,23 @@ pub(crate) fn command() -> Command {
         .subcommand(compare())
         .subcommand(failover())
         .subcommand(torture())
-        .subcommand(perform())
+        .subcommand(worker())
         .subcommand(
             Command::new("completions")
-                .about("Prints a script that has your shell complete commands and options")
+                .about("Prints a shell completion script")
                 .arg(Arg::new("shell").value_name("SHELL").required(true).value_parser(value_parser!(Shell)).help("Your shell")),
         )
 }
 
-fn story(name: &'static str) -> Arg {
+fn family_arg(name: &'static str) -> Arg {
     Arg::new(name).value_name("SCENARIO").help("A name from `chaos list`")
 }
 
 /// A scenario and its seed, or a file that holds a run.
-fn a_run() -> [Arg; 2] {
+fn run_args() -> [Arg; 2] {
     let seed = Arg::new("seed").value_name("SEED").value_parser(value_parser!(u64));
     [
-        story("scenario")
+        family_arg("scenario")
             .value_name("SCENARIO|FILE")
             .required(true)
             .help("A name from `chaos list`, a scenario file in TOML, or a run.json from `chaos shrink`"),
@@ -78,7 +78,7 @@ fn engine() -> Arg {
         .value_name("ENGINE")
         .default_value(Engine::Des.name())
         .value_parser(PossibleValuesParser::new(Engine::ALL.map(Engine::name)))
-        .help("What runs the nodes: the simulator, the production runtime on a simulated network, or real processes")
+        .help("The engine: the simulator, the production runtime on a simulated network, or real processes")
 }
 
 fn quorate() -> Arg {
@@ -86,25 +86,24 @@ fn quorate() -> Arg {
         .long("quorate")
         .value_name("PATH")
         .value_parser(value_parser!(PathBuf))
-        .help("The program for the engine `process` [default: the one beside this program]")
+        .help("The broker executable for the engine `process` [default: `quorate` next to `chaos`]")
 }
 
-fn mistake() -> Arg {
+fn seeded_bug_arg() -> Arg {
     Arg::new("mistake")
         .long("mistake")
         .value_name("MISTAKE")
         .value_parser(PossibleValuesParser::new(SeededBug::ALL.map(SeededBug::name)))
-        .help("Plants this mistake in every node, to see how it is found; `none` removes the one in a file")
+        .help("Enable this seeded bug in every node; `none` disables the one that a file names")
 }
 
 fn jobs() -> Arg {
-    number("jobs", "J")
-        .help("Runs at the same time [default: one for each core; 4 with the engine `process`]")
+    number("jobs", "J").help("Concurrent runs [default: one for each core; 4 with the engine `process`]")
 }
 
 fn run() -> Command {
     Command::new("run")
-        .about("Runs many seeds and judges each run")
+        .about("Runs many seeds and checks the invariants of each run")
         .next_help_heading("What to run")
         .arg(
             Arg::new("file")
@@ -113,9 +112,9 @@ fn run() -> Command {
                 .help("A scenario file in TOML; see docs/reference/scenario-files.md"),
         )
         .arg(
-            story("scenario").long("scenario").help("Only this scenario [default: all of one node, in turn]"),
+            family_arg("scenario").long("scenario").help("Only this scenario [default: all single-node scenarios, in rotation]"),
         )
-        .arg(flag("cluster").conflicts_with("scenario").help("All scenarios of several nodes"))
+        .arg(flag("cluster").conflicts_with("scenario").help("All cluster scenarios"))
         .arg(
             Arg::new("architecture")
                 .long("architecture")
@@ -126,31 +125,31 @@ fn run() -> Command {
                 ))
                 .help("All scenarios of this architecture"),
         )
-        .args([engine(), quorate(), mistake()])
+        .args([engine(), quorate(), seeded_bug_arg()])
         .next_help_heading("How much")
         .arg(number("seeds", "N").default_value("2000").help("How many seeds"))
         .arg(number("minutes", "M").conflicts_with("seeds").help(
-            "Begin new runs for so many minutes, with an engine other than `des` [default of `process`: 5]",
+            "Start new runs for M minutes; needs an engine other than `des` [default of `process`: 5]",
         ))
         .arg(number("from", "SEED").default_value("0").help("The first seed"))
         .arg(jobs())
         .arg(
             flag("until-failure").help(
-                "Stop at the first seed that fails; seeds that are known to have failed once are left out",
+                "Stop at the first failing seed; known regression seeds are skipped",
             ),
         )
         .arg(number("until-plateau", "N").conflicts_with("pieces").help(
-            "Go on until N more runs bring nothing new: no situation, packet, or fault during something else",
+            "Continue until N more runs add no coverage of situations, packets or fault phases",
         ))
         .arg(
             Arg::new("shard")
                 .long("shard")
                 .value_name("I/N")
                 .value_parser(super::part::parse_shard)
-                .help("Run one of N equal parts; `chaos merge` puts their --json files together"),
+                .help("Run one of N equal parts; `chaos merge` combines their --json files"),
         )
         .next_help_heading("Results")
-        .args(forms())
+        .args(report_args())
         .arg(
             Arg::new("pieces")
                 .long("pieces")
@@ -169,70 +168,76 @@ fn run() -> Command {
         ))
 }
 
-/// The options that select the forms of a summary.
-fn forms() -> [Arg; 4] {
+/// The options that select the report formats.
+fn report_args() -> [Arg; 4] {
     [
         file("json").help("Also write the summary, with all findings, to FILE"),
-        file("markdown").help("Also write the summary as a page of Markdown to FILE"),
-        file("junit").help("Also write the summary to FILE for CI systems (JUnit's XML)"),
-        flag("coverage").help("Also print which faults struck during what, and which packets were sent"),
+        file("markdown").help("Also write the summary to FILE as Markdown"),
+        file("junit").help("Also write the summary to FILE as JUnit XML"),
+        flag("coverage").help("Also print the coverage of faults by protocol phase, and of packet types"),
     ]
 }
 
 fn merge() -> Command {
     Command::new("merge")
         .about("Verifies and combines the parts of a campaign (`chaos run --shard I/N --json FILE`)")
-        .arg(Arg::new("files").value_name("FILE").required(true).num_args(1..).help("Their files"))
+        .arg(
+            Arg::new("files")
+                .value_name("FILE")
+                .required(true)
+                .num_args(1..)
+                .help("The --json files of the parts"),
+        )
         .arg(flag("partial").help("Report the runs so far, although parts are missing or were interrupted"))
         .arg(engine().help("The engine of the parts, for files of older versions that do not record it"))
-        .args(forms())
+        .args(report_args())
 }
 
-fn perform() -> Command {
+fn worker() -> Command {
     let seed =
         Arg::new("seed").value_name("SEED").required(true).value_parser(value_parser!(u64)).help("The seed");
-    Command::new(apart::SUBCOMMAND)
-        .about("One run in this process, told to the process that started it")
+    Command::new(subprocess::SUBCOMMAND)
+        .about("Executes one run and prints its result for the parent process")
         .hide(true)
-        .args([story("scenario").required(true), seed, engine(), quorate(), flag("lines")])
+        .args([family_arg("scenario").required(true), seed, engine(), quorate(), flag("lines")])
 }
 
 fn replay() -> Command {
     Command::new("replay")
-        .about("Makes one run again, twice, compares the two, and says what happened")
-        .args(a_run())
-        .args([engine(), quorate(), mistake()])
+        .about("Replays one run, verifies that it is deterministic, and reports the verdict")
+        .args(run_args())
+        .args([engine(), quorate(), seeded_bug_arg()])
         .arg(flag("history").help("Print every record of the history"))
-        .arg(flag("payloads").requires("history").help("Print payloads in full length there"))
-        .arg(flag("strict").help("Judge by all promises, even those that the architecture cannot keep"))
-        .arg(file("timeline").help("Also write the run as a page for a browser to FILE"))
+        .arg(flag("payloads").requires("history").help("Do not truncate payloads in the history"))
+        .arg(flag("strict").help("Check all invariants, even those that the architecture does not guarantee"))
+        .arg(file("timeline").help("Also write an HTML timeline of the run to FILE"))
         .arg(
             Arg::new("until")
                 .long("until")
                 .value_name("SECONDS")
                 .value_parser(value_parser!(f64))
                 .conflicts_with_all(["history", "timeline"])
-                .help("Stop at this simulated time; what is due by then is not judged"),
+                .help("Stop at this simulated time, without checking the invariants"),
         )
         .arg(
             Arg::new("dump")
                 .long("dump")
                 .value_name("NODE[.SHARD]")
                 .conflicts_with_all(["history", "timeline"])
-                .help("Print what this node holds in the end, of all shards or of one"),
+                .help("Print this node's final state, for all shards or for one"),
         )
         .arg(
             flag("step")
                 .conflicts_with_all(["history", "timeline", "dump"])
-                .help("Go through the history record by record; type ? for what you can do there"),
+                .help("Step through the history interactively; type ? for the commands"),
         )
 }
 
 fn shrink() -> Command {
     Command::new("shrink")
-        .about("Makes a run that fails small, and explains it")
-        .args(a_run())
-        .args([mistake(), jobs()])
+        .about("Minimizes a failing run and explains it")
+        .args(run_args())
+        .args([seeded_bug_arg(), jobs()])
         .arg(Arg::new("out").long("out").value_name("DIR").value_parser(value_parser!(PathBuf)).help(
             "The folder for run.toml, run.json, report.txt and timeline.html [default: target/findings/SCENARIO-SEED]",
         ))
@@ -240,36 +245,36 @@ fn shrink() -> Command {
 
 fn why() -> Command {
     Command::new("why")
-        .about("Finds the moment that decides a failure, by giving chance another seed from different moments on")
-        .args(a_run())
-        .args([mistake(), jobs()])
+        .about("Finds the moment that decides a failure, by reseeding the run at different times")
+        .args(run_args())
+        .args([seeded_bug_arg(), jobs()])
         .arg(number("points", "N").default_value("10").help("How many moments to try, in two rounds"))
-        .arg(number("runs", "N").default_value("20").help("How many runs from each"))
+        .arg(number("runs", "N").default_value("20").help("How many runs for each moment"))
 }
 
 fn torture() -> Command {
     Command::new("torture")
-        .about("Breaks another MQTT broker, and judges what its clients saw")
+        .about("Injects faults into a third-party MQTT broker and checks its clients' history")
         .arg(
             Arg::new("recipe")
                 .value_name("RECIPE")
                 .required(true)
-                .help("A broker that is known (mosquitto, mosquitto-careful, rmqtt, rmqtt-cluster, rumqttd), or a file that says how to start one"),
+                .help("A built-in recipe (mosquitto, mosquitto-careful, rmqtt, rmqtt-cluster, rumqttd), or a recipe file"),
         )
         .arg(
-            story("scenario")
+            family_arg("scenario")
                 .long("scenario")
-                .help("Only this one [default: those that any broker can be told, in turn]"),
+                .help("Only this scenario [default: all that apply to any broker, in rotation]"),
         )
         .arg(
             number("seeds", "N")
                 .default_value("16")
-                .help("How many seeds, each with its faults and without any"),
+                .help("How many seeds, each run with and without its faults"),
         )
         .arg(number("from", "SEED").default_value("0").help("The first seed"))
-        .arg(number("jobs", "J").help("Runs at the same time [default: 6, which mostly wait]"))
+        .arg(number("jobs", "J").help("Concurrent runs [default: 6]"))
         .arg(file("markdown").help("Also write the report to FILE"))
-        .arg(file("histories").value_name("DIR").help("Also write everything that clients saw to DIR, a file for each run"))
+        .arg(file("histories").value_name("DIR").help("Also write the history of each run to a file in DIR"))
 }
 
 fn compare() -> Command {
@@ -288,7 +293,7 @@ fn compare() -> Command {
                 .value_delimiter(',')
                 .action(ArgAction::Append)
                 .requires("deployment")
-                .help("With so many clients, of each kind in proportion; several numbers with commas between them"),
+                .help("Scale the deployment to N clients; accepts a comma-separated list"),
         )
         .arg(
             Arg::new("architecture")
@@ -301,25 +306,25 @@ fn compare() -> Command {
                 ))
                 .help("Only this architecture; can be repeated"),
         )
-        .arg(number("seed", "SEED").requires("deployment").help("What chance does [default: 0]"))
+        .arg(number("seed", "SEED").requires("deployment").help("The random seed [default: 0]"))
         .next_help_heading("How much")
-        .arg(flag("quick").help("Only what answers the main questions"))
+        .arg(flag("quick").help("Run only the main settings"))
         .arg(number("seeds", "N").default_value("8").help("Runs of each combination"))
         .arg(jobs())
         .arg(
             file("data")
                 .conflicts_with_all(["quick", "json"])
-                .help("Take the figures of FILE, which --json wrote, instead of measuring"),
+                .help("Read the results from FILE, written by --json, instead of measuring"),
         )
         .arg(file("json").help("Also write the figures to FILE"))
         .arg(file("markdown").help("Also write the tables to FILE, as Markdown"))
-        .arg(file("html").help("Also write a page with charts to FILE"))
-        .arg(file("plot").help("Also draw how the figures grow with --clients to FILE, as SVG"))
+        .arg(file("html").help("Also write an HTML page with charts to FILE"))
+        .arg(file("plot").help("Also plot the results against --clients to FILE, as SVG"))
 }
 
 fn failover() -> Command {
     Command::new("failover")
-        .about("Kills leaders of shards, and measures how long clients wait, in simulated time")
+        .about("Kills shard leaders and measures the failover time, in simulated time")
         .arg(number("seeds", "N").default_value("200").help("How many seeds, each with one crash"))
         .arg(number("from", "SEED").default_value("0").help("The first seed"))
 }

@@ -8,7 +8,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
-/// The figures, as a file has them.
+/// The results, in the format of `--json`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Figures {
@@ -31,7 +31,7 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let charts = figures.charts();
     store("json", &|| figures.to_lines())?;
     store("markdown", &|| Ok(compare::markdown(&charts)))?;
-    store("html", &|| Ok(compare::page(&charts, &made(options))))?;
+    store("html", &|| Ok(compare::page(&charts, &command_line(options))))?;
     store("plot", &|| figures.plot())?;
     let text = compare::table(&charts);
     print(&text)?;
@@ -101,8 +101,8 @@ fn progress(runs: u64) -> ProgressBar {
     ProgressBar::with_draw_target(Some(runs), target).with_style(style.expect("the template is well formed"))
 }
 
-/// The command that made the data, without the options that name files to write.
-fn made(options: &ArgMatches) -> String {
+/// The command line that produced the results, without its output options.
+fn command_line(options: &ArgMatches) -> String {
     if let Some(file) = options.get_one::<String>("data") {
         return format!("chaos compare --data {file}");
     }
@@ -130,5 +130,5 @@ fn to_lines<R: Serialize>(rows: &[R]) -> Result<String, String> {
 fn read(file: &str) -> Result<Figures, String> {
     let text = std::fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     serde_json::from_str(&text)
-        .map_err(|error| format!("{file} is not what `chaos compare --json` writes: {error}"))
+        .map_err(|error| format!("{file} is not a result file of `chaos compare --json`: {error}"))
 }

@@ -9,15 +9,15 @@ use clap::ArgMatches;
 use sim::history::NodeDown;
 use std::fmt::Write as _;
 
-/// How long clients waited.
+/// The measured failover times.
 #[derive(Default)]
-struct Waited {
+struct FailoverTimes {
     acknowledged: Vec<Duration>,
     delivered: Vec<Duration>,
 }
 
-impl Waited {
-    /// Adds what was found, and says how much that is.
+impl FailoverTimes {
+    /// Adds the failovers and returns their number.
     fn add(&mut self, found: &[Failover]) -> usize {
         self.acknowledged.extend(found.iter().filter_map(|one| one.acknowledged));
         self.delivered.extend(found.iter().filter_map(|one| one.delivered));
@@ -28,25 +28,26 @@ impl Waited {
         if !after.is_empty() {
             let _ = writeln!(text, "{after}:");
         }
-        for (what, mut times) in [
+        for (label, mut times) in [
             ("an acknowledged publish to its shards", self.acknowledged),
             ("the delivery of such a publish", self.delivered),
         ] {
             times.sort_unstable();
-            let at = |percent| percentile(&times, percent).map_or("-".to_owned(), shown);
-            let _ = writeln!(text, "{what:<40}{:>8}{:>10}{:>10}{:>10}", times.len(), at(50), at(99), at(100));
+            let at = |percent| percentile(&times, percent).map_or("-".to_owned(), format_ms);
+            let _ =
+                writeln!(text, "{label:<40}{:>8}{:>10}{:>10}{:>10}", times.len(), at(50), at(99), at(100));
         }
     }
 }
 
 pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
     let number = |name: &str| options.get_one::<u64>(name).copied().unwrap_or(0);
-    let story = families::find("leader-killed").expect("it is told");
-    let (mut killed, mut without_power) = (Waited::default(), Waited::default());
+    let family = families::find("leader-killed").expect("the scenario family exists");
+    let (mut killed, mut without_power) = (FailoverTimes::default(), FailoverTimes::default());
     let (mut crashes, mut simulated_ms) = (0, 0);
     let from = number("from");
     for seed in from..from.saturating_add(number("seeds")) {
-        let scenario = story.scenario(seed);
+        let scenario = family.scenario(seed);
         let outcome = trial::perform(&scenario);
         simulated_ms += outcome.stats.simulated_ms;
         let model = Model::new(&scenario, &outcome.history);
@@ -60,7 +61,7 @@ pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
         "{:<40}{:>8}{:>10}{:>10}{:>10}",
         "from the crash of a leader to", "seen", "p50", "p99", "longest"
     );
-    let all = Waited {
+    let all = FailoverTimes {
         acknowledged: [&killed.acknowledged[..], &without_power.acknowledged].concat(),
         delivered: [&killed.delivered[..], &without_power.delivered].concat(),
     };
@@ -72,6 +73,6 @@ pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
     Ok(0)
 }
 
-fn shown(time: Duration) -> String {
+fn format_ms(time: Duration) -> String {
     format!("{} ms", time.as_millis())
 }

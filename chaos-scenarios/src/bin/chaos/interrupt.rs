@@ -1,5 +1,5 @@
-//! Handles Ctrl-C and SIGTERM. The runs that have begun come to their end, so that the command can
-//! report what it has found. A second signal ends the program at once.
+//! Handles Ctrl-C and SIGTERM. Runs in progress finish, so that the command can report its results. A second
+//! signal exits immediately.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 #[cfg(not(madsim))]
@@ -12,38 +12,38 @@ use {
     tokio::time::{sleep, timeout},
 };
 
-static IS_ASKED: AtomicBool = AtomicBool::new(false);
+static STOP_REQUESTED: AtomicBool = AtomicBool::new(false);
 /// The exit status that a shell reports for a program that SIGINT has ended.
 #[cfg(not(madsim))]
 const INTERRUPTED: i32 = 130;
 /// The same for SIGTERM.
 #[cfg(not(madsim))]
 const TERMINATED: i32 = 143;
-/// How long runs may take to end after SIGTERM, which other programs send once and then wait. A run
-/// of a broken broker may never end.
+/// How long runs may take to finish after SIGTERM, which supervisors send only once. A run of a faulty broker
+/// may never end.
 #[cfg(not(madsim))]
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Signals that come within this time after the first one belong to it.
+const GRACE_PERIOD: Duration = Duration::from_secs(120);
+/// Signals within this time of the first one count as duplicates.
 #[cfg(not(madsim))]
-const ECHO: Duration = Duration::from_millis(200);
+const DEBOUNCE: Duration = Duration::from_millis(200);
 
 /// Whether new runs may begin.
 pub(crate) fn goes_on() -> bool {
-    !IS_ASKED.load(Ordering::Relaxed)
+    !STOP_REQUESTED.load(Ordering::Relaxed)
 }
 
-/// Lets no new runs begin.
+/// Prevents new runs from starting.
 pub(crate) fn stop() {
-    IS_ASKED.store(true, Ordering::Relaxed);
+    STOP_REQUESTED.store(true, Ordering::Relaxed);
 }
 
-/// Handles the signals from now on.
+/// Installs the signal handlers.
 ///
 /// # Errors
-/// If the system refuses. The text says why.
+/// If the operating system refuses.
 #[cfg(not(madsim))]
-pub(crate) fn listen() -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("cannot listen to Ctrl-C: {error}");
+pub(crate) fn install_handlers() -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("cannot install the signal handlers: {error}");
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
     let mut signals = {
         let _inside = runtime.enter();
@@ -56,11 +56,11 @@ pub(crate) fn listen() -> Result<(), String> {
             stop();
             note("chaos: no new runs; this ends with those that have begun, or at once with another Ctrl-C");
             // `timeout` sends its signal twice, to the program and to its group.
-            sleep(ECHO).await;
+            sleep(DEBOUNCE).await;
             let _ = timeout(Duration::ZERO, next(&mut signals)).await;
-            let patience = if first == TERMINATED { PATIENCE } else { Duration::MAX };
-            let status = timeout(patience, next(&mut signals)).await.unwrap_or_else(|_| {
-                note("chaos: the runs that have begun do not end");
+            let grace_period = if first == TERMINATED { GRACE_PERIOD } else { Duration::MAX };
+            let status = timeout(grace_period, next(&mut signals)).await.unwrap_or_else(|_| {
+                note("chaos: the runs in progress did not finish in time");
                 TERMINATED
             });
             std::process::exit(status);
@@ -73,16 +73,16 @@ pub(crate) fn listen() -> Result<(), String> {
 #[cfg(not(madsim))]
 async fn next(signals: &mut [(Signal, i32)]) -> i32 {
     poll_fn(|context| {
-        let came = signals
+        let received = signals
             .iter_mut()
             .find_map(|(signal, status)| signal.poll_recv(context).is_ready().then_some(*status));
-        came.map_or(Poll::Pending, Poll::Ready)
+        received.map_or(Poll::Pending, Poll::Ready)
     })
     .await
 }
 
 /// There are no signals under madsim, so Ctrl-C ends the program.
 #[cfg(madsim)]
-pub(crate) fn listen() -> Result<(), String> {
+pub(crate) fn install_handlers() -> Result<(), String> {
     Ok(())
 }

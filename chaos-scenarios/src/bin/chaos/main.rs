@@ -1,30 +1,30 @@
-//! The `chaos` command: runs stories under the checkers, and replays runs exactly.
+//! The `chaos` command: runs scenario families under the checkers, and replays runs exactly.
 
 mod command;
 mod compare;
 mod failover;
 mod file;
+mod inspect;
 mod interrupt;
 mod merge;
 mod outline;
 mod part;
-mod perform;
 mod print;
 mod progress;
 mod replay;
 mod run;
 mod shrink;
-mod tell;
+mod summary;
 #[cfg(not(madsim))]
 mod torture;
-mod travel;
 mod why;
+mod worker;
 
 use chaos_scenarios::case::Case;
 use chaos_scenarios::engines::conformance::SCRIPTS;
 #[cfg(not(madsim))]
-use chaos_scenarios::engines::process::{self, Means, Watch};
-use chaos_scenarios::engines::{Engine, apart};
+use chaos_scenarios::engines::process::{self, AbortOn, ProcessOptions};
+use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::families;
 use chaos_scenarios::seeded_bugs::SeededBug;
 use chaos_scenarios::trial::Ending;
@@ -42,9 +42,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Exit status: an invariant is violated.
 const VIOLATED: u8 = 1;
-/// Exit status: wrong use.
-const WRONG_USE: u8 = 2;
-/// Exit status: something stays stuck after everything healed.
+/// Exit status: usage error.
+const USAGE_ERROR: u8 = 2;
+/// Exit status: no progress after all faults have healed.
 const LIVENESS: u8 = 3;
 /// Exit status: the program under test panicked.
 const CRASHED: u8 = 4;
@@ -64,14 +64,14 @@ fn main() -> ExitCode {
             let wrong = error.use_stderr();
             // Nothing can be done if the terminal is closed.
             let _ = error.print();
-            return ExitCode::from(if wrong { WRONG_USE } else { 0 });
+            return ExitCode::from(if wrong { USAGE_ERROR } else { 0 });
         }
     };
-    match elsewhere(&matches).unwrap_or_else(|| dispatch(&matches)) {
+    match delegate_to_madsim_build(&matches).unwrap_or_else(|| dispatch(&matches)) {
         Ok(status) => ExitCode::from(status),
-        Err(words) => {
-            print::note(&format!("chaos: {words}"));
-            ExitCode::from(WRONG_USE)
+        Err(message) => {
+            print::note(&format!("chaos: {message}"));
+            ExitCode::from(USAGE_ERROR)
         }
     }
 }
@@ -82,7 +82,7 @@ fn dispatch(matches: &ArgMatches) -> Result<u8, String> {
         Some(("run", options)) => run::run(options),
         Some(("merge", options)) => merge::merge(options),
         Some(("replay", options)) => replay::replay(options),
-        Some((apart::SUBCOMMAND, options)) => perform::perform(options),
+        Some((subprocess::SUBCOMMAND, options)) => worker::run(options),
         Some(("shrink", options)) => shrink::shrink(options),
         Some(("why", options)) => why::why(options),
         #[cfg(not(madsim))]
@@ -101,7 +101,7 @@ fn dispatch(matches: &ArgMatches) -> Result<u8, String> {
 
 /// Runs the same command in the madsim build if it asks for the engine madsim, which needs a build
 /// of its own. Cargo makes that build if necessary. Returns `None` for all other commands.
-fn elsewhere(matches: &ArgMatches) -> Option<Result<u8, String>> {
+fn delegate_to_madsim_build(matches: &ArgMatches) -> Option<Result<u8, String>> {
     let (_, options) = matches.subcommand()?;
     let is_wanted =
         options.try_get_one::<String>("engine").ok()?.is_some_and(|name| name == Engine::Madsim.name());
@@ -126,12 +126,12 @@ fn elsewhere(matches: &ArgMatches) -> Option<Result<u8, String>> {
 }
 
 fn list() -> Result<u8, String> {
-    let stories = families::ALL.iter().chain(families::cluster::all());
-    let lines = stories.map(|story| format!("{:24} {} ({})\n", story.name, story.about, story.source));
+    let all_families = families::ALL.iter().chain(families::cluster::all());
+    let lines = all_families.map(|story| format!("{:24} {} ({})\n", story.name, story.about, story.source));
     print::print(&lines.collect::<String>()).map(|()| 0)
 }
 
-/// The story that an argument names.
+/// The scenario family that the arguments name.
 fn story(options: &ArgMatches) -> Result<Option<&'static families::ScenarioFamily>, String> {
     if let Ok(Some(path)) = options.try_get_one::<String>("file") {
         return file::story(path, engine(options)?).map(Some);
@@ -146,7 +146,7 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
     let name = options.get_one::<String>("scenario").map_or("", String::as_str);
     let mut case = match (options.get_one::<u64>("seed"), file::is_path(name)) {
         (seed, true) => file::case(name, seed.copied())?,
-        (None, false) => return Err(format!("which seed of {name}?")),
+        (None, false) => return Err(format!("a seed is required after {name}")),
         (Some(seed), false) => {
             let story = story(options)?.ok_or("a scenario is required")?;
             Case::of(story, *seed, SeededBug::None)
@@ -158,25 +158,25 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
     Ok(case)
 }
 
-/// The mistake to plant.
+/// The seeded bug that `--mistake` names.
 fn mistake(options: &ArgMatches) -> Option<SeededBug> {
     let name = options.try_get_one::<String>("mistake").ok()??;
     SeededBug::ALL.into_iter().find(|mistake| mistake.name() == name)
 }
 
-/// How many runs are made at the same time. The default is one for each core.
+/// The number of concurrent runs. The default is one for each core.
 fn jobs(options: &ArgMatches) -> Result<usize, String> {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     match options.get_one::<u64>("jobs") {
-        Some(0) => Err("--jobs is at least 1".to_owned()),
+        Some(0) => Err("--jobs must be at least 1".to_owned()),
         Some(jobs) => usize::try_from(*jobs).map_err(|error| error.to_string()),
         None => Ok(cores),
     }
 }
 
-/// The path of this program, which starts runs in processes of their own.
+/// The path of this executable, for starting subprocesses.
 fn program() -> Result<PathBuf, String> {
-    std::env::current_exe().map_err(|error| format!("this program does not find itself: {error}"))
+    std::env::current_exe().map_err(|error| format!("cannot determine the path of this executable: {error}"))
 }
 
 /// The engine that an argument names.
@@ -186,13 +186,13 @@ fn engine(options: &ArgMatches) -> Result<Engine, String> {
     engine.filter(|engine| engine.is_here()).ok_or_else(|| format!("the engine {name} is in another build"))
 }
 
-/// What runs of real processes need.
+/// The options of the `process` engine.
 #[cfg(not(madsim))]
-fn means(options: &ArgMatches, watch: Watch) -> Result<Means, String> {
-    Means::find(options.get_one::<PathBuf>("quorate").map(PathBuf::as_path), watch)
+fn process_options(options: &ArgMatches, abort_on: AbortOn) -> Result<ProcessOptions, String> {
+    ProcessOptions::find(options.get_one::<PathBuf>("quorate").map(PathBuf::as_path), abort_on)
 }
 
-/// Runs a scenario that `engine` can play.
+/// Runs a scenario that was adapted to `engine`.
 #[cfg_attr(madsim, expect(unused_variables, reason = "real processes are in the other build"))]
 fn outcome(
     options: &ArgMatches,
@@ -203,8 +203,8 @@ fn outcome(
 ) -> Result<Outcome, String> {
     #[cfg(not(madsim))]
     if engine == Engine::Process {
-        let watch = if by_parent { Watch::SignalsAndInput } else { Watch::Signals };
-        return Ok(process::perform(scenario, events, &means(options, watch)?));
+        let abort_on = if by_parent { AbortOn::SignalsAndInput } else { AbortOn::Signals };
+        return Ok(process::perform(scenario, events, &process_options(options, abort_on)?));
     }
     Ok(engine.perform(scenario, events))
 }

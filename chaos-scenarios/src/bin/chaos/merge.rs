@@ -1,7 +1,7 @@
 //! `chaos merge`: verifies that result files are the parts of one campaign, and combines them.
 
 use super::part::unverified_note;
-use super::tell::{Origin, tell};
+use super::summary::{Origin, report};
 use chaos_scenarios::campaign::Summary;
 use chaos_scenarios::campaign::manifest::{Manifest, Part, shell_word};
 use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
@@ -37,14 +37,14 @@ pub(crate) fn merge(options: &ArgMatches) -> Result<u8, String> {
         (None, _) => {
             let summaries: Vec<_> = files.iter().map(|(name, file)| (*name, &file.summary)).collect();
             let notes = verify_without_manifests(&summaries)?;
-            Origin { engine: super::engine(options)?, mistake: String::new(), provenance: None, notes }
+            Origin { engine: super::engine(options)?, bug_option: String::new(), provenance: None, notes }
         }
     };
     let mut total = Summary::default();
     for (_, file) in files {
         total.join(file.summary);
     }
-    tell(options, &origin, &total, &total.line())
+    report(options, &origin, &total, &total.line())
 }
 
 /// Loads all files. The error names every file that is unusable.
@@ -81,11 +81,11 @@ fn verify(options: &ArgMatches, files: &[Named<Provenance>], failures: usize) ->
     }];
     let unverified_runs = parts.iter().map(|(_, part)| part.unverified_runs).fold(0, usize::saturating_add);
     notes.extend((unverified_runs > 0).then(|| unverified_note(unverified_runs)));
-    let mistake = manifest.option("mistake").map(|name| format!(" --mistake {}", shell_word(name)));
+    let bug_option = manifest.option("mistake").map(|name| format!(" --mistake {}", shell_word(name)));
     let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
     Ok(Origin {
         engine: engine(options, manifest)?,
-        mistake: mistake.unwrap_or_default(),
+        bug_option: bug_option.unwrap_or_default(),
         provenance: Some(Provenance { manifest: manifest.clone(), parts }),
         notes,
     })
@@ -188,7 +188,11 @@ fn file_name((name, part): Named<Part>, index: usize, count: usize) -> String {
         1 => sibling(format!("part-{index}-of-{count}.json")),
         _ => sibling(format!("part-{index}-of-{count}-{attempt}.json")),
     });
-    similar.into_iter().chain(numbered).find(|name| !Path::new(name).exists()).expect("the names are endless")
+    similar
+        .into_iter()
+        .chain(numbered)
+        .find(|name| !Path::new(name).exists())
+        .expect("the iterator is infinite")
 }
 
 fn gcd(a: usize, b: usize) -> usize {

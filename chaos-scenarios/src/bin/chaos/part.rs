@@ -39,7 +39,7 @@ impl<'a> Recorder<'a> {
         Ok(Recorder { options, manifest: manifest.map_err(|error| error.to_string())?, unverified_runs: 0 })
     }
 
-    /// Makes the runs that have no checkpoint in `directory`.
+    /// Executes the runs that have no checkpoint in `directory`.
     pub(crate) fn run_with_checkpoints(
         &mut self,
         directory: &str,
@@ -115,8 +115,9 @@ fn manifest(options: &ArgMatches, uses_seeds: bool) -> std::io::Result<Manifest>
     }
     #[cfg(not(madsim))]
     if manifest.option("engine") == Some(chaos_scenarios::engines::Engine::Process.name()) {
-        let means = super::means(options, chaos_scenarios::engines::process::Watch::Nothing);
-        manifest.broker_build = Some(hash_file(&means.map_err(std::io::Error::other)?.quorate)?);
+        let process_options =
+            super::process_options(options, chaos_scenarios::engines::process::AbortOn::Nothing);
+        manifest.broker_build = Some(hash_file(&process_options.map_err(std::io::Error::other)?.quorate)?);
     }
     Ok(manifest)
 }

@@ -1,26 +1,24 @@
-//! Prints results. A pipe whose reader has seen enough, as in `chaos list | head`, is no error: what
-//! it would not read is left out.
+//! Prints results. A closed pipe, as in `chaos list | head`, is not an error.
 
 use std::io::{self, ErrorKind, Write as _};
 
-/// Prints `text` on standard output.
+/// Prints `text` to standard output.
 ///
 /// # Errors
-/// If it cannot be written, except to a closed pipe. The text says why.
+/// If the write fails for any reason but a closed pipe.
 pub(crate) fn print(text: &str) -> Result<(), String> {
-    unless_closed(io::stdout().lock().write_all(text.as_bytes()))
+    ignore_broken_pipe(io::stdout().lock().write_all(text.as_bytes()))
 }
 
-/// The result of writing, where a closed pipe is no error.
-pub(crate) fn unless_closed(written: io::Result<()>) -> Result<(), String> {
+/// Treats a write to a closed pipe as a success.
+pub(crate) fn ignore_broken_pipe(written: io::Result<()>) -> Result<(), String> {
     match written {
         Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.to_string()),
         _ => Ok(()),
     }
 }
 
-/// Prints a line for the user on standard error, beside the results. Returns whether anybody can
-/// still read it.
+/// Prints a line to standard error. Returns whether the write succeeded.
 pub(crate) fn note(line: &str) -> bool {
     writeln!(io::stderr().lock(), "{line}").is_ok()
 }

@@ -1,10 +1,10 @@
-//! Shows on standard error how far a campaign is: with a bar on a terminal, and with a line now and
-//! then elsewhere. Failures are named as soon as they are found.
+//! Shows a campaign's progress on standard error: a bar on a terminal, periodic lines otherwise. Failures are
+//! printed as soon as they are found.
 
 use super::interrupt;
 use super::print::note;
-use super::run::WITHOUT_END;
-use super::tell::{TOLD_MAX, failure};
+use super::run::UNBOUNDED_SEEDS;
+use super::summary::{FAILURES_SHOWN_MAX, failure};
 use chaos_scenarios::coverage::Coverage;
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::trial::{Ending, Trial};
@@ -12,23 +12,23 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-/// When the first line comes. Each further one takes twice as long, up to `PAUSE_MAX`.
-const PAUSE_FIRST: Duration = Duration::from_secs(5);
+/// The delay before the first progress line. It doubles with each line, up to `INTERVAL_MAX`.
+const INTERVAL_FIRST: Duration = Duration::from_secs(5);
 /// The longest time between two lines.
-const PAUSE_MAX: Duration = Duration::from_secs(300);
+const INTERVAL_MAX: Duration = Duration::from_secs(300);
 
-/// How far a campaign is, and what its runs have shown so far.
+/// The progress and the coverage of a campaign so far.
 pub(crate) struct Progress {
     bar: ProgressBar,
     engine: Engine,
-    /// The option that plants the mistake of this campaign again, or nothing.
-    mistake: String,
+    /// The `--mistake` option for replay commands, or empty.
+    bug_option: String,
     names_failures: bool,
     last_line: Instant,
-    pause: Duration,
+    interval: Duration,
     failed: usize,
-    /// How many runs have ended since the last one that brought something new.
-    nothing_new: u64,
+    /// The number of runs since the coverage last grew.
+    runs_without_new_coverage: u64,
     situations: BTreeSet<&'static str>,
     coverage: Coverage,
     faults: BTreeMap<&'static str, u64>,
@@ -36,16 +36,16 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// The progress of a campaign. It names failures unless `names_failures` is false.
-    pub(crate) fn new(bar: ProgressBar, engine: Engine, mistake: String, names_failures: bool) -> Self {
+    pub(crate) fn new(bar: ProgressBar, engine: Engine, bug_option: String, names_failures: bool) -> Self {
         Progress {
             bar,
             engine,
-            mistake,
+            bug_option,
             names_failures,
             last_line: Instant::now(),
-            pause: PAUSE_FIRST,
+            interval: INTERVAL_FIRST,
             failed: 0,
-            nothing_new: 0,
+            runs_without_new_coverage: 0,
             situations: BTreeSet::new(),
             coverage: Coverage::default(),
             faults: BTreeMap::new(),
@@ -56,52 +56,51 @@ impl Progress {
     pub(crate) fn done(&mut self, trial: &Trial) {
         if trial.ending() != Ending::Holds {
             self.failed += 1;
-            self.name(trial);
+            self.print_failure(trial);
         }
         let before = self.situations.len();
         self.situations.extend(trial.situations.keys());
         let is_new = self.coverage.join(&trial.coverage) | (self.situations.len() > before);
-        self.nothing_new = if is_new { 0 } else { self.nothing_new + 1 };
+        self.runs_without_new_coverage = if is_new { 0 } else { self.runs_without_new_coverage + 1 };
         for (name, times) in &trial.faults {
             *self.faults.entry(name).or_default() += times;
         }
         self.bar.inc(1);
         if !self.bar.is_hidden() {
-            self.bar.set_message(format!("{}\nfaults: {}, …", self.words(), self.frequent_faults()));
-        } else if self.last_line.elapsed() >= self.pause {
+            self.bar.set_message(format!("{}\nfaults: {}, …", self.status(), self.frequent_faults()));
+        } else if self.last_line.elapsed() >= self.interval {
             self.last_line = Instant::now();
-            self.pause = PAUSE_MAX.min(self.pause * 2);
-            let of = self.bar.length().filter(|length| (1..WITHOUT_END).contains(length));
+            self.interval = INTERVAL_MAX.min(self.interval * 2);
+            let of = self.bar.length().filter(|length| (1..UNBOUNDED_SEEDS).contains(length));
             let of = of.map(|length| format!(" of {length}")).unwrap_or_default();
-            self.say(&format!("{}{of} runs, {}", self.bar.position(), self.words()));
+            self.print_line(&format!("{}{of} runs, {}", self.bar.position(), self.status()));
         }
     }
 
-    /// Names a run that failed, if there were not too many before it.
-    fn name(&self, trial: &Trial) {
-        if !self.names_failures || self.failed > TOLD_MAX {
+    /// Prints a failed run, unless the limit is reached.
+    fn print_failure(&self, trial: &Trial) {
+        if !self.names_failures || self.failed > FAILURES_SHOWN_MAX {
             return;
         }
-        self.say(&format!("failed: {}", failure(self.engine, trial, &self.mistake)));
-        if self.failed == TOLD_MAX {
-            self.say("further failures are counted, and not named before the end");
+        self.print_line(&format!("failed: {}", failure(self.engine, trial, &self.bug_option)));
+        if self.failed == FAILURES_SHOWN_MAX {
+            self.print_line("further failures are counted, and not named before the end");
         }
     }
 
-    /// Says something without disturbing the bar. If nobody can read it any more, no further runs
-    /// begin.
-    fn say(&self, line: &str) {
+    /// Prints a line without disturbing the bar. Stops the campaign if standard error is closed.
+    fn print_line(&self, line: &str) {
         if !self.bar.suspend(|| note(line)) {
             interrupt::stop();
         }
     }
 
-    fn words(&self) -> String {
+    fn status(&self) -> String {
         format!(
             "{} failed; {} situations; nothing new in the last {} runs",
             self.failed,
             self.situations.len(),
-            self.nothing_new
+            self.runs_without_new_coverage
         )
     }
 
@@ -114,7 +113,7 @@ impl Progress {
     }
 }
 
-/// The bar for a campaign of so many runs.
+/// The bar for a campaign of `length` runs.
 pub(crate) fn bar(length: u64) -> ProgressBar {
     let target =
         if super::is_interactive() { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
@@ -123,8 +122,8 @@ pub(crate) fn bar(length: u64) -> ProgressBar {
     bar.with_style(style.expect("the template is well formed"))
 }
 
-/// The bar for runs that begin until a time is over.
-pub(crate) fn bar_of_time(minutes: u64) -> ProgressBar {
+/// The bar for a campaign with a time limit.
+pub(crate) fn timed_bar(minutes: u64) -> ProgressBar {
     let bar = bar(0);
     let template = format!("{{elapsed}} of {minutes}m, {{pos}} runs\n{{msg}}");
     bar.set_style(ProgressStyle::with_template(&template).expect("the template is well formed"));

@@ -3,7 +3,7 @@
 use super::print::print;
 use super::{case, engine, file};
 use chaos_scenarios::case::{Case, commit};
-use chaos_scenarios::engines::{Engine, apart};
+use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::report::{self, Report};
 use chaos_scenarios::scenario_file::shell_argument;
 use chaos_scenarios::trial;
@@ -18,15 +18,15 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
         if engine != Engine::Des {
             return Err("--until, --dump and --step work only with the simulator; remove --engine".to_owned());
         }
-        return super::travel::travel(options, &case);
+        return super::inspect::inspect(options, &case);
     }
     if engine != Engine::Des && options.contains_id("timeline") {
         return Err("--timeline works only with the simulator; remove --engine or --timeline".to_owned());
     }
     let (case, first, again) = run_twice(options, engine, case)?;
     let strict = options.get_flag("strict");
-    let story = if strict { &case.story.without_excuses() } else { case.story };
-    let judged = trial::judge(story, &case.scenario, &first);
+    let family = if strict { &case.story.without_excuses() } else { case.story };
+    let judged = trial::judge(family, &case.scenario, &first);
     let (replay, commit) = (command(options, engine, &case), commit());
     let report = Report {
         scenario: &case.scenario,
@@ -48,7 +48,7 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     print(&report.text())?;
     let status = match again {
         Some((trace, lines)) if trace != first.trace => {
-            let difference = apart::first_difference(&lines_of(first.events.as_deref()), &lines);
+            let difference = subprocess::first_difference(&lines_of(first.events.as_deref()), &lines);
             print(&format!("{}\n", difference.unwrap_or_default()))?;
             super::NOT_DETERMINISTIC
         }
@@ -72,19 +72,19 @@ fn run_twice(
         let (first, again) = (run(), run());
         return Ok((case, first, Some((again.trace, lines_of(again.events.as_deref())))));
     }
-    let (story, seed) = (case.story, case.scenario.seed);
+    let (family, seed) = (case.story, case.scenario.seed);
     if file_argument(options).is_some() || options.contains_id("mistake") {
         return Err("files and --mistake work only with the simulator; remove --engine".to_owned());
     }
     let adapted = engine.adapted(case.scenario);
-    case.scenario =
-        adapted.ok_or_else(|| format!("the engine {} cannot play {} {seed}", engine.name(), story.name))?;
+    case.scenario = adapted
+        .ok_or_else(|| format!("the engine {} does not support {} {seed}", engine.name(), family.name))?;
     let first = super::outcome(options, engine, &case.scenario, true, false)?;
     if engine == Engine::Process {
-        // Real processes never repeat a run.
+        // Runs of real processes are not deterministic.
         return Ok((case, first, None));
     }
-    let again = apart::run(&super::program()?, engine, story, seed, true)?;
+    let again = subprocess::run(&super::program()?, engine, family, seed, true)?;
     Ok((case, first, Some((again.trial.trace, again.lines.unwrap_or_default()))))
 }
 
@@ -101,8 +101,8 @@ fn command(options: &ArgMatches, engine: Engine, case: &Case) -> String {
     if options.get_flag("strict") {
         command.push_str(" --strict");
     }
-    if let Some(mistake) = options.get_one::<String>("mistake") {
-        command.push_str(&format!(" --mistake {mistake}"));
+    if let Some(bug) = options.get_one::<String>("mistake") {
+        command.push_str(&format!(" --mistake {bug}"));
     }
     let name = file_argument(options).unwrap_or_else(|| case.story.name.to_owned());
     match options.get_one::<u64>("seed") {

@@ -1,14 +1,14 @@
-//! `chaos run`.
+//! `chaos run`: runs a campaign of many seeds.
 
 use super::interrupt;
 use super::part::Recorder;
-use super::progress::{Progress, bar, bar_of_time};
-use super::tell::{self, Origin};
+use super::progress::{Progress, bar, timed_bar};
+use super::summary::{self, Origin};
 use chaos_scenarios::campaign::{self, Summary, Task};
 use chaos_scenarios::case::Case;
 #[cfg(not(madsim))]
-use chaos_scenarios::engines::process::{self, Watch};
-use chaos_scenarios::engines::{Engine, apart};
+use chaos_scenarios::engines::process::{self, AbortOn};
+use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::trial::{self, Ending, Trial};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -17,16 +17,16 @@ use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-/// How many runs of real processes are made at the same time. They mostly wait.
+/// The default number of concurrent runs of real processes, which are mostly idle.
 const PROCESS_JOBS: usize = 4;
 /// How many minutes real processes run by default.
 const PROCESS_MINUTES: u64 = 5;
 /// The shortest time that a run of real processes takes, in milliseconds.
-const PROCESS_RUN_LEAST_MS: u64 = 4_000;
+const PROCESS_RUN_MS_MIN: u64 = 4_000;
 /// The shortest time that a run of another engine takes, in milliseconds.
-const RUN_LEAST_MS: u64 = 50;
-/// More seeds than anybody waits for.
-pub(crate) const WITHOUT_END: u64 = 10_000_000;
+const RUN_MS_MIN: u64 = 50;
+/// The seed count of a campaign that another condition ends.
+pub(crate) const UNBOUNDED_SEEDS: u64 = 10_000_000;
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let engine = super::engine(options)?;
@@ -36,14 +36,14 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     };
     let tasks = tasks(options, engine, jobs)?;
     let planned_runs = tasks.len() as u64;
-    let says_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
+    let has_explicit_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
     let uses_seeds =
-        says_seeds || (minutes(options, engine).is_none() && !options.contains_id("until-plateau"));
+        has_explicit_seeds || (minutes(options, engine).is_none() && !options.contains_id("until-plateau"));
     let mut recorder = Recorder::new(options, uses_seeds)?;
-    interrupt::listen()?;
+    interrupt::install_handlers()?;
     let summary = match engine {
-        Engine::Des => run_here(options, &tasks, jobs, &mut recorder)?,
-        _ => run_apart(options, engine, tasks, jobs)?,
+        Engine::Des => run_in_simulator(options, &tasks, jobs, &mut recorder)?,
+        _ => run_in_subprocesses(options, engine, tasks, jobs)?,
     };
     let last = match options.get_flag("until-failure") {
         true => summary.line_until_failure(),
@@ -51,9 +51,9 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     };
     let early = if interrupt::goes_on() { "" } else { "stopped early: this is what was seen until then\n" };
     let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
-    let (mistake, notes) = (tell::mistake(options), recorder.notes());
-    let origin = Origin { engine, mistake, notes, provenance: recorder.finish(interrupted) };
-    let status = tell::tell(options, &origin, &summary, &format!("{early}{last}"))?;
+    let (bug_option, notes) = (summary::seeded_bug_option(options), recorder.notes());
+    let origin = Origin { engine, bug_option, notes, provenance: recorder.finish(interrupted) };
+    let status = summary::report(options, &origin, &summary, &format!("{early}{last}"))?;
     Ok(match (options.get_flag("batch"), interrupted) {
         (false, _) => status,
         (true, false) => 0,
@@ -61,20 +61,20 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     })
 }
 
-/// The runs to make.
+/// The runs of the campaign.
 fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>, String> {
     let story = super::story(options)?;
     let number = |name: &str| options.get_one::<u64>(name).copied();
     if number("minutes").is_some() && engine == Engine::Des {
-        return Err("the simulator is asked for --seeds, not for --minutes".to_owned());
+        return Err("--minutes does not work with the simulator; use --seeds".to_owned());
     }
-    let says_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
+    let has_explicit_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
     let seeds = match minutes(options, engine) {
         Some(minutes) => {
-            let least_ms = if engine == Engine::Process { PROCESS_RUN_LEAST_MS } else { RUN_LEAST_MS };
-            jobs as u64 * (1 + 60_000 * minutes / least_ms)
+            let run_ms_min = if engine == Engine::Process { PROCESS_RUN_MS_MIN } else { RUN_MS_MIN };
+            jobs as u64 * (1 + 60_000 * minutes / run_ms_min)
         }
-        None if number("until-plateau").is_some() && !says_seeds => WITHOUT_END,
+        None if number("until-plateau").is_some() && !has_explicit_seeds => UNBOUNDED_SEEDS,
         None => number("seeds").unwrap_or(0),
     };
     let from = number("from").unwrap_or(0);
@@ -87,7 +87,7 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
         None => campaign::tasks(from, seeds, story),
     };
     if engine == Engine::Process {
-        // These seeds once failed in the simulator. Real processes do not fail because of a seed.
+        // Regression seeds reproduce failures only in the simulator.
         tasks.retain(|task| !task.regression);
     }
     if options.get_flag("until-failure") {
@@ -99,8 +99,8 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
     }
 }
 
-/// Makes the runs in the simulator.
-fn run_here(
+/// Executes the runs in the simulator.
+fn run_in_simulator(
     options: &ArgMatches,
     tasks: &[Task],
     jobs: usize,
@@ -126,30 +126,40 @@ fn run_here(
     summary
 }
 
-/// The progress of this campaign. One that ends at the first failure names that in its last line,
-/// and threads may find later ones before it.
+/// The progress display. With `--until-failure` it names no failures: threads may find later seeds first, and
+/// the summary names the earliest one.
 fn progress(options: &ArgMatches, engine: Engine, bar: &ProgressBar) -> Progress {
-    Progress::new(bar.clone(), engine, tell::mistake(options), !options.get_flag("until-failure"))
+    Progress::new(
+        bar.clone(),
+        engine,
+        summary::seeded_bug_option(options),
+        !options.get_flag("until-failure"),
+    )
 }
 
-/// Makes the runs with another engine, each in a process of its own.
-fn run_apart(options: &ArgMatches, engine: Engine, tasks: Vec<Task>, jobs: usize) -> Result<Summary, String> {
+/// Executes the runs on another engine, each in a subprocess.
+fn run_in_subprocesses(
+    options: &ArgMatches,
+    engine: Engine,
+    tasks: Vec<Task>,
+    jobs: usize,
+) -> Result<Summary, String> {
     let program = super::program()?;
     let quorate = options.get_one::<PathBuf>("quorate");
-    let more: Vec<&OsStr> =
+    let extra_args: Vec<&OsStr> =
         quorate.iter().flat_map(|path| ["--quorate".as_ref(), path.as_os_str()]).collect();
-    let perform = |task: &Task| apart::trial(&program, engine, task, &more);
+    let perform = |task: &Task| subprocess::trial(&program, engine, task, &extra_args);
     if options.contains_id("pieces") || options.contains_id("mistake") {
-        return Err("--pieces and --mistake are for the simulator".to_owned());
+        return Err("--pieces and --mistake work only with the simulator".to_owned());
     }
     #[cfg(not(madsim))]
     if engine == Engine::Process {
-        super::means(options, Watch::Nothing)?;
-        process::left_out().iter().for_each(|words| eprintln!("{words}"));
+        super::process_options(options, AbortOn::Nothing)?;
+        process::left_out().iter().for_each(|message| eprintln!("{message}"));
     }
     let minutes = minutes(options, engine);
     let tasks: Vec<Task> = tasks.into_iter().filter(|task| engine.plays(task.story, task.seed)).collect();
-    let bar = minutes.map_or_else(|| bar(tasks.len() as u64), bar_of_time);
+    let bar = minutes.map_or_else(|| bar(tasks.len() as u64), timed_bar);
     let end = minutes.map(|minutes| Instant::now() + Duration::from_secs(60 * minutes));
     let goes_on = || interrupt::goes_on() && end.is_none_or(|end| Instant::now() < end);
     let mut progress = progress(options, engine, &bar);
@@ -164,24 +174,23 @@ fn run_apart(options: &ArgMatches, engine: Engine, tasks: Vec<Task>, jobs: usize
 
 /// For how many minutes new runs begin. `None` if the number of seeds decides.
 fn minutes(options: &ArgMatches, engine: Engine) -> Option<u64> {
-    let says_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
-    let otherwise = (engine == Engine::Process && !says_seeds).then_some(PROCESS_MINUTES);
+    let has_explicit_seeds = options.value_source("seeds") == Some(ValueSource::CommandLine);
+    let otherwise = (engine == Engine::Process && !has_explicit_seeds).then_some(PROCESS_MINUTES);
     options.get_one::<u64>("minutes").copied().or(otherwise)
 }
 
-/// Makes all runs. If the user asks for a plateau, makes that many runs at a time until a round
-/// brings nothing new.
+/// Executes all runs. With `--until-plateau N`, executes rounds of N runs until one adds no coverage.
 fn in_rounds(options: &ArgMatches, tasks: &[Task], mut run: impl FnMut(&[Task]) -> Summary) -> Summary {
     let Some(runs) = options.get_one::<u64>("until-plateau") else { return run(tasks) };
-    let mut whole = Summary::default();
+    let mut total = Summary::default();
     for tasks in tasks.chunks(usize::try_from(*runs).unwrap_or(usize::MAX).max(1)) {
-        let is_new = whole.join(run(tasks));
+        let is_new = total.join(run(tasks));
         if !is_new
             || !interrupt::goes_on()
-            || (options.get_flag("until-failure") && whole.ending() != Ending::Holds)
+            || (options.get_flag("until-failure") && total.ending() != Ending::Holds)
         {
             break;
         }
     }
-    whole
+    total
 }

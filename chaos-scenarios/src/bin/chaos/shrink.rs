@@ -23,7 +23,7 @@ pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
     let case = case(options)?;
     let folder = options.get_one::<PathBuf>("out").cloned();
     let folder = folder.unwrap_or_else(|| default_folder(&case.scenario));
-    interrupt::listen()?;
+    interrupt::install_handlers()?;
     let bar = ProgressBar::new_spinner();
     bar.enable_steady_tick(Duration::from_millis(200));
     let show_progress = |size: Size, runs: usize| {
@@ -44,15 +44,15 @@ pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
     if is_stopped {
         reduced.push_str("\nstopped early: this is the smallest run found until then");
     }
-    let (seed, asked) = (shrunk.case.scenario.seed, case.scenario.seed);
-    if seed != asked {
+    let (seed, original_seed) = (shrunk.case.scenario.seed, case.scenario.seed);
+    if seed != original_seed {
         reduced.push_str(&format!(
-            "\nseed {seed} instead of {asked}, because a smaller run fails with its random choices"
+            "\nseed {seed} instead of {original_seed}, because a smaller run fails with its random choices"
         ));
     }
     let (text, ending) = write(&shrunk, &reduced, &folder)?;
-    let where_to = format!("timeline: {}\n", folder.join("timeline.html").display());
-    print(&(text + &where_to))?;
+    let timeline_line = format!("timeline: {}\n", folder.join("timeline.html").display());
+    print(&(text + &timeline_line))?;
     Ok(super::status(ending))
 }
 

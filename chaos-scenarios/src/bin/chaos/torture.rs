@@ -15,17 +15,17 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// How many runs are made at the same time. They mostly wait.
+/// The default number of concurrent runs, which are mostly idle.
 const JOBS: usize = 6;
 
-/// What was found about one promise.
+/// The violations of one invariant.
 #[derive(Default)]
 struct Finding {
-    /// How many runs with faults broke the promise.
-    broken: u64,
-    /// How many runs without any fault broke the promise.
+    /// How many runs with faults violated the invariant.
+    with_faults: u64,
+    /// How many runs without faults violated the invariant.
     without_faults: u64,
-    /// The first run with faults that broke the promise, and why.
+    /// The first run with faults that violated the invariant, and its message.
     first: Option<(&'static str, u64, String)>,
 }
 
@@ -35,11 +35,11 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
     let number = |name: &str| options.get_one::<u64>(name).copied();
     let (from, seeds) = (number("from").unwrap_or(0), number("seeds").unwrap_or(0));
     let jobs = number("jobs").map_or(JOBS, |jobs| usize::try_from(jobs).unwrap_or(JOBS)).max(1);
-    let story = super::story(options)?;
+    let family = super::story(options)?;
     // Each seed twice: with its faults, and without any.
     let runs: Vec<(&'static ScenarioFamily, u64, bool)> = (from..from.saturating_add(seeds))
         .flat_map(|seed| {
-            [true, false].map(|faults| (story.unwrap_or_else(|| turn(&recipe, seed)), seed, faults))
+            [true, false].map(|faults| (family.unwrap_or_else(|| turn(&recipe, seed)), seed, faults))
         })
         .collect();
     let bar = ProgressBar::new(runs.len() as u64);
@@ -50,8 +50,8 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
     std::thread::scope(|scope| {
         for _ in 0..jobs {
             scope.spawn(|| {
-                while let Some((story, seed, faults)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let trial = attempt(&recipe, story, *seed, *faults);
+                while let Some((family, seed, faults)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let trial = attempt(&recipe, family, *seed, *faults);
                     if trial.is_err() {
                         // Stop all runs: the same error would occur in each of them, or a signal
                         // asked for the end.
@@ -78,7 +78,7 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
     Ok(super::status(worst.map(|attempt| attempt.trial.ending()).min().unwrap_or(Ending::Holds)))
 }
 
-/// Writes everything that the clients saw to `folder`, one file for each run.
+/// Writes each run's history to a file in `folder`.
 fn store(folder: &Path, attempts: &[(u64, bool, Result<Attempt, String>)]) -> io::Result<()> {
     fs::create_dir_all(folder)?;
     for (seed, with_faults, attempt) in attempts {
@@ -98,17 +98,18 @@ fn report(
 ) -> Result<String, String> {
     let mut findings: BTreeMap<(u8, &'static str), Finding> = BTreeMap::new();
     let (mut runs, mut faults, mut published) = (0, BTreeMap::new(), 0);
-    let again =
-        |story: &str, seed: u64| format!("`chaos torture {file} --scenario {story} --from {seed} --seeds 1`");
-    // The simplest account that there is: that of a run without any fault, or else the first one.
-    let mut told: Option<(bool, String, String)> = None;
+    let replay_command = |family: &str, seed: u64| {
+        format!("`chaos torture {file} --scenario {family} --from {seed} --seeds 1`")
+    };
+    // The violation to explain: the first one without faults, or else the first one.
+    let mut example: Option<(bool, String, String)> = None;
     for (seed, with_faults, attempt) in attempts {
-        let attempt = attempt.as_ref().map_err(|words| format!("seed {seed}: {words}"))?;
+        let attempt = attempt.as_ref().map_err(|message| format!("seed {seed}: {message}"))?;
         let trial = &attempt.trial;
-        if told.as_ref().is_none_or(|(of_faults, ..)| *of_faults && !with_faults)
-            && let Some(account) = attempt.account()
+        if example.as_ref().is_none_or(|(of_faults, ..)| *of_faults && !with_faults)
+            && let Some(explanation) = attempt.account()
         {
-            told = Some((*with_faults, again(trial.story, *seed), account));
+            example = Some((*with_faults, replay_command(trial.story, *seed), explanation));
         }
         runs += u64::from(*with_faults);
         published += trial.published;
@@ -116,12 +117,12 @@ fn report(
             *faults.entry(*name).or_insert(0) += times;
         }
         let broken = trial.broken.iter().map(|broken| (broken.number, broken.name, &broken.because.what));
-        let crash = trial.crash.iter().map(|words| (0, "stays up unless it is killed", words));
+        let crash = trial.crash.iter().map(|message| (0, "stays up unless it is killed", message));
         for (number, name, why) in broken.chain(crash) {
             let finding = findings.entry((number, name)).or_default();
             match with_faults {
                 true => {
-                    finding.broken += 1;
+                    finding.with_faults += 1;
                     finding.first.get_or_insert_with(|| (trial.story, *seed, why.clone()));
                 }
                 false => finding.without_faults += 1,
@@ -145,17 +146,19 @@ fn report(
     text.push_str(
         "| promise | runs that broke it | without any fault | first | why |\n|---|---:|---:|---|---|\n",
     );
-    for ((number, name), Finding { broken, without_faults, first }) in findings {
-        let (again, why) =
-            first.map_or_else(Default::default, |(story, seed, why)| (again(story, seed), why));
-        let _ =
-            writeln!(text, "| {number} {name} | {broken} of {runs} | {without_faults} | {again} | {why} |");
+    for ((number, name), Finding { with_faults, without_faults, first }) in findings {
+        let (replay_command, why) =
+            first.map_or_else(Default::default, |(family, seed, why)| (replay_command(family, seed), why));
+        let _ = writeln!(
+            text,
+            "| {number} {name} | {with_faults} of {runs} | {without_faults} | {replay_command} | {why} |"
+        );
     }
-    if let Some((with_faults, again, account)) = told {
+    if let Some((with_faults, replay_command, explanation)) = example {
         let how = if with_faults { "" } else { ", without any fault" };
         let _ = write!(
             text,
-            "\nWhat clients saw of the gravest finding of {again}{how}:\n\n```text\n{account}```\n"
+            "\nWhat clients saw of the gravest finding of {replay_command}{how}:\n\n```text\n{explanation}```\n"
         );
     }
     Ok(text)

@@ -1,5 +1,4 @@
-//! The operator of the cluster. It uses `quorate members` to make the membership changes that a
-//! scenario wants, one after the other.
+//! A simulated operator, who applies a scenario's membership changes in order with `quorate members`.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -15,15 +14,15 @@ use tokio::time::sleep;
 /// change or not answer.
 const ATTEMPTS: usize = 6;
 /// How long the operator waits between two tries.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// The operator and the changes that it has yet to make.
 pub(super) struct Operator {
     program: PathBuf,
     /// The configuration files of the members that the cluster began with.
     configurations: Vec<PathBuf>,
-    wanted: RefCell<VecDeque<String>>,
-    waits: RefCell<Waker>,
+    pending: RefCell<VecDeque<String>>,
+    waker: RefCell<Waker>,
 }
 
 impl Operator {
@@ -31,23 +30,23 @@ impl Operator {
         Operator {
             program,
             configurations,
-            wanted: RefCell::default(),
-            waits: RefCell::new(Waker::noop().clone()),
+            pending: RefCell::default(),
+            waker: RefCell::new(Waker::noop().clone()),
         }
     }
 
     /// Requests a change, written as the arguments of `quorate members`.
-    pub(super) fn want(&self, change: String) {
-        self.wanted.borrow_mut().push_back(change);
-        self.waits.borrow().wake_by_ref();
+    pub(super) fn request(&self, change: String) {
+        self.pending.borrow_mut().push_back(change);
+        self.waker.borrow().wake_by_ref();
     }
 
-    /// Makes the requested changes, for ever.
-    pub(super) async fn work(&self) {
+    /// Applies the requested changes; never returns.
+    pub(super) async fn run(&self) {
         loop {
             let next = poll_fn(|context| {
-                self.waits.borrow_mut().clone_from(context.waker());
-                self.wanted.borrow_mut().pop_front().map_or(Poll::Pending, Poll::Ready)
+                self.waker.borrow_mut().clone_from(context.waker());
+                self.pending.borrow_mut().pop_front().map_or(Poll::Pending, Poll::Ready)
             });
             let change = next.await;
             for configuration in self.configurations.iter().cycle().take(ATTEMPTS) {
@@ -57,7 +56,7 @@ impl Operator {
                 if command.status().await.is_ok_and(|status| status.success()) {
                     break;
                 }
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }

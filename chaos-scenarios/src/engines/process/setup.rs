@@ -1,5 +1,4 @@
-//! Turns a scenario into the configurations of real nodes, with numbers that a configuration
-//! allows.
+//! Turns a scenario into valid configurations for real nodes.
 
 use crate::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use broker_core::ids::NodeId;
@@ -13,27 +12,26 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 /// The smallest segment of a log that a configuration may ask for, in bytes.
-const SEGMENT_BYTES_LEAST: u64 = 64 << 10;
+const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 /// How long a node may take to stop, in milliseconds.
 const SHUTDOWN_TIMEOUT_MS: u32 = 5_000;
-/// How long a small task takes on a machine that is busy with other things, in microseconds. Such
-/// tasks are to wake a process, to carry a few bytes and to sync a disk.
-const BUSY: Span = Span { min: 50, max: 25_000 };
+/// The latency of a process wake-up, a small transfer or an fsync on a loaded host, in microseconds.
+const BUSY_HOST_LATENCY_US: Span = Span { min: 50, max: 25_000 };
 /// The relays of a node listen on a host of their own. Its number is that of the node plus this.
-const RELAYS_ABOVE: u8 = 100;
+const RELAY_HOST_OFFSET: u8 = 100;
 
-/// Reduces a scenario to what real processes on one machine can do. Their clocks agree. Their disks
-/// and network take as long as they take. The system and its page cache survive every crash.
+/// Restricts a scenario to what real processes on one host can do: their clocks agree, disk and network
+/// latency are not controlled, and the page cache survives every crash.
 pub(super) fn fit(scenario: &mut Scenario) {
-    scenario.topology.latency_us = BUSY;
-    scenario.topology.peers.latency_us = BUSY;
+    scenario.topology.latency_us = BUSY_HOST_LATENCY_US;
+    scenario.topology.peers.latency_us = BUSY_HOST_LATENCY_US;
     for spec in &mut scenario.topology.nodes {
-        (spec.sync_us, spec.auth_us, spec.wall_ms) = (BUSY, BUSY, 0);
-        spec.segment_bytes = spec.segment_bytes.max(SEGMENT_BYTES_LEAST);
+        (spec.sync_us, spec.auth_us, spec.wall_ms) = (BUSY_HOST_LATENCY_US, BUSY_HOST_LATENCY_US, 0);
+        spec.segment_bytes = spec.segment_bytes.max(SEGMENT_BYTES_MIN);
         spec.report_every_ms = spec.report_every_ms.map(|ms| ms.div_ceil(1_000) * 1_000);
         let limits = &mut spec.limits;
-        let room = limits.queue_bytes_max.min(limits.outbox_bytes_max.into());
-        limits.packet_bytes_max = limits.packet_bytes_max.min(u32::try_from(room).unwrap_or(u32::MAX));
+        let capacity = limits.queue_bytes_max.min(limits.outbox_bytes_max.into());
+        limits.packet_bytes_max = limits.packet_bytes_max.min(u32::try_from(capacity).unwrap_or(u32::MAX));
     }
     for fault in &mut scenario.faults {
         match &mut fault.kind {
@@ -65,20 +63,22 @@ pub(super) fn members_address(net: Ipv4Addr, node: NodeId) -> SocketAddr {
 
 /// The address at which `from` reaches `to`, which is that of a relay.
 pub(super) fn relay_address(net: Ipv4Addr, from: NodeId, to: NodeId) -> SocketAddr {
-    (host_of(net, RELAYS_ABOVE + number(from)), MEMBERS_PORT + u16::from(number(to))).into()
+    (host_of(net, RELAY_HOST_OFFSET + number(from)), MEMBERS_PORT + u16::from(number(to))).into()
 }
 
 /// The hosts of these nodes, and of the relays between them.
 pub(super) fn all_hosts(net: Ipv4Addr, nodes: &[NodeId]) -> impl Iterator<Item = IpAddr> {
     let numbers = nodes.iter().map(|node| number(*node));
-    numbers.flat_map(move |number| [number, RELAYS_ABOVE + number]).map(move |host| host_of(net, host).into())
+    numbers
+        .flat_map(move |number| [number, RELAY_HOST_OFFSET + number])
+        .map(move |host| host_of(net, host).into())
 }
 
 fn number(node: NodeId) -> u8 {
     u8::try_from(node.0)
         .ok()
-        .filter(|number| *number < RELAYS_ABOVE)
-        .expect("nodes are few, and named from 1")
+        .filter(|number| *number < RELAY_HOST_OFFSET)
+        .expect("node numbers are below the relay offset")
 }
 
 /// The configuration of a node.

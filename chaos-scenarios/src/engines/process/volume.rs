@@ -8,16 +8,15 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 /// The size of a file system that is to be filled; a run needs a few megabytes.
-pub(super) const ROOMY_BYTES: u64 = 32 << 20;
+pub(super) const DEFAULT_CAPACITY_BYTES: u64 = 32 << 20;
 
-/// Whether this process may mount file systems, as far as can be told before it is tried.
-pub(in crate::engines) fn can_be_filled() -> bool {
+/// Whether this process runs as root and so can probably mount file systems.
+pub(in crate::engines) fn can_mount() -> bool {
     // The `/proc` folder of a process belongs to the user that runs the process.
     fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)
 }
 
-/// The place where a node keeps its data. Dropping the volume unmounts its file system, if it has
-/// one.
+/// A node's data volume. Dropping it unmounts its file system, if it has one.
 pub(super) struct Volume {
     folder: PathBuf,
     is_mounted: bool,
@@ -45,7 +44,7 @@ impl Volume {
         self.folder.join("data")
     }
 
-    /// Fills the file system up, or makes room again.
+    /// Fills the file system with a ballast file, or deletes that file.
     pub(super) fn set_full(&mut self, on: bool) -> io::Result<()> {
         if self.is_full == on || !self.is_mounted {
             return Ok(());
@@ -56,7 +55,7 @@ impl Volume {
     }
 
     /// Flips a random bit in the content of one of the files, if there are any.
-    pub(super) fn rot(&self, rng: &mut Rng) -> io::Result<()> {
+    pub(super) fn flip_bit(&self, rng: &mut Rng) -> io::Result<()> {
         if !self.data().exists() {
             return Ok(());
         }
@@ -72,8 +71,8 @@ impl Volume {
         // Only unused space follows the last byte that is not zero, so damage there would have no
         // effect.
         if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
-            let place = rng.below(last as u64 + 1);
-            bytes[usize::try_from(place).expect("it is in memory")] ^= 1 << rng.below(8);
+            let index = rng.below(last as u64 + 1);
+            bytes[usize::try_from(index).expect("the index is within the buffer")] ^= 1 << rng.below(8);
             fs::write(path, bytes)?;
         }
         Ok(())
@@ -105,7 +104,7 @@ fn fill(ballast: &Path) -> io::Result<()> {
     while !bytes.is_empty() {
         match file.write_all(&bytes) {
             Ok(()) => {}
-            // Less room is left than that, so try a smaller piece.
+            // Less space than that is left, so try a smaller write.
             Err(error) if error.kind() == io::ErrorKind::StorageFull => bytes.truncate(bytes.len() / 2),
             Err(error) => return Err(error),
         }

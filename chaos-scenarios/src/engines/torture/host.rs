@@ -1,7 +1,7 @@
-//! A node of a foreign broker: its process, or the commands that control it.
+//! A node of a third-party broker: its process, or the commands that control it.
 
 use super::recipe::{self, Placeholders, Recipe};
-use crate::engines::stage::SharedStage;
+use crate::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 /// How long to wait before restarting a node that ended by itself.
-const RESTART: Duration = Duration::from_millis(200);
+const RESTART_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for a connection to a node that may be listening.
-const KNOCK: Duration = Duration::from_millis(20);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 /// The file in a node's folder that holds its output.
 const OUTPUT: &str = "output.log";
 
@@ -32,44 +32,43 @@ pub(super) struct Host {
     folder: PathBuf,
     process: Option<Child>,
     /// Whether the node was started and has not been killed since.
-    wanted: bool,
+    should_run: bool,
     start_at: Option<Instant>,
     pub(super) serves: bool,
     /// Whether the node has ever served, which proves that it can.
     has_served: bool,
     is_paused: bool,
-    /// What the node did that no broker may do.
+    /// The first unexpected exit of the node.
     pub(super) finding: Option<String>,
 }
 
 impl Host {
     /// Creates the node's folder and its files.
-    pub(super) fn new(recipe: &Recipe, place: Placeholders<'_>) -> io::Result<Self> {
-        fs::create_dir_all(place.dir)?;
+    pub(super) fn new(recipe: &Recipe, placeholders: Placeholders<'_>) -> io::Result<Self> {
+        fs::create_dir_all(placeholders.dir)?;
         for (name, content) in &recipe.files {
-            fs::write(place.dir.join(name), place.fill(content))?;
+            fs::write(placeholders.dir.join(name), placeholders.fill(content))?;
         }
         let address = |version| {
-            let address = place.address(recipe, version).map_err(io::Error::other)?;
+            let address = placeholders.address(recipe, version).map_err(io::Error::other)?;
             // Connect to see whether the address is taken. Do not bind it: processes that are being
             // started meanwhile would inherit the socket for a moment.
             let is_taken = recipe.kill.is_none() && listens(&address);
-            let words = format!(
-                "somebody serves {address} already: give each run addresses of its own with {{host}}"
-            );
-            if is_taken { Err(io::Error::other(words)) } else { Ok(address) }
+            let message =
+                format!("{address} is already in use: give each run addresses of its own with {{host}}");
+            if is_taken { Err(io::Error::other(message)) } else { Ok(address) }
         };
-        let fill = |command: &Option<String>| command.as_ref().map(|command| place.fill(command));
+        let fill = |command: &Option<String>| command.as_ref().map(|command| placeholders.fill(command));
         Ok(Host {
-            node: NodeId(place.node.into()),
+            node: NodeId(placeholders.node.into()),
             addresses: [address(Version::V5)?, address(Version::V311)?],
-            start: place.fill(&recipe.start),
+            start: placeholders.fill(&recipe.start),
             kill: fill(&recipe.kill),
             pause: fill(&recipe.pause),
             resume: fill(&recipe.resume),
-            folder: place.dir.to_owned(),
+            folder: placeholders.dir.to_owned(),
             process: None,
-            wanted: false,
+            should_run: false,
             start_at: Some(Instant::ZERO),
             serves: false,
             has_served: false,
@@ -85,17 +84,17 @@ impl Host {
 
     /// Schedules a start of the node at `at`, unless it is already started.
     pub(super) fn start_at(&mut self, at: Instant) {
-        if !self.wanted {
+        if !self.should_run {
             self.start_at = Some(at);
         }
     }
 
     /// Starts the node if that is due. Notices when the node serves and when it has ended by
     /// itself. Pauses or resumes the node as the scenario says.
-    pub(super) fn tend(&mut self, stage: &SharedStage) -> io::Result<()> {
-        let now = stage.now();
-        if self.start_at.take_if(|at| *at <= now).is_some() && !self.wanted {
-            self.wanted = true;
+    pub(super) fn tick(&mut self, run_context: &SharedRunContext) -> io::Result<()> {
+        let now = run_context.now();
+        if self.start_at.take_if(|at| *at <= now).is_some() && !self.should_run {
+            self.should_run = true;
             match self.kill {
                 Some(_) => run(&self.start, &self.folder)?,
                 None => self.process = Some(serve(&self.start, &self.folder)?),
@@ -109,25 +108,25 @@ impl Host {
             // The children of the node's process must not outlive it. Mostly there are none, so
             // errors are ignored.
             let _ = self.signal(Signal::KILL);
-            (self.process, self.wanted) = (None, false);
-            let mut words = format!("node {} ended by itself: {status}", self.node);
+            (self.process, self.should_run) = (None, false);
+            let mut message = format!("node {} ended by itself: {status}", self.node);
             if !std::mem::take(&mut self.serves) {
-                words.push_str(", before it listened");
+                message.push_str(", before it listened");
                 if !self.has_served {
-                    let said = fs::read_to_string(self.folder.join(OUTPUT)).unwrap_or_default();
-                    return Err(io::Error::other(format!("{words}; it said: {said}")));
+                    let output = fs::read_to_string(self.folder.join(OUTPUT)).unwrap_or_default();
+                    return Err(io::Error::other(format!("{message}; it said: {output}")));
                 }
             }
-            self.start_at = Some(now + RESTART);
-            stage.node_down(self.node, NodeDown::DiskFailed(words.clone()));
-            self.finding.get_or_insert(words);
+            self.start_at = Some(now + RESTART_DELAY);
+            run_context.node_down(self.node, NodeDown::DiskFailed(message.clone()));
+            self.finding.get_or_insert(message);
         }
-        if self.wanted && !self.serves && self.addresses.iter().all(listens) {
+        if self.should_run && !self.serves && self.addresses.iter().all(listens) {
             (self.serves, self.has_served) = (true, true);
-            stage.record(What::NodeUp { node: self.node });
+            run_context.record(What::NodeUp { node: self.node });
         }
-        let is_paused = stage.ground(self.node).paused;
-        if self.wanted && is_paused != self.is_paused {
+        let is_paused = run_context.ground(self.node).paused;
+        if self.should_run && is_paused != self.is_paused {
             self.is_paused = is_paused;
             let (command, signal) =
                 if is_paused { (&self.pause, Signal::STOP) } else { (&self.resume, Signal::CONT) };
@@ -140,14 +139,14 @@ impl Host {
     }
 
     /// Kills the node.
-    pub(super) fn kill(&mut self, stage: &SharedStage) -> io::Result<()> {
+    pub(super) fn kill(&mut self, run_context: &SharedRunContext) -> io::Result<()> {
         self.start_at = None;
-        if !std::mem::take(&mut self.wanted) {
+        if !std::mem::take(&mut self.should_run) {
             return Ok(());
         }
         self.end()?;
         if std::mem::take(&mut self.serves) {
-            stage.node_down(self.node, NodeDown::Killed);
+            run_context.node_down(self.node, NodeDown::Killed);
         }
         Ok(())
     }
@@ -179,7 +178,7 @@ impl Drop for Host {
 }
 
 fn listens(address: &SocketAddr) -> bool {
-    TcpStream::connect_timeout(address, KNOCK).is_ok()
+    TcpStream::connect_timeout(address, PROBE_TIMEOUT).is_ok()
 }
 
 /// Starts a command that keeps running.

@@ -1,6 +1,6 @@
-//! Recipes: how to start and break a foreign broker.
+//! Recipes: how to start, kill and pause a third-party broker.
 
-use super::STORIES;
+use super::FAMILIES;
 use serde::Deserialize;
 use sim::history::Version;
 use std::collections::BTreeMap;
@@ -16,8 +16,7 @@ use std::path::Path;
 pub struct Recipe {
     /// The broker's name in the report.
     pub name: String,
-    /// What a reader must know: where the broker comes from, and which settings differ from the
-    /// defaults.
+    /// Notes for the report: where the broker comes from, and which settings differ from the defaults.
     #[serde(default)]
     pub about: String,
     /// A command whose first line of output names the version.
@@ -26,7 +25,7 @@ pub struct Recipe {
     #[serde(default = "one")]
     pub nodes: u8,
     /// The address of a node for clients.
-    #[serde(default = "usual_address")]
+    #[serde(default = "default_address")]
     pub address: String,
     /// The address of a node for clients that speak 3.1.1, if it is a different one.
     pub address_311: Option<String>,
@@ -43,7 +42,7 @@ pub struct Recipe {
     /// How long the nodes take to find each other, in milliseconds after all of them listen.
     #[serde(default)]
     pub settles_ms: u64,
-    /// Stories that need something the broker does not have.
+    /// Scenario families to skip, because they need a feature that the broker lacks.
     #[serde(default)]
     pub without: Vec<String>,
     /// The files in each node's folder when a run begins.
@@ -61,11 +60,12 @@ const BUILT_IN: [(&str, &str); 5] = [
 ];
 
 /// Where Debian installs brokers. The search path of users other than root lacks these folders.
-const ALSO_IN: &str = "/usr/local/sbin:/usr/sbin:/sbin";
+const EXTRA_PATH: &str = "/usr/local/sbin:/usr/sbin:/sbin";
 
 /// A shell that runs `command`.
 pub(super) fn shell(command: &str) -> std::process::Command {
-    let path = std::env::var("PATH").map_or_else(|_| ALSO_IN.to_owned(), |path| format!("{path}:{ALSO_IN}"));
+    let path =
+        std::env::var("PATH").map_or_else(|_| EXTRA_PATH.to_owned(), |path| format!("{path}:{EXTRA_PATH}"));
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", command]).env("PATH", path);
     shell
@@ -75,7 +75,7 @@ const fn one() -> u8 {
     1
 }
 
-fn usual_address() -> String {
+fn default_address() -> String {
     "{host}:1883".to_owned()
 }
 
@@ -103,18 +103,22 @@ impl Recipe {
         let recipe: Recipe =
             recipe.map_err(|why| format!("cannot use the recipe {}: {why}", path.display()))?;
         if !(1..=9).contains(&recipe.nodes) {
-            return Err(format!("{}: nodes is 1 to 9", path.display()));
+            return Err(format!("{}: `nodes` must be between 1 and 9", path.display()));
         }
-        let is_story = |name: &String| STORIES.contains(&name.as_str());
-        if !recipe.without.iter().all(is_story) || recipe.stories().next().is_none() {
-            return Err(format!("{}: without names some of {}, not all", path.display(), STORIES.join(", ")));
+        let is_family = |name: &String| FAMILIES.contains(&name.as_str());
+        if !recipe.without.iter().all(is_family) || recipe.families().next().is_none() {
+            return Err(format!(
+                "{}: `without` may list some, but not all, of {}",
+                path.display(),
+                FAMILIES.join(", ")
+            ));
         }
         Ok(recipe)
     }
 
-    /// The stories that the broker can play.
-    pub(super) fn stories(&self) -> impl Iterator<Item = &'static str> {
-        STORIES.into_iter().filter(|name| !self.without.iter().any(|without| without == name))
+    /// The scenario families that apply to the broker.
+    pub(super) fn families(&self) -> impl Iterator<Item = &'static str> {
+        FAMILIES.into_iter().filter(|name| !self.without.iter().any(|without| without == name))
     }
 
     /// The version that the broker reports.
@@ -137,6 +141,6 @@ impl Placeholders<'_> {
     pub(super) fn address(&self, recipe: &Recipe, version: Version) -> Result<SocketAddr, String> {
         let own = recipe.address_311.as_ref().filter(|_| version == Version::V311);
         let text = self.fill(own.unwrap_or(&recipe.address));
-        text.parse().map_err(|_| format!("'{text}' is no address and port"))
+        text.parse().map_err(|_| format!("'{text}' is not a socket address"))
     }
 }

@@ -1,5 +1,5 @@
-//! Adapts turmoil's simulated TCP to the runtime's network interface. Imitates what turmoil lacks
-//! of TCP, as far as possible.
+//! Adapts turmoil's simulated TCP to the runtime's network interface, and emulates TCP behaviour that turmoil
+//! lacks.
 
 use real_runtime::{Listener, Net};
 use std::cell::RefCell;
@@ -15,61 +15,60 @@ use turmoil::net::{TcpListener, TcpStream};
 /// The network of a run.
 #[derive(Clone, Debug, Default)]
 pub(super) struct TurmoilNet {
-    /// Machines without a running process. Their systems refuse connections at once.
-    pub(super) vacant: Rc<RefCell<BTreeSet<IpAddr>>>,
+    /// Hosts without a running process. They refuse connections immediately.
+    pub(super) without_process: Rc<RefCell<BTreeSet<IpAddr>>>,
 }
 
 impl Net for TurmoilNet {
-    type Stream = Wire;
-    type Listener = Door;
+    type Stream = TurmoilStream;
+    type Listener = TurmoilListener;
 
-    async fn bind(&self, address: SocketAddr) -> io::Result<Door> {
+    async fn bind(&self, address: SocketAddr) -> io::Result<TurmoilListener> {
         // A host has a single address, so it can listen on all addresses.
-        TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await.map(Door)
+        TcpListener::bind((Ipv4Addr::UNSPECIFIED, address.port())).await.map(TurmoilListener)
     }
 
-    async fn connect(&self, address: SocketAddr) -> io::Result<Wire> {
-        if self.vacant.borrow().contains(&address.ip()) {
+    async fn connect(&self, address: SocketAddr) -> io::Result<TurmoilStream> {
+        if self.without_process.borrow().contains(&address.ip()) {
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         match TcpStream::connect(address).await {
-            Ok(stream) => Ok(Wire::new(stream)),
-            // Nobody answers a packet that was lost on the way. The caller limits how long it
-            // waits.
+            Ok(stream) => Ok(TurmoilStream::new(stream)),
+            // A lost SYN gets no answer. The caller applies its own timeout.
             Err(_) => std::future::pending().await,
         }
     }
 }
 
 /// Accepts connections.
-pub(super) struct Door(TcpListener);
+pub(super) struct TurmoilListener(TcpListener);
 
-impl Listener for Door {
-    type Stream = Wire;
+impl Listener for TurmoilListener {
+    type Stream = TurmoilStream;
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
 
-    async fn accept(&mut self) -> io::Result<(Wire, SocketAddr)> {
-        self.0.accept().await.map(|(stream, peer)| (Wire::new(stream), peer))
+    async fn accept(&mut self) -> io::Result<(TurmoilStream, SocketAddr)> {
+        self.0.accept().await.map(|(stream, peer)| (TurmoilStream::new(stream), peer))
     }
 }
 
 /// A connection.
-pub(super) struct Wire {
+pub(super) struct TurmoilStream {
     stream: TcpStream,
-    /// Whether the other side no longer takes what is written, and a write has found that out.
+    /// Whether a write has already hit the peer's closed socket.
     is_reset: bool,
 }
 
-impl Wire {
+impl TurmoilStream {
     fn new(stream: TcpStream) -> Self {
-        Wire { stream, is_reset: false }
+        TurmoilStream { stream, is_reset: false }
     }
 }
 
-impl AsyncRead for Wire {
+impl AsyncRead for TurmoilStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -79,15 +78,15 @@ impl AsyncRead for Wire {
     }
 }
 
-impl AsyncWrite for Wire {
+impl AsyncWrite for TurmoilStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         match ready!(Pin::new(&mut self.stream).poll_write(context, bytes)) {
-            // A system takes the first bytes for a peer that has closed its socket. Only the answer
-            // to them says so. What the peer had sent can still be read.
+            // In TCP, the first write to a closed peer succeeds, and only the resulting RST reveals the
+            // close. Data that the peer had sent can still be read.
             Err(_) if !self.is_reset => {
                 self.is_reset = true;
                 Poll::Ready(Ok(bytes.len()))
@@ -101,8 +100,7 @@ impl AsyncWrite for Wire {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // The end of a stream takes up room like a segment, and would be lost without room. So wait
-        // for room first.
+        // The FIN takes a slot in the send buffer and would be dropped if the buffer were full.
         ready!(pin!(self.stream.writable()).poll(context))?;
         Pin::new(&mut self.stream).poll_shutdown(context)
     }

@@ -1,9 +1,7 @@
-//! More work than a node does in one step. What is split into parts on the way must be whole in the
-//! end.
+//! Workloads that exceed the broker's batch and buffer limits, so that work is split and must be reassembled.
 //!
-//! Small scenarios never reach such a bound, so not even a million of them show a mistake behind
-//! it. If a bound can be configured, it is set low here. If not, a small input is made to cause a
-//! lot of work.
+//! Small scenarios never reach these limits, however many seeds run. Configurable limits are set low here.
+//! For fixed limits, a small input is made to cause a lot of work.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
@@ -18,47 +16,47 @@ use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Roams, Scenari
 
 pub(super) const SPAN: ScenarioFamily = ScenarioFamily::new(
     "more-than-a-span",
-    "a subscriber is given as much as is pushed at a time, and the rest when somebody publishes there again; or with identifiers that are in use",
+    "delivery stalls after one push window until the next publish, or reuses packet identifiers that are in flight",
     "ours",
     span,
 );
 
 pub(super) const BEHIND: ScenarioFamily = ScenarioFamily::new(
     "far-behind",
-    "a replica that was away is sent the state in pieces, and goes on with a part of it, or with parts of two; what it then leads is not what was acknowledged",
+    "a lagging replica installs a partial or mixed snapshot, and loses acknowledged data when it leads",
     "ours",
     behind,
 );
 
 pub(super) const LARGE: ScenarioFamily = ScenarioFamily::new(
     "large-messages",
-    "what is too large for one frame, one record or one buffer comes in part, or out of its order",
+    "a message larger than one frame, record or buffer is truncated or reordered",
     "ours",
     large,
 );
 
 pub(super) const FLOOD: ScenarioFamily = ScenarioFamily::new(
     "flood-while-nobody-leads",
-    "what a client sends on and on while nobody can take it piles up at its node, or it is never read from again",
+    "publishes pile up without bound while a shard has no leader, or the gateway never resumes reading",
     "ours",
     flood,
 );
 
 pub(super) const MINUTE: ScenarioFamily = ScenarioFamily::new(
     "a-minute-later",
-    "what is forgotten after a minute comes back, or was needed after all",
+    "state that a shard discards after a minute reappears, or was still needed",
     "ours",
     minute,
 );
 
 pub(super) const CROWD: ScenarioFamily = ScenarioFamily::new(
     "crowd-moves",
-    "of many clients that leave a node at once some are forgotten there, or overtaken by what was kept for them",
+    "when many clients leave a node at once, some are left behind or get their messages out of order",
     "ours",
     crowd,
 );
 
-/// Each of these filters finds everything that is retained under `s/t/`, once.
+/// Each of these filters matches every retained message under `s/t/` once.
 const FILTERS: [&str; 15] = [
     "#", "+/#", "s/#", "+/+/#", "+/t/#", "s/+/#", "s/t/#", "+/+/+", "+/+/+/#", "+/t/+", "+/t/+/#", "s/+/+",
     "s/+/+/#", "s/t/+", "s/t/+/#",
@@ -84,22 +82,22 @@ fn span(seed: u64) -> Scenario {
             true => builder.durable(&format!("reader{number}")),
             false => builder.clean(&format!("reader{number}")),
         };
-        builder.at_home(reader, home);
+        builder.prefer_node(reader, home);
         builder.spec(reader).receive_max = *builder.rng.pick(&[None, None, Some(20)]);
         let (filters, qos) = (builder.ms(11, 15), builder.reliable());
         let filters = FILTERS.iter().take(usize::try_from(filters).expect("a small number"));
         let filters = filters.map(|filter| Subscription::plain(*filter, qos)).collect();
         builder.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
     }
-    strike(&mut builder, shard, home, at_ms);
+    inject_fault(&mut builder, shard, home, at_ms);
     if builder.rng.chance(1, 2) {
         let later_ms = builder.ms(at_ms + 100, 7_000);
         builder.publish(later_ms, writer, &topics[0], Qos::AtLeastOnce);
     }
-    // Each later message moves a hub that stands still by one span. These readers fill several.
+    // Each later message advances a stalled hub by one span. These subscribers need several.
     for number in 0..*builder.rng.pick(&[0, 4, 4]) {
         let reader = builder.clean(&format!("more{number}"));
-        builder.at_home(reader, home);
+        builder.prefer_node(reader, home);
         let filters = FILTERS.iter().map(|filter| Subscription::plain(*filter, Qos::AtLeastOnce)).collect();
         builder.at(at_ms, reader, Action::Subscribe { filters, subscription_id: None });
     }
@@ -119,9 +117,9 @@ pub(super) fn of_one_shard(shards: u16, count: usize) -> (ShardId, Vec<String>) 
     (shard, std::iter::once(first).chain(others).take(count).collect())
 }
 
-/// Perhaps causes a fault at about `at_ms`. It strikes the leader of the shard, the node of the
-/// clients, or the link between that node and another one.
-pub(super) fn strike(builder: &mut ScenarioBuilder, shard: ShardId, home: NodeId, at_ms: u64) {
+/// May inject a fault at about `at_ms`: on the shard's leader, the clients' node, or one of that node's
+/// links.
+pub(super) fn inject_fault(builder: &mut ScenarioBuilder, shard: ShardId, home: NodeId, at_ms: u64) {
     let from_ms = at_ms + builder.ms(0, 60);
     let until_ms = from_ms + builder.ms(50, 2_000);
     let other = builder.any_node();
@@ -135,8 +133,7 @@ pub(super) fn strike(builder: &mut ScenarioBuilder, shard: ShardId, home: NodeId
     builder.fault(from_ms, until_ms, kind);
 }
 
-/// Takes one node after another away, for so long that it must be sent the state when it is back.
-/// After that the node is needed.
+/// Takes each node down in turn, long enough to need a snapshot. The quorum then depends on that node.
 fn behind(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("far-behind", seed);
     let append_bytes_max = *builder.rng.pick(&[0, 200, 1_000, 1 << 20]);
@@ -173,16 +170,15 @@ fn behind(seed: u64) -> Scenario {
             _ => FaultKind::Isolate { node },
         };
         builder.fault(at_ms, until_ms, kind);
-        disturb(&mut builder, node, until_ms);
-        // Sometimes the next node goes away while this one is still being sent what it lacks.
+        disturb_catch_up(&mut builder, node, until_ms);
+        // Sometimes the next node goes down while this one is still catching up.
         at_ms = until_ms + builder.ms(20, 1_500);
     }
     builder.ends(12_000)
 }
 
-/// Perhaps disturbs a node that is back while it is sent the state. Either one of its links is
-/// reset, or the node goes down again.
-fn disturb(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
+/// May interrupt a node's snapshot transfer with a link reset or another crash.
+fn disturb_catch_up(builder: &mut ScenarioBuilder, node: NodeId, back_ms: u64) {
     let (other, from_ms) = (builder.any_node(), back_ms + builder.ms(5, 400));
     match builder.rng.below(4) {
         0 if other != node => builder.fault(from_ms, from_ms + 1, FaultKind::PeerReset { a: node, b: other }),
@@ -228,7 +224,7 @@ fn large(seed: u64) -> Scenario {
     builder.spec(late).connect_at = Some(Instant::from_millis(4_500));
     builder.subscribe(4_500, late, "#", Qos::AtLeastOnce);
     let (home, at_ms) = (builder.any_node(), builder.ms(3_500, 5_000));
-    strike(&mut builder, ShardId(0), home, at_ms);
+    inject_fault(&mut builder, ShardId(0), home, at_ms);
     builder.ends(6_500)
 }
 
@@ -245,7 +241,7 @@ fn flood(seed: u64) -> Scenario {
     let publisher = builder.clean("publisher");
     builder.spec(publisher).keep_alive_s = *builder.rng.pick(&[0, 1]);
     let (home, from_ms) = (builder.any_node(), builder.ms(1_000, 2_000));
-    builder.at_home(publisher, home);
+    builder.prefer_node(publisher, home);
     let until_ms = from_ms + builder.ms(600, 3_000);
     let kind = match builder.rng.chance(1, 2) {
         true => FaultKind::CrashLeader { shard, otherwise: home, power: false },
@@ -268,8 +264,7 @@ fn flood(seed: u64) -> Scenario {
     builder.ends(6_500)
 }
 
-/// For a minute a shard remembers who has published there, and which sessions of other shards have
-/// ended.
+/// For a minute, a shard remembers its publishers and the ended sessions of other shards.
 fn minute(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("a-minute-later", seed);
     let topics = ["t/a", "t/b", "t/c", "t/d"];
@@ -302,8 +297,8 @@ fn minute(seed: u64) -> Scenario {
     builder.ends(again_ms + 5_000)
 }
 
-/// A node sends 64 clients away in a tick. A shard keeps 256 QoS 0 messages for a session that is
-/// about to have a connection, and 16,384 for all such sessions together.
+/// A node disconnects 64 clients per tick. A shard buffers 256 QoS 0 messages for a session that is being
+/// attached, and 16,384 for all such sessions together.
 fn crowd(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("crowd-moves", seed);
     let shards = *builder.rng.pick(&[1, 2]);
@@ -314,11 +309,11 @@ fn crowd(seed: u64) -> Scenario {
     let moves_ms = builder.ms(3_000, 3_300);
     let most_are_away = builder.rng.chance(1, 2);
     for client in crowd {
-        builder.at_home(client, home);
+        builder.prefer_node(client, home);
         builder.spec(client).roams = Roams::Next;
         builder.subscribe(50, client, "q/#", Qos::AtMostOnce);
         if most_are_away && builder.rng.chance(7, 8) {
-            // These clients stay away for longer than anything is kept for them.
+            // These clients stay offline for longer than their messages are buffered.
             let back_ms = moves_ms + builder.ms(2_000, 3_000);
             builder.away(client, moves_ms - 100, back_ms);
         }

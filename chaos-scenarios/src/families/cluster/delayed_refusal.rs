@@ -9,7 +9,7 @@
 //! ```
 
 use crate::families::ScenarioFamily;
-use crate::families::builder::{CALM_MS, ScenarioBuilder};
+use crate::families::builder::{SETTLED_MS, ScenarioBuilder};
 use crate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
@@ -22,7 +22,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 )
 .of_one_version();
 
-const STOP_MS: u64 = CALM_MS + 1_500;
+const STOP_MS: u64 = SETTLED_MS + 1_500;
 const END_MS: u64 = STOP_MS + 4_000;
 
 fn make(seed: u64) -> Scenario {
@@ -30,12 +30,12 @@ fn make(seed: u64) -> Scenario {
     let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
     let (old, new, gateway) = (nodes[0], nodes[1], nodes[2]);
     let subscriber = builder.clean("subscriber");
-    builder.at_home(subscriber, new);
+    builder.prefer_node(subscriber, new);
     builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
     // With several topics, one is likely to move from `old` to `new`.
     for number in 0..8 {
         let (publisher, topic) = (builder.durable(&format!("publisher{number}")), format!("t/{number}"));
-        builder.at_home(publisher, gateway);
+        builder.prefer_node(publisher, gateway);
         let logged = PublishSpec::new(&topic, Qos::AtLeastOnce).retained();
         builder.at(STOP_MS - 200, publisher, Action::Publish(logged));
         builder.publish(STOP_MS + 800, publisher, &topic, Qos::AtLeastOnce);

@@ -1,4 +1,4 @@
-//! Faults after which a cluster must recover without an operator. The engine `process` plays these
+//! Faults after which a cluster must recover without an operator. The engine `process` runs these
 //! scenarios more often than the others.
 
 use crate::families::ScenarioFamily;
@@ -10,7 +10,7 @@ pub(crate) static ALL: [ScenarioFamily; 2] = [PACKET_LOSS, RESTARTS_IN_A_ROW];
 
 const PACKET_LOSS: ScenarioFamily = ScenarioFamily::new(
     "packet-loss",
-    "lost packets interrupt the handshakes of members, and their links do not come back",
+    "packet loss interrupts peer handshakes, and the links never recover",
     "ours",
     packet_loss,
 );

@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "full-member",
-    "a member whose disk is full goes on leading, is taken for a quorum's, or does not come back when it has room",
+    "a member with a full disk keeps leading, counts towards a quorum, or does not recover when space returns",
     "ours",
     make,
 );

@@ -1,14 +1,14 @@
-//! The node that hears a message answers its publisher, and the link between the two nodes breaks. The leader
-//! stays, so nothing but time tells the publisher's node that the answer is lost.
+//! A subscriber's gateway acknowledges a publish to the publisher's gateway, and the link between them
+//! breaks. The leader does not change, so only a timeout reveals that the acknowledgement is lost.
 
 use crate::families::ScenarioFamily;
-use crate::families::builder::{CALM_MS, RELIABLE, ScenarioBuilder};
+use crate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
 use crate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lost-answer",
-    "the answer of the node that hears a message is lost with a link, and the publisher waits for ever",
+    "a subscriber gateway's acknowledgement is lost with a peer link, and the publisher waits forever",
     "ours",
     make,
 )
@@ -17,21 +17,21 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[4, 8]);
     let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
-    let (ear, home) = (nodes[0], nodes[1]);
+    let (subscriber_node, home) = (nodes[0], nodes[1]);
     let subscriber = builder.clean("subscriber");
-    builder.at_home(subscriber, ear);
+    builder.prefer_node(subscriber, subscriber_node);
     let qos = builder.reliable();
     builder.subscribe(50, subscriber, "t/#", qos);
     // With several topics, one is likely to have its leader at a third node.
     for (number, topic) in ["t/a", "t/b", "t/c"].into_iter().enumerate() {
         let publisher = builder.clean(&format!("publisher{number}"));
-        builder.at_home(publisher, home);
-        builder.work(publisher, (CALM_MS, CALM_MS + 2_500), (20, 100), RELIABLE, &[topic]);
+        builder.prefer_node(publisher, home);
+        builder.work(publisher, (SETTLED_MS, SETTLED_MS + 2_500), (20, 100), RELIABLE, &[topic]);
     }
     // Answers are held up until the link breaks.
-    let at_ms = CALM_MS + builder.ms(500, 1_500);
+    let at_ms = SETTLED_MS + builder.ms(500, 1_500);
     let breaks_ms = at_ms + builder.ms(50, 400);
-    builder.fault(at_ms, breaks_ms + 1, FaultKind::PeerBlock { from: ear, to: home });
-    builder.fault(breaks_ms, breaks_ms + 1, FaultKind::PeerReset { a: ear, b: home });
-    builder.ends(CALM_MS + 3_000)
+    builder.fault(at_ms, breaks_ms + 1, FaultKind::PeerBlock { from: subscriber_node, to: home });
+    builder.fault(breaks_ms, breaks_ms + 1, FaultKind::PeerReset { a: subscriber_node, b: home });
+    builder.ends(SETTLED_MS + 3_000)
 }

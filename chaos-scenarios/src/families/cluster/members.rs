@@ -9,7 +9,7 @@ use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 
 pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
     "node-joins",
-    "a node that joins has its replicas before they have what was acknowledged, or takes them from under their clients",
+    "a joining node's replicas take over before they have the acknowledged data, or their move disrupts clients",
     "ours",
     |seed| {
         make("node-joins", seed, |scenario, at_ms| {
@@ -20,7 +20,7 @@ pub(super) const JOIN: ScenarioFamily = ScenarioFamily::new(
 
 pub(super) const REPLACE: ScenarioFamily = ScenarioFamily::new(
     "lost-node-replaced",
-    "a node is lost with its disk, and what it had is never on as many nodes as before, or on nobody's",
+    "the data of a permanently failed node is lost, or its replica count is never restored",
     "ours",
     |seed| {
         make("lost-node-replaced", seed, |scenario, at_ms| {
@@ -32,7 +32,7 @@ pub(super) const REPLACE: ScenarioFamily = ScenarioFamily::new(
 
 pub(super) const DRAIN: ScenarioFamily = ScenarioFamily::new(
     "node-drained",
-    "a node that joins and is drained again leaves sessions behind that nobody finds",
+    "draining a node leaves sessions unreachable",
     "vernemq#1744",
     |seed| {
         make("node-drained", seed, |scenario, at_ms| {
@@ -42,9 +42,9 @@ pub(super) const DRAIN: ScenarioFamily = ScenarioFamily::new(
     },
 );
 
-pub(super) const ROTTEN: ScenarioFamily = ScenarioFamily::new(
+pub(super) const CORRUPTED: ScenarioFamily = ScenarioFamily::new(
     "rotten-disk-replaced",
-    "a node goes on with a damaged disk, or takes from the others what they still have",
+    "a node keeps running on a corrupted disk, or makes the others lose data",
     "ours",
     |seed| {
         let (mut builder, at_ms) = served("rotten-disk-replaced", seed);
@@ -57,19 +57,19 @@ pub(super) const ROTTEN: ScenarioFamily = ScenarioFamily::new(
 
 pub(super) const WIPED: ScenarioFamily = ScenarioFamily::new(
     "wiped-disk-comes-back",
-    "a node that has lost its disk comes back under its number, votes again where it has voted, and what it had acknowledged is forgotten",
+    "a wiped node rejoins under its old ID, votes twice in a term, and loses acknowledged data",
     "ours",
     |seed| {
         let (mut builder, at_ms) = served("wiped-disk-comes-back", seed);
         let nodes = cluster::shuffled(&mut builder.rng, &builder.nodes.clone());
-        let (knows, wiped, absent) = (nodes[0], nodes[1], nodes[2]);
-        // While `absent` is cut off, `knows` and `wiped` store what is acknowledged. Then `wiped`
-        // loses its disk, and `knows` is cut off.
+        let (up_to_date, wiped, absent) = (nodes[0], nodes[1], nodes[2]);
+        // While `absent` is cut off, `up_to_date` and `wiped` store what is acknowledged. Then `wiped`
+        // loses its disk, and `up_to_date` is cut off.
         let back_ms = at_ms + builder.ms(500, 2_000);
         builder.fault(at_ms, back_ms, FaultKind::Isolate { node: absent });
         builder.fault(back_ms, back_ms + 50, FaultKind::Wipe { node: wiped });
         let replaced_ms = back_ms + builder.ms(3_000, 5_000);
-        builder.fault(back_ms, replaced_ms, FaultKind::Isolate { node: knows });
+        builder.fault(back_ms, replaced_ms, FaultKind::Isolate { node: up_to_date });
         members::replace(&mut builder.scenario, replaced_ms, wiped, true);
         builder.ends(END_MS + 1_000)
     },
@@ -100,14 +100,14 @@ pub(super) const REPLICA_COUNT: ScenarioFamily = ScenarioFamily::new(
 
 pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
     "two-of-five-fail",
-    "five nodes stop serving when two fail for good, or when the operator then removes those two",
+    "a five-node cluster stops serving when two nodes fail permanently or are then removed",
     "ours",
     |seed| {
         let mut builder = ScenarioBuilder::in_cluster("two-of-five-fail", seed);
-        let like = builder.scenario.topology.nodes[0].clone();
+        let template = builder.scenario.topology.nodes[0].clone();
         builder.nodes = (1..=5).map(NodeId).collect();
         builder.scenario.topology.nodes =
-            builder.nodes.iter().map(|&node| NodeSpec { node, ..like.clone() }).collect();
+            builder.nodes.iter().map(|&node| NodeSpec { node, ..template.clone() }).collect();
         builder.scenario.architecture = Architecture::Ownership { shards: 2, replicas: 3 };
         add_clients(&mut builder);
         members::roam(&mut builder.scenario);
@@ -149,7 +149,7 @@ fn make(name: &str, seed: u64, change: impl FnOnce(&mut Scenario, u64)) -> Scena
     builder.ends(END_MS + 1_000)
 }
 
-/// A scenario with clients at work, and the time at which its members are to change.
+/// A scenario with a workload, and the time at which the membership changes.
 fn served(name: &str, seed: u64) -> (ScenarioBuilder, u64) {
     let mut builder = ScenarioBuilder::in_cluster(name, seed);
     let at_ms = builder.ms(1_000, 2_500);

@@ -31,7 +31,7 @@ fn make(seed: u64) -> Scenario {
     let gateway = builder.any_node();
     for name in ["one", "two"] {
         let publisher = builder.durable(name);
-        builder.at_home(publisher, gateway);
+        builder.prefer_node(publisher, gateway);
         builder.work(publisher, (BLOCKED_MS - 200, BLOCKED_MS + 600), (30, 60), RELIABLE, &TOPICS);
         let workload = builder.spec(publisher).workload.as_mut().expect("set above");
         workload.payload_bytes = Span::exactly(400);

@@ -9,7 +9,7 @@ use sim::scenario::{FaultKind, Scenario, Span};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unequal-disks",
-    "a quorum is counted of disks that have not yet what they answered for, and power goes; the one that had it is late",
+    "a commit counts replicas that have not synced the entry, and a power loss then loses it",
     "ours",
     make,
 );
@@ -17,16 +17,16 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("unequal-disks", seed);
     let disks = [(100, 500), (100, 500), (10_000, 40_000), (30_000, 120_000)];
-    for place in 0..builder.nodes.len() {
+    for index in 0..builder.nodes.len() {
         let (min, max) = *builder.rng.pick(&disks);
-        builder.scenario.topology.nodes[place].sync_us = Span { min, max };
+        builder.scenario.topology.nodes[index].sync_us = Span { min, max };
     }
     for name in ["one", "two", "three"] {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 12_000), (5, 100), RELIABLE, &["t/a", "t/b", "t/c", "t/d"]);
     }
-    // Messages that were already delivered cannot be missed. So these two subscribers come for
-    // theirs only when all is over.
+    // The loss of a delivered message is invisible, so these two subscribers fetch theirs only after all
+    // faults.
     for name in ["four", "five"] {
         let sleeper = builder.durable(name);
         builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
@@ -34,23 +34,23 @@ fn make(seed: u64) -> Scenario {
     }
     let mut at_ms = builder.ms(1_000, 2_000);
     while at_ms < 11_000 {
-        at_ms = blow(&mut builder, at_ms);
+        at_ms = power_loss_round(&mut builder, at_ms);
     }
     builder.ends(13_000)
 }
 
-/// A leader loses power and stays away. Other nodes lose power at about the same time, but are back
-/// soon and elect another leader. Returns when the next such blow may come.
-fn blow(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
+/// A leader loses power and stays down. Other nodes lose power at about the same time, but restart soon and
+/// elect another leader. Returns the earliest time for the next round.
+fn power_loss_round(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
     let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
     let otherwise = builder.any_node();
     let away_ms = builder.ms(1_500, 4_000);
     builder.fault(at_ms, at_ms + away_ms, FaultKind::CrashLeader { shard, otherwise, power: true });
     let nodes = builder.nodes.clone();
     let spread_ms = *builder.rng.pick(&[1, 15, 60]);
-    let struck = builder.rng.between(1, nodes.len() as u64);
+    let affected = builder.rng.between(1, nodes.len() as u64);
     let order = cluster::shuffled(&mut builder.rng, &nodes);
-    for node in order.into_iter().take(usize::try_from(struck).expect("few nodes")) {
+    for node in order.into_iter().take(usize::try_from(affected).expect("few nodes")) {
         let from_ms = at_ms + builder.rng.below(spread_ms);
         let until_ms = from_ms + builder.ms(5, 300);
         builder.fault(from_ms, until_ms, FaultKind::PowerLoss { node });
@@ -68,7 +68,7 @@ fn blow(builder: &mut ScenarioBuilder, at_ms: u64) -> u64 {
 
 pub(super) const IN_A_SYNC: ScenarioFamily = ScenarioFamily::new(
     "power-fails-in-a-sync",
-    "a message is acknowledged while two of three disks still sync it, and all nodes lose power before they have",
+    "a message is acknowledged while two of three replicas are still syncing it, and a power loss then loses it",
     "ours",
     in_a_sync,
 )
@@ -92,14 +92,14 @@ fn in_a_sync(seed: u64) -> Scenario {
     builder.away(sleeper, 2_000, end_ms - 1_000);
     let publisher = builder.durable("publisher");
     for round in 0..ROUNDS {
-        // The disks rest until then. The first message begins a sync, and the others come during it.
+        // The disks are idle until then. The first message starts a sync, and the others arrive during it.
         let at_ms = 3_000 + round * ROUND_MS;
         for number in 0..3 {
             builder.publish(at_ms + number * SYNC_MS / 5, publisher, "t/a", Qos::AtLeastOnce);
         }
         let fails_ms = at_ms + builder.ms(SYNC_MS / 2, 2 * SYNC_MS);
         for node in builder.nodes.clone() {
-            // The slow ones elect a leader without the one that has everything.
+            // The slow nodes elect a leader without the node that has all entries.
             let lasts_ms = if node == fast { 4_000 } else { 100 };
             builder.fault(fails_ms, fails_ms + lasts_ms, FaultKind::PowerLoss { node });
         }

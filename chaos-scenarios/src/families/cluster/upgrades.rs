@@ -1,4 +1,4 @@
-//! All nodes start with an older program and are upgraded one by one, under load of every kind.
+//! All nodes start with an older release and are upgraded one by one, under load of every kind.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::{Roams, Scenario, Weights};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-upgrade",
-    "members of different versions come to different states, or what one wrote another one cannot read",
+    "members of different versions diverge, or cannot read each other's data",
     "ours",
     make,
 );

@@ -6,7 +6,7 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "flapping-link",
-    "a link that flaps costs subscriptions or messages",
+    "a flapping connection loses subscriptions or messages",
     "emqx PR#14248",
     make,
 );

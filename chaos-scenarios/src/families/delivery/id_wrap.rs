@@ -7,7 +7,7 @@ use sim::scenario::{Scenario, Span, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "id-wrap",
-    "packet identifiers run out and begin again",
+    "messages are lost or confused when packet identifiers wrap around",
     "emqx#16296, emqx#17897, tbmq#207",
     make,
 )

@@ -3,8 +3,8 @@
 pub(super) mod bridge_resume;
 pub(super) mod flapping_link;
 pub(super) mod id_wrap;
-pub(super) mod in_one_go;
 pub(super) mod lost_pubrel;
+pub(super) mod pipelining;
 pub(super) mod pubcomp_without_delivery;
 pub(super) mod qos2_replay;
 pub(super) mod resubscribe;

@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "qos2-replay",
-    "a QoS 2 PUBLISH is replayed on a resumed session, at every point of the handshake",
+    "a QoS 2 message is lost or duplicated when its handshake is interrupted and replayed",
     "vernemq#2552",
     make,
 );
@@ -28,6 +28,6 @@ fn make(seed: u64) -> Scenario {
             _ => builder.fault(at_ms, at_ms, FaultKind::Reset { client: publisher }),
         }
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(4_500)
 }

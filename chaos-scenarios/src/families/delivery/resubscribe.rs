@@ -1,4 +1,4 @@
-//! Subscriptions are replaced and given up under traffic.
+//! Subscriptions are replaced and removed under traffic.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
@@ -7,7 +7,7 @@ use sim::scenario::{Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "resubscribe",
-    "replacing a subscription loses messages, giving one up does not stop them",
+    "replacing a subscription loses messages, or unsubscribing does not stop them",
     "ours",
     make,
 );

@@ -6,7 +6,7 @@ use sim::scenario::{Action, FaultKind, Scenario};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-redispatch",
-    "what a member of a group did not acknowledge is given to another, or not, as the norm says",
+    "a departed group member's unacknowledged messages are not redispatched as MQTT specifies",
     "emqx PR#9094, emqx PR#8527, vernemq#595",
     make,
 );

@@ -6,7 +6,7 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "slow-consumer",
-    "a slow consumer costs more than its configured share, or its messages vanish without a reason",
+    "a slow consumer exceeds its limits, or its messages are dropped without a reported reason",
     "vernemq#390",
     make,
 );

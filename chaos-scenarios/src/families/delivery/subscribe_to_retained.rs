@@ -7,7 +7,7 @@ use sim::scenario::{Action, Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
-    "between the retained message and the live ones there is a gap, or one comes twice",
+    "a new subscriber sees a gap or a duplicate between the retained message and the live ones",
     "ours",
     make,
 );

@@ -16,7 +16,7 @@ pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 
 pub(in crate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
     "unseen-refusal-of-members",
-    "a message that full members refused is resent, and is accepted behind later messages",
+    "a message refused because of full member disks is resent, and is accepted behind later messages",
     "ours",
     |seed| {
         let builder = ScenarioBuilder::on_three_nodes("unseen-refusal-of-members", seed, &[1, 2, 4]);

@@ -1,4 +1,4 @@
-//! Writes are made in the background, and the node crashes.
+//! The node crashes while it runs with asynchronous durability.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{RELIABLE, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::Scenario;
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "async-crash",
-    "with writes in the background a crash costs the last moments, and nothing else goes wrong",
+    "with asynchronous durability, a crash does more damage than losing the latest writes",
     "ours",
     make,
 )

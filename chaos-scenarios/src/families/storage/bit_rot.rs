@@ -6,7 +6,7 @@ use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families) const FAMILY: ScenarioFamily =
-    ScenarioFamily::new("bit-rot", "damage in the middle of the log goes unnoticed", "ours", make)
+    ScenarioFamily::new("bit-rot", "corruption in the middle of the log goes undetected", "ours", make)
         .may_forget();
 
 fn make(seed: u64) -> Scenario {

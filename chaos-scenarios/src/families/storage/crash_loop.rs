@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario, Span};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "crash-loop",
-    "the power fails again and again, so soon that hardly anything of a life is on disk",
+    "repeated power losses shortly after each start lose data or revive stale log records",
     "ours",
     make,
 );

@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "disk-full",
-    "a full or failing disk costs what was acknowledged, or the node does not recover from it",
+    "a full or failing disk loses acknowledged data, or the node does not recover",
     "ours",
     make,
 );

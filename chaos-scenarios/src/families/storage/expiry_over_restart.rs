@@ -1,4 +1,4 @@
-//! Messages with a short life wait in queues while the node goes down.
+//! Messages with short expiry intervals wait in queues while the node goes down.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
@@ -6,7 +6,7 @@ use sim::scenario::{FaultKind, Scenario, Span};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiry-over-restart",
-    "a message outlives its expiry interval, or the interval does not shrink, over a restart",
+    "across a restart, a message outlives its expiry interval or the interval does not decrease",
     "ours",
     make,
 );

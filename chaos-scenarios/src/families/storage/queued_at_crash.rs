@@ -6,7 +6,7 @@ use sim::scenario::Scenario;
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "queued-at-crash",
-    "the node goes down while messages are queued for clients that are away",
+    "messages queued for offline clients are lost when the node goes down",
     "vernemq#1577, vernemq#1700",
     make,
 );
@@ -27,6 +27,6 @@ fn make(seed: u64) -> Scenario {
         let at_ms = builder.ms(1_000, 4_000);
         builder.crash(at_ms);
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(5_000)
 }

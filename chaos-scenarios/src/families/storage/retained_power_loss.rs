@@ -8,7 +8,7 @@ use sim::scenario::{Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-power-loss",
-    "after a power loss an old retained message is back, or a deleted one",
+    "a replaced or deleted retained message reappears after a power loss",
     "ours",
     make,
 );
@@ -33,6 +33,6 @@ fn make(seed: u64) -> Scenario {
         let at_ms = builder.ms(300, 3_500);
         builder.crash(at_ms);
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(4_800)
 }

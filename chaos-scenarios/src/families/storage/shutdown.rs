@@ -1,4 +1,4 @@
-//! The node stops in order under traffic, and comes back.
+//! The node shuts down gracefully under traffic, and restarts.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shutdown",
-    "an orderly stop loses or reorders what was acknowledged",
+    "a graceful shutdown loses or reorders acknowledged messages",
     "bifromq#55, bifromq#61",
     make,
 );
@@ -29,6 +29,6 @@ fn make(seed: u64) -> Scenario {
         let until_ms = from_ms + builder.ms(50, 800);
         builder.fault(from_ms, until_ms, FaultKind::Stop { node: NODE });
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(4_500)
 }

@@ -7,7 +7,7 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "torn-tail",
-    "a torn last write, or a crash during recovery, costs what was acknowledged",
+    "a torn last write, or a crash during recovery, loses acknowledged data",
     "ours",
     make,
 );
@@ -35,6 +35,6 @@ fn make(seed: u64) -> Scenario {
         builder.fault(at_ms, until_ms, kind);
         at_ms = until_ms;
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(5_000)
 }

@@ -1,4 +1,4 @@
-//! A node starts with an older program, and then continues with today's program on the same data.
+//! A node starts on an older release, and then continues with the current one on the same data.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NODE, NOTHING, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::{Scenario, Weights};
 
 pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "upgrade",
-    "a newer program takes what an older one has acknowledged for something else, or does not find it",
+    "a newer release misreads or loses data that an older release acknowledged",
     "ours",
     make,
 );

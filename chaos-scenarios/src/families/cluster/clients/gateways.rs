@@ -9,14 +9,14 @@ use sim::scenario::Scenario;
 
 pub(in crate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
     "publisher-gateway-dies",
-    "what a publisher sent again elsewhere is lost, or delivered twice",
+    "a publish that is resent through another gateway is lost or duplicated",
     "vernemq#2552, bifromq#281",
     publisher,
 );
 
 pub(in crate::families::cluster) const SUBSCRIBER: ScenarioFamily = ScenarioFamily::new(
     "subscriber-gateway-dies",
-    "a session that goes on elsewhere resends what was done, or forgets what was owed",
+    "a session resumed on another node resends completed messages or loses pending ones",
     "vernemq#1744, mosquitto#3275",
     subscriber,
 );
@@ -27,15 +27,15 @@ fn publisher(seed: u64) -> Scenario {
         let publisher = builder.durable(name);
         builder.work(publisher, (200, 8_000), (2, 40), RELIABLE, &["t/a", "t/b", "t/c"]);
         let home = builder.any_node();
-        builder.at_home(publisher, home);
+        builder.prefer_node(publisher, home);
         builder.spec(publisher).conduct.rising_ids = name == "one";
-        strike(&mut builder, home);
+        inject_fault(&mut builder, home);
     }
     for name in ["clean", "durable"] {
         let subscriber = if name == "clean" { builder.clean(name) } else { builder.durable(name) };
         builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(9_000)
 }
 
@@ -50,14 +50,14 @@ fn subscriber(seed: u64) -> Scenario {
         builder.spec(subscriber).conduct.answers_in_order = builder.rng.chance(1, 2);
         builder.spec(subscriber).receive_max = *builder.rng.pick(&[None, Some(3), Some(20)]);
         let home = builder.any_node();
-        builder.at_home(subscriber, home);
-        strike(&mut builder, home);
+        builder.prefer_node(subscriber, home);
+        inject_fault(&mut builder, home);
     }
     builder.ends(9_000)
 }
 
 /// One to three crashes of a node.
-fn strike(builder: &mut ScenarioBuilder, node: NodeId) {
+fn inject_fault(builder: &mut ScenarioBuilder, node: NodeId) {
     for _ in 0..builder.ms(1, 3) {
         let at_ms = builder.ms(500, 7_000);
         builder.crash_of(node, at_ms);

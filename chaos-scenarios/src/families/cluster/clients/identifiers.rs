@@ -2,12 +2,12 @@
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{EXACTLY_ONCE, RELIABLE, ScenarioBuilder};
-use crate::families::cluster::bounds::{of_one_shard, strike};
+use crate::families::cluster::bounds::{inject_fault, of_one_shard};
 use sim::scenario::{Architecture, Scenario, Span};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "identifiers-come-around",
-    "an identifier means two messages at once, or an answer to the one is taken for an answer to the other",
+    "after packet identifiers wrap around, two messages share one, or an acknowledgement completes the wrong message",
     "emqx#16296, emqx#17897, tbmq#207",
     make,
 );
@@ -31,7 +31,7 @@ fn make(seed: u64) -> Scenario {
         builder.work(publisher, (1_000, 4_000), (0, 3), weights, &topics);
     }
     let (home, at_ms) = (builder.any_node(), builder.ms(1_500, 4_000));
-    builder.at_home(subscriber, home);
-    strike(&mut builder, shard, home, at_ms);
+    builder.prefer_node(subscriber, home);
+    inject_fault(&mut builder, shard, home, at_ms);
     builder.ends(6_500)
 }

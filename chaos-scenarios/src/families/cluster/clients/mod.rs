@@ -1,10 +1,10 @@
 //! Scenarios of sessions, subscriptions and wills in a cluster.
 
+pub(super) mod delegated_ack;
 pub(super) mod fencing;
 pub(super) mod gateways;
-pub(super) mod heard_by_one;
-pub(super) mod hearer;
 pub(super) mod identifiers;
+pub(super) mod partial_fanout;
 pub(super) mod queued;
 pub(super) mod refused_will;
 pub(super) mod resumed;

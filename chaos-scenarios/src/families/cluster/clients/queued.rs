@@ -7,7 +7,7 @@ use sim::scenario::Scenario;
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-queued-at-crash",
-    "the offline queue lives on one node, and is gone or late when that goes down",
+    "an offline queue is lost or unavailable when one node goes down",
     "vernemq#1577, vernemq#1700",
     make,
 );
@@ -27,6 +27,6 @@ fn make(seed: u64) -> Scenario {
         let (node, at_ms) = (builder.any_node(), builder.ms(1_500, 7_000));
         builder.crash_of(node, at_ms);
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(10_000)
 }

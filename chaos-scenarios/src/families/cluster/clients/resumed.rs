@@ -1,5 +1,4 @@
-//! A session continues on another node while QoS 0 messages, which no log records, are on their way
-//! to its old node.
+//! A session resumes on another node while unlogged QoS 0 messages are in flight to its old gateway.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, ScenarioBuilder};
@@ -8,21 +7,21 @@ use sim::scenario::{Roams, Scenario, Span, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "heard-from-connack",
-    "QoS 0 goes to where a resumed session was, after its CONNACK, and is lost; or it comes behind what was published later",
+    "after a session resumes on another node, QoS 0 messages go to its old gateway and are lost or reordered",
     "ours",
     make,
 );
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("heard-from-connack", seed);
-    // Slow links lengthen the time in which a shard knows less than the client.
+    // Slow links widen the window in which the shard does not yet know the new gateway.
     builder.scenario.topology.peers.latency_us = Span { min: 50, max: builder.rng.between(300, 8_000) };
     for name in ["one", "two"] {
         let publisher = builder.clean(name);
         let weights = Weights { publish_qos0: 12, publish_qos1: 1, ..NOTHING };
         builder.work(publisher, (300, 8_000), (1, 12), weights, &["t/a", "t/b", "t/c", "t/d", "t/e"]);
         let home = builder.any_node();
-        builder.at_home(publisher, home);
+        builder.prefer_node(publisher, home);
     }
     for name in ["three", "four"] {
         let subscriber = builder.durable(name);

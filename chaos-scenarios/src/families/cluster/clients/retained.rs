@@ -9,7 +9,7 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-failover",
-    "after a failover an old retained message is back, or a deleted one, or nodes give different ones",
+    "after a failover a replaced or deleted retained message reappears, or nodes disagree on it",
     "ours",
     make,
 );
@@ -37,6 +37,6 @@ fn make(seed: u64) -> Scenario {
         let power = builder.rng.chance(1, 2);
         builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard, otherwise, power });
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(8_000)
 }

@@ -7,7 +7,7 @@ use sim::scenario::{Action, FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-shared",
-    "a member of a group on a node that restarted is never reached, or two members have one message",
+    "a shared subscriber on a restarted node gets no messages, or two group members get the same one",
     "vernemq#595, emqx PR#9094, emqx PR#8527",
     make,
 );
@@ -16,10 +16,10 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-shared", seed);
     let publisher = builder.durable("publisher");
     builder.work(publisher, (200, 7_000), (5, 60), RELIABLE, &["job/a", "job/b", "job/c"]);
-    for (place, node) in builder.nodes.clone().into_iter().enumerate() {
+    for (index, node) in builder.nodes.clone().into_iter().enumerate() {
         let name = format!("member{node}");
         let member = if builder.rng.chance(2, 3) { builder.durable_v5(&name) } else { builder.clean(&name) };
-        builder.at_home(member, node);
+        builder.prefer_node(member, node);
         let qos = builder.reliable();
         builder.subscribe(50, member, "$share/g/job/+", qos);
         builder.spec(member).conduct.ack_ms.max = builder.ms(0, 150);
@@ -27,7 +27,7 @@ fn make(seed: u64) -> Scenario {
         let (from_ms, until_ms) = (builder.ms(800, 3_500), builder.ms(4_000, 7_000));
         // The first member always stays, so that the group does not disappear.
         match builder.rng.below(5) {
-            _ if place == 0 => {}
+            _ if index == 0 => {}
             0 => builder.fault(from_ms, until_ms, FaultKind::NoAck { client: member }),
             1 => builder.away(member, from_ms, until_ms),
             2 => {

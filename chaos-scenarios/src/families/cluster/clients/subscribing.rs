@@ -1,4 +1,4 @@
-//! Clients that have several subscriptions under way, some of them answered, while others publish.
+//! Clients have several SUBSCRIBEs pending, some of them answered, while other clients publish.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
@@ -8,7 +8,7 @@ use sim::scenario::{Action, Architecture, FaultKind, Scenario, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribing-while-others-publish",
-    "a message that no log holds waits for a subscription that is under way, and later ones of its publisher overtake it; or one comes twice or never, because it counts for one of the subscriptions and not for another",
+    "an unlogged publish that races with pending subscriptions is reordered, duplicated or lost",
     "ours",
     make,
 );
@@ -23,12 +23,12 @@ fn make(seed: u64) -> Scenario {
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     for node in builder.nodes.clone() {
         let publisher = builder.durable(&format!("publisher{node}"));
-        builder.at_home(publisher, node);
+        builder.prefer_node(publisher, node);
         let retain = u16::from(builder.rng.chance(1, 2));
         builder.work(publisher, (100, 4_500), (5, 50), Weights { retain, ..RELIABLE }, &TOPICS);
     }
     if builder.rng.chance(1, 3) {
-        // What has QoS 0 does wait.
+        // QoS 0 messages do wait.
         let publisher = builder.clean("unreliable");
         builder.work(publisher, (100, 4_500), (5, 50), Weights { publish_qos0: 1, ..NOTHING }, &TOPICS);
     }
@@ -37,9 +37,9 @@ fn make(seed: u64) -> Scenario {
         subscribes_often(&mut builder, subscriber);
     }
     for _ in 0..builder.ms(0, 2) {
-        strike(&mut builder);
+        inject_fault(&mut builder);
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(5_000)
 }
 
@@ -59,8 +59,8 @@ fn subscribes_often(builder: &mut ScenarioBuilder, subscriber: ClientNo) {
     }
 }
 
-/// One of the faults after which a subscription is asked for again, or its answer comes late.
-fn strike(builder: &mut ScenarioBuilder) {
+/// Injects a fault that makes a gateway resend a subscription, or that delays the answer.
+fn inject_fault(builder: &mut ScenarioBuilder) {
     let (node, other, shard) = (builder.any_node(), builder.any_node(), ShardId(0));
     let (at_ms, power) = (builder.ms(500, 4_000), builder.rng.chance(1, 2));
     let until_ms = at_ms + builder.ms(50, 2_500);

@@ -1,15 +1,14 @@
-//! Sessions are taken over from one node to another while messages are on their way in both
-//! directions.
+//! Sessions are taken over between nodes while messages are in flight in both directions.
 
 use crate::families::ScenarioFamily;
-use crate::families::builder::{CALM_MS, NOTHING, ScenarioBuilder};
+use crate::families::builder::{NOTHING, SETTLED_MS, ScenarioBuilder};
 use crate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{CleanStart, FaultKind, Roams, Scenario, Span, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-between-nodes",
-    "a session has two owners for a while, or none, and what was on its way is lost or comes twice",
+    "during a takeover a session has two owners or none, and in-flight messages are lost or duplicated",
     "rmqtt PR#477, vernemq#1744, emqx#18565",
     make,
 );
@@ -26,7 +25,7 @@ fn make(seed: u64) -> Scenario {
     builder.spec(subscriber).roams = Roams::Next;
     builder.work(subscriber, (300, 6_000), (100, 900), Weights { takeover: 1, ..NOTHING }, &[]);
     if builder.rng.chance(1, 2) {
-        // The same session on another machine.
+        // A second client with the same client identifier.
         let other = builder.durable("subscriber");
         builder.scenario.clients[other.index()].version =
             builder.scenario.clients[subscriber.index()].version;
@@ -52,17 +51,16 @@ fn make(seed: u64) -> Scenario {
 
 pub(in crate::families::cluster) const IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
     "takeovers-in-a-row",
-    "a client tries one node after the other; an answer that was held up gives its session to a connection that nobody ends, or the session expires while its \
-     client waits for it",
+    "a delayed answer attaches a session to a stale connection, or the session expires while its client is connecting",
     "ours",
     in_a_row,
 );
 
-/// When the first row of takeovers begins. By then every client is connected.
+/// When the first burst of takeovers begins. By then every client is connected.
 const BEGIN_MS: u64 = 2_000;
-/// The time from one row to the next.
-const ROW_MS: u64 = 2_500;
-const ROWS: u64 = 4;
+/// The time between two bursts.
+const BURST_INTERVAL_MS: u64 = 2_500;
+const BURSTS: u64 = 4;
 
 fn in_a_row(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("takeovers-in-a-row", seed);
@@ -76,8 +74,8 @@ fn in_a_row(seed: u64) -> Scenario {
             let (qos, delay_s) = (builder.reliable(), *builder.rng.pick(&[0, 0, 0, 1]));
             builder.will(client, &format!("will/{name}"), qos, delay_s);
         }
-        for row in 0..ROWS {
-            let mut at_ms = BEGIN_MS + row * ROW_MS + builder.ms(0, 400);
+        for row in 0..BURSTS {
+            let mut at_ms = BEGIN_MS + row * BURST_INTERVAL_MS + builder.ms(0, 400);
             let mut last = None;
             for _ in 0..builder.ms(1, 4) {
                 let node = builder.any_node();
@@ -98,15 +96,19 @@ fn in_a_row(seed: u64) -> Scenario {
         let (from, to) = (builder.any_node(), builder.any_node());
         let extra_ms = *builder.rng.pick(&[20, 100, 400]) * builder.ms(1, 2);
         if from != to {
-            builder.fault(BEGIN_MS, BEGIN_MS + ROWS * ROW_MS, FaultKind::PeerLatency { from, to, extra_ms });
+            builder.fault(
+                BEGIN_MS,
+                BEGIN_MS + BURSTS * BURST_INTERVAL_MS,
+                FaultKind::PeerLatency { from, to, extra_ms },
+            );
         }
     }
-    builder.ends(BEGIN_MS + ROWS * ROW_MS + 2_000)
+    builder.ends(BEGIN_MS + BURSTS * BURST_INTERVAL_MS + 2_000)
 }
 
 pub(in crate::families::cluster) const BEHIND_A_WILL: ScenarioFamily = ScenarioFamily::new(
     "takeover-behind-a-will",
-    "a CONNECT waits until a slow shard has the will of the session that it ends; a later one takes over meanwhile, and both stay connected",
+    "a CONNECT that waits for a will is overtaken by a later CONNECT, and both connections stay open",
     "ours",
     behind_a_will,
 )
@@ -118,13 +120,13 @@ fn behind_a_will(seed: u64) -> Scenario {
     let (slow, here, there) = (order[0], order[1], order[2]);
     for to in [here, there] {
         let extra_ms = builder.ms(200, 500);
-        builder.fault(CALM_MS, CALM_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
+        builder.fault(SETTLED_MS, SETTLED_MS + 3_000, FaultKind::PeerLatency { from: slow, to, extra_ms });
     }
     let listener = builder.durable("listener");
     builder.subscribe(20, listener, "will/#", Qos::ExactlyOnce);
     for name in ["a", "b", "c", "d", "e", "f", "g", "h"] {
         let client = builder.durable_v5(name);
-        builder.at_home(client, here);
+        builder.prefer_node(client, here);
         // A delayed will is due when a clean start ends its session.
         builder.spec(client).clean_start = CleanStart::Always;
         builder.spec(client).keep_alive_s = 0;
@@ -134,12 +136,12 @@ fn behind_a_will(seed: u64) -> Scenario {
         // and a slow link lets it arrive second.
         let rival = builder.durable_v5(name);
         builder.spec(rival).connect_at = None;
-        let (at_ms, extra_ms) = (CALM_MS + builder.ms(1_000, 1_500), builder.ms(20, 200));
-        builder.fault(CALM_MS, CALM_MS + 3_000, FaultKind::Latency { client: rival, extra_ms });
+        let (at_ms, extra_ms) = (SETTLED_MS + builder.ms(1_000, 1_500), builder.ms(20, 200));
+        builder.fault(SETTLED_MS, SETTLED_MS + 3_000, FaultKind::Latency { client: rival, extra_ms });
         builder.connect_to(at_ms, rival, here);
         builder.connect_to(at_ms + 1, client, there);
         // The client leaves its former connection open, for the broker to close.
-        builder.connect_to(CALM_MS + 4_000, client, here);
+        builder.connect_to(SETTLED_MS + 4_000, client, here);
     }
-    builder.ends(CALM_MS + 5_000)
+    builder.ends(SETTLED_MS + 5_000)
 }

@@ -8,7 +8,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-will",
-    "after the death of a node a will is not sent, or sent by two nodes, or sent although its client is back",
+    "after a node dies a will is missing, duplicated, or published although its client reconnected",
     "emqx#1668, emqx#18565, emqx PR#11868",
     make,
 );
@@ -17,14 +17,14 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("cluster-will", seed);
     let watcher = builder.durable("watcher");
     builder.subscribe(20, watcher, "will/+", Qos::ExactlyOnce);
-    let struck = builder.any_node();
+    let affected = builder.any_node();
     for name in ["one", "two", "three", "four"] {
         let client = if builder.rng.chance(1, 2) { builder.durable(name) } else { builder.clean(name) };
         let delay_s = u32::try_from(builder.rng.below(4)).expect("below four");
         let qos = builder.reliable();
         builder.will(client, &format!("will/{name}"), qos, delay_s);
         if builder.rng.chance(2, 3) {
-            builder.at_home(client, struck);
+            builder.prefer_node(client, affected);
         }
         if builder.rng.chance(1, 2) {
             builder.spec(client).conduct.backoff.first_ms = 60_000;
@@ -35,13 +35,13 @@ fn make(seed: u64) -> Scenario {
     match builder.rng.below(4) {
         0 => {
             let lasts_ms = builder.ms(1_000, 8_000);
-            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::Isolate { node: struck });
+            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::Isolate { node: affected });
         }
         1 => {
             let lasts_ms = builder.ms(500, 8_000);
-            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::PowerLoss { node: struck });
+            builder.fault(at_ms, at_ms + lasts_ms, FaultKind::PowerLoss { node: affected });
         }
-        _ => builder.crash_of(struck, at_ms),
+        _ => builder.crash_of(affected, at_ms),
     }
     // The run is long enough for leases and delays to run out before its end.
     builder.ends(35_000)

@@ -8,7 +8,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "applied-late",
-    "the time that a follower has waited for its disk is missing when it leads, and messages expire too late",
+    "a follower with a slow disk loses shard time, so messages expire late once it leads",
     "ours",
     make,
 );
@@ -23,7 +23,7 @@ fn make(seed: u64) -> Scenario {
     let subscriber = builder.durable("subscriber");
     builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
     let publisher = builder.durable("publisher");
-    builder.at_home(publisher, lost);
+    builder.prefer_node(publisher, lost);
     builder.work(publisher, (1_500, 2_400), (5, 20), RELIABLE, &TOPICS);
     let extra_ms = builder.ms(3_000, 6_000);
     builder.fault(2_000, 2_400, FaultKind::SlowSync { node: slow, extra_ms });

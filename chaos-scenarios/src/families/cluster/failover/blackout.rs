@@ -8,7 +8,7 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "all-lose-power",
-    "what only memory held, on however many nodes, is gone",
+    "acknowledged data that was only in memory is lost when all nodes lose power",
     "ours",
     make,
 );
@@ -38,6 +38,6 @@ fn make(seed: u64) -> Scenario {
             builder.fault(at_ms + 50, at_ms + 3_500, FaultKind::CrashInRecovery { node, ops, times: 2 });
         }
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(9_000)
 }

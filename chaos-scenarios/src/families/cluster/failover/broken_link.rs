@@ -6,7 +6,7 @@ use sim::scenario::{Architecture, FaultKind, Scenario, Span, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribed-over-a-broken-link",
-    "a shard goes on with what a node hears before it has answered that node's subscriptions again, and what has replaced a retained message is left out",
+    "after a peer link breaks, a new subscriber misses the message that replaced a retained one",
     "ours",
     make,
 );
@@ -17,7 +17,7 @@ fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("subscribed-over-a-broken-link", seed);
     let shards = *builder.rng.pick(&[1, 2]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
-    // So that more is on its way when a link breaks.
+    // Keeps more frames in flight when a link breaks.
     builder.scenario.topology.peers.latency_us = Span { min: 1_000, max: 5_000 };
     let writer = builder.durable("writer");
     builder.work(writer, (100, 4_500), (1, 15), Weights { retain: 8, clear: 1, ..NOTHING }, &TOPICS);
@@ -29,7 +29,7 @@ fn make(seed: u64) -> Scenario {
         }
         for number in 0..builder.ms(3, 6) {
             let reader = builder.clean(&format!("reader{at_ms}-{number}"));
-            builder.at_home(reader, home);
+            builder.prefer_node(reader, home);
             let (before_ms, filter, qos) =
                 (builder.ms(1, 15), *builder.rng.pick(&["l/a", "l/+"]), builder.reliable());
             builder.subscribe(at_ms - before_ms, reader, filter, qos);

@@ -9,23 +9,23 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clocks-apart",
-    "whoever leads after a loss of power goes by a clock that was never that of the shard, and everything expires",
+    "after a power loss the new leader uses its own wrong wall clock, and everything expires early",
     "ours",
     make,
 );
 
 const MONTH_MS: u64 = 30 * 86_400_000;
 
-/// Longer than anything in the story takes.
+/// Longer than anything in the scenario takes.
 const LASTS_S: u32 = 90;
 
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("clocks-apart", seed);
-    for place in 0..builder.nodes.len() {
+    for index in 0..builder.nodes.len() {
         let months = builder.rng.below(3);
-        builder.scenario.topology.nodes[place].wall_ms -= months * MONTH_MS;
+        builder.scenario.topology.nodes[index].wall_ms -= months * MONTH_MS;
         if months > 0 && builder.rng.chance(3, 4) {
-            let (node, at_ms) = (builder.nodes[place], builder.ms(500, 4_000));
+            let (node, at_ms) = (builder.nodes[index], builder.ms(500, 4_000));
             let by_ms = i64::try_from(months * MONTH_MS).expect("two months at most");
             builder.fault(at_ms, at_ms, FaultKind::WallJump { node, by_ms });
         }

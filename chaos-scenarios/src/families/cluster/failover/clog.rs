@@ -1,5 +1,4 @@
-//! Nodes are clogged one after another, and freed in another order. What was held up arrives late,
-//! and all at once.
+//! Nodes are clogged one after another, and unclogged in another order. The delayed frames arrive in a burst.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{RELIABLE, ScenarioBuilder};
@@ -9,7 +8,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "swizzle-clog",
-    "frames that were held up arrive after the world has moved on",
+    "delayed peer frames arrive in a burst and are applied although they are stale",
     "ours",
     make,
 );

@@ -8,36 +8,36 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
     "leader-dies",
-    "what a dead leader had not committed is acknowledged, or what it had is lost",
+    "a dead leader's uncommitted entries are acknowledged, or its committed entries are lost",
     "ours",
     uncommitted,
 );
 
 pub(in crate::families::cluster) const ISOLATED: ScenarioFamily = ScenarioFamily::new(
     "owner-partitioned",
-    "the owner of a shard is cut off and goes on as if it still were the owner",
+    "an isolated shard leader keeps acting as the leader",
     "emqx PR#17424, emqx PR#17382, emqx PR#17269",
     isolated,
 );
 
 pub(in crate::families::cluster) const KILLED: ScenarioFamily = ScenarioFamily::new(
     "leader-killed",
-    "a leader dies while all else is well, and its shards have nobody for longer than an election takes",
+    "failover after a leader's crash takes longer than an election",
     "ours",
     killed,
 );
 
-/// Clients on every node, with traffic through all shards that a story may have.
+/// Clients on every node, with traffic through all shards that a scenario may have.
 fn traffic(builder: &mut ScenarioBuilder) -> Vec<ClientNo> {
     let topics = ["t/a", "t/b", "t/c", "t/d", "t/e"];
     let weights = Weights { publish_qos1: 10, publish_qos2: 10, retain: 1, ..NOTHING };
     let mut clients = Vec::new();
     for node in builder.nodes.clone() {
         let publisher = builder.durable(&format!("publisher{node}"));
-        builder.at_home(publisher, node);
+        builder.prefer_node(publisher, node);
         builder.work(publisher, (200, 8_000), (10, 100), weights, &topics);
         let subscriber = builder.durable(&format!("subscriber{node}"));
-        builder.at_home(subscriber, node);
+        builder.prefer_node(subscriber, node);
         builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
         clients.extend([publisher, subscriber]);
     }
@@ -61,14 +61,14 @@ fn uncommitted(seed: u64) -> Scenario {
         let shard = ShardId(u16::try_from(builder.rng.below(8)).expect("few shards"));
         let otherwise = builder.any_node();
         let (at_ms, alone_ms) = (builder.ms(1_000, 6_500), builder.ms(0, 300));
-        // While nobody hears the leader, its proposals stay uncommitted.
+        // While the leader's frames are blocked, its proposals stay uncommitted.
         let isolated = FaultKind::IsolateLeader { shard, otherwise };
         builder.fault(at_ms, at_ms + alone_ms + 20, isolated);
         let back_ms = at_ms + alone_ms + builder.ms(50, 3_000);
         let power = builder.rng.chance(1, 2);
         builder.fault(at_ms + alone_ms, back_ms, FaultKind::CrashLeader { shard, otherwise, power });
     }
-    builder.perhaps_slow_disk();
+    builder.maybe_slow_disk();
     builder.ends(9_000)
 }
 

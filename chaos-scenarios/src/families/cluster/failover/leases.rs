@@ -1,5 +1,5 @@
-//! A node is away for longer than its lease as a gateway. The shards drop the node, and the node
-//! does not know it.
+//! A node is unreachable for longer than its gateway lease. The shards drop the gateway without its
+//! knowledge.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
@@ -10,21 +10,21 @@ use sim::scenario::{FaultKind, Scenario, Weights};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lease-runs-out",
-    "a gateway that the others gave up goes on serving, or what it began is done twice, or its clients are not missed",
+    "a gateway keeps serving after its lease expired, its requests are applied twice, or its clients are never detached",
     "ours",
     outage,
 );
 
-pub(in crate::families::cluster) const SLEEPER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::families::cluster) const LONG_PAUSE: ScenarioFamily = ScenarioFamily::new(
     "long-sleep",
-    "a node stood still until all had gone on without it, and comes back with its old clients and its old leadership",
+    "a node resumes after a long pause with stale clients and stale leadership",
     "ours",
     sleep,
 );
 
 pub(in crate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
     "within-the-lease",
-    "the others give a gateway up while it still serves, and sessions expire whose clients are connected",
+    "the shards drop a gateway whose lease is still valid, and the sessions of connected clients expire",
     "ours",
     within_the_lease,
 )
@@ -39,27 +39,27 @@ fn outage(seed: u64) -> Scenario {
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
     let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
     let at_home = builder.rng.chance(2, 3);
-    let struck = clients_of(&mut builder, order[0], end_ms);
+    let affected = clients_of(&mut builder, order[0], end_ms);
     clients_of(&mut builder, order[1], end_ms);
     let kind = match at_home {
-        // With these faults the clients have no reason to leave before the node lets them go.
-        true => *builder.rng.pick(&[Away::Isolated, Away::Paused]),
-        false => Away::Any,
+        // With these faults the clients stay until the node disconnects them.
+        true => *builder.rng.pick(&[Outage::Isolated, Outage::Paused]),
+        false => Outage::Any,
     };
     let kind = match kind {
-        Away::Isolated => FaultKind::Isolate { node: order[0] },
-        Away::Paused => FaultKind::Pause { node: order[0] },
-        Away::Any => cluster::outage(&mut builder.rng, &nodes),
+        Outage::Isolated => FaultKind::Isolate { node: order[0] },
+        Outage::Paused => FaultKind::Pause { node: order[0] },
+        Outage::Any => cluster::outage(&mut builder.rng, &nodes),
     };
     builder.fault(from_ms, from_ms + lasts_ms, kind);
-    leave_for_others(&mut builder, &struck, &order[1..], (from_ms, from_ms + lasts_ms));
-    builder.perhaps_slow_disk();
+    leave_for_others(&mut builder, &affected, &order[1..], (from_ms, from_ms + lasts_ms));
+    builder.maybe_slow_disk();
     builder.ends(end_ms)
 }
 
-/// How the struck node is away.
+/// Why the affected node is unreachable.
 #[derive(Clone, Copy)]
-enum Away {
+enum Outage {
     Isolated,
     Paused,
     Any,
@@ -71,17 +71,17 @@ fn sleep(seed: u64) -> Scenario {
     let (from_ms, lasts_ms) = (builder.ms(800, 3_000), cluster::longer_than_a_lease_ms(&mut builder.rng));
     let end_ms = from_ms + lasts_ms + builder.ms(500, 6_000);
     let order = cluster::shuffled(&mut builder.rng, &nodes);
-    let struck = clients_of(&mut builder, order[0], end_ms);
-    // These clients are patient, so they are still connected when the node wakes up.
-    for client in &struck {
+    let affected = clients_of(&mut builder, order[0], end_ms);
+    // These clients have long timeouts, so they are still connected when the node resumes.
+    for client in &affected {
         builder.spec(*client).conduct.patience_ms = 30_000;
         builder.spec(*client).keep_alive_s = 0;
     }
     clients_of(&mut builder, order[1], end_ms);
     builder.fault(from_ms, from_ms + lasts_ms, FaultKind::Pause { node: order[0] });
-    leave_for_others(&mut builder, &struck, &order[1..], (from_ms, from_ms + lasts_ms));
+    leave_for_others(&mut builder, &affected, &order[1..], (from_ms, from_ms + lasts_ms));
     if builder.rng.chance(1, 3) {
-        // A node that may have taken over crashes shortly before the sleeping node is back.
+        // A node that may have taken over crashes shortly before the paused node resumes.
         let at_ms = from_ms + lasts_ms - builder.ms(0, 1_500);
         builder.crash_of(order[1], at_ms);
     }
@@ -103,7 +103,7 @@ fn clients_of(builder: &mut ScenarioBuilder, node: NodeId, end_ms: u64) -> Vec<C
     }
     let all = vec![publisher, retaining, durable, clean];
     for client in &all {
-        builder.at_home(*client, node);
+        builder.prefer_node(*client, node);
         builder.spec(*client).keep_alive_s = *builder.rng.pick(&[0, 0, 2, 10]);
         if builder.rng.chance(1, 3) {
             let delay_s = u32::try_from(builder.rng.below(4)).expect("below four");
@@ -135,7 +135,7 @@ fn within_the_lease(seed: u64) -> Scenario {
     // These clients only ping, and the answers prove that they are connected. One after another moves on.
     for number in 0..12 {
         let client = builder.durable_v5(&format!("sensor{number}"));
-        builder.at_home(client, order[0]);
+        builder.prefer_node(client, order[0]);
         builder.spec(client).session_expiry_s = 2;
         builder.spec(client).keep_alive_s = 1;
         let at_ms = 5_000 + number * 500 + builder.ms(0, 500);

@@ -20,10 +20,10 @@ const OUTAGE_MS: u64 = 12_000;
 fn make(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::in_cluster("lasting-quorum-loss", seed);
     // With more nodes than replicas, some nodes know a shard only by its leader's announcement.
-    let like = builder.scenario.topology.nodes[0].clone();
+    let template = builder.scenario.topology.nodes[0].clone();
     builder.nodes = (1..=5).map(NodeId).collect();
     builder.scenario.topology.nodes =
-        builder.nodes.iter().map(|node| NodeSpec { node: *node, ..like.clone() }).collect();
+        builder.nodes.iter().map(|node| NodeSpec { node: *node, ..template.clone() }).collect();
     builder.scenario.architecture = Architecture::Ownership { shards: 8, replicas: 3 };
     let publisher = builder.durable("one");
     builder.work(publisher, (200, 4_000), (50, 200), RELIABLE, &["t/a", "t/b", "t/c"]);

@@ -1,5 +1,5 @@
-//! What a replica has read from its disk shows only when it leads. So all nodes start again, and clients then
-//! ask for what was there before.
+//! A replica's recovered state is observable only when it leads. So all nodes restart, and clients then read
+//! the earlier state.
 
 use crate::families::ScenarioFamily;
 use crate::families::builder::{RELIABLE, ScenarioBuilder};
@@ -9,14 +9,14 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
     "sessions-from-a-snapshot",
-    "a session that only snapshots hold has lost its owner, or what it was sent",
+    "a session restored from a snapshot has lost its owner or its delivery state",
     "ours",
     snapshot,
 );
 
 pub(in crate::families::cluster) const LOG: ScenarioFamily = ScenarioFamily::new(
     "replaced-entries",
-    "entries that a later leader has replaced are back after a restart, in the place of acknowledged ones",
+    "log entries that a later leader overwrote reappear after a restart and displace acknowledged ones",
     "ours",
     log,
 );
@@ -28,7 +28,7 @@ fn snapshot(seed: u64) -> Scenario {
     for node in &mut builder.scenario.topology.nodes {
         node.snapshot_log_bytes = 2 << 10;
     }
-    // These messages fill the log, so that snapshots take the place of all that the owner has done.
+    // These messages fill the log, so that snapshots replace all entries of the session.
     let publisher = builder.durable("publisher");
     builder.work(publisher, (200, 4_000), (10, 40), RELIABLE, &TOPICS);
     let owner = builder.durable_v5("door");
@@ -54,13 +54,13 @@ fn log(seed: u64) -> Scenario {
     let sleeper = builder.durable("sleeper");
     builder.subscribe(50, sleeper, "t/#", Qos::ExactlyOnce);
     builder.away(sleeper, 700, 16_000);
-    // A node that is cut off goes on writing what its own client publishes.
+    // An isolated node keeps appending its own client's publishes.
     let mut at_ms = 1_000;
-    for (place, node) in cluster::shuffled(&mut builder.rng, &builder.nodes).into_iter().enumerate() {
+    for (index, node) in cluster::shuffled(&mut builder.rng, &builder.nodes).into_iter().enumerate() {
         let publisher = builder.durable(&format!("publisher{node}"));
-        builder.at_home(publisher, node);
+        builder.prefer_node(publisher, node);
         builder.work(publisher, (200, 10_000), (30, 150), RELIABLE, &TOPICS);
-        if place < 2 {
+        if index < 2 {
             let until_ms = at_ms + builder.ms(2_000, 2_800);
             builder.fault(at_ms, until_ms, FaultKind::Isolate { node });
             at_ms = until_ms + builder.ms(1_000, 2_000);

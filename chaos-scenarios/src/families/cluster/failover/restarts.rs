@@ -8,7 +8,7 @@ use sim::scenario::{FaultKind, Scenario};
 
 pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-restart",
-    "restarting one node throws out the clients of others, loses or reorders messages, or leaves leadership where it fell",
+    "restarting one node disconnects other nodes' clients, loses or reorders messages, or leaves leadership unbalanced",
     "bifromq#55, bifromq#61",
     make,
 );
@@ -33,8 +33,8 @@ fn make(seed: u64) -> Scenario {
     // Wait until each restarted node leads the shards again that it should lead.
     builder.scenario.phases.until_led = true;
     let orderly = builder.rng.chance(2, 3);
-    for (place, node) in order.into_iter().enumerate() {
-        let from_ms = 1_000 + each_ms * place as u64;
+    for (index, node) in order.into_iter().enumerate() {
+        let from_ms = 1_000 + each_ms * index as u64;
         let kind = if orderly { FaultKind::Stop { node } } else { FaultKind::Kill { node } };
         builder.fault(from_ms, from_ms + down_ms, kind);
     }

@@ -37,7 +37,7 @@ fn write_entries(builder: &mut ScenarioBuilder, until_ms: u64) -> [NodeId; 3] {
     builder.subscribe(50, subscriber, "t/#", Qos::AtLeastOnce);
     let publisher = builder.durable("publisher");
     for client in [subscriber, publisher] {
-        builder.at_home(client, order[1]);
+        builder.prefer_node(client, order[1]);
     }
     builder.work(publisher, (1_500, until_ms), (5, 20), RELIABLE, &TOPICS);
     [order[0], order[1], order[2]]

@@ -1,0 +1,242 @@
+//! Reports the results of a campaign in all requested forms.
+
+use super::print::print;
+use chaos_scenarios::campaign::Summary;
+use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
+use chaos_scenarios::coverage::{Coverage, PHASES};
+use chaos_scenarios::engines::Engine;
+use chaos_scenarios::trial::Trial;
+use clap::ArgMatches;
+use console::style;
+use quick_xml::Writer;
+use quick_xml::events::BytesText;
+use sim::scenario::FaultKind;
+use std::fmt::Write as _;
+use std::io;
+
+/// How the runs of a summary were made.
+pub(crate) struct Origin {
+    pub(crate) engine: Engine,
+    /// The result of [`seeded_bug_option`].
+    pub(crate) bug_option: String,
+    pub(crate) provenance: Option<Provenance>,
+    /// Statements about completeness and verification. Every report includes them.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Writes the requested report files and prints the summary. Returns the exit status.
+pub(crate) fn report(
+    options: &ArgMatches,
+    origin: &Origin,
+    summary: &Summary,
+    last: &str,
+) -> Result<u8, String> {
+    let engine = origin.engine;
+    let notes: String = origin.notes.iter().map(|note| format!("{note}\n")).collect();
+    let store = |option: &str, text: &dyn Fn() -> Result<String, String>| match options
+        .get_one::<String>(option)
+    {
+        Some(file) => std::fs::write(file, text()?).map_err(|error| format!("cannot write {file}: {error}")),
+        None => Ok(()),
+    };
+    store("markdown", &|| Ok(markdown(engine, summary, &notes)))?;
+    store("json", &|| {
+        ResultFile::render(summary, origin.provenance.as_ref()).map_err(|error| error.to_string())
+    })?;
+    store("junit", &|| junit(engine, summary, &notes).map_err(|error| error.to_string()))?;
+    let covered = if options.get_flag("coverage") { coverage(&summary.coverage) } else { String::new() };
+    let text = format!("{}{covered}{notes}{last}\n", table(engine, summary, &origin.bug_option));
+    print(&text)?;
+    Ok(super::status(summary.ending()))
+}
+
+/// The results for CI systems. Each scenario is a test case, with a failure for each seed that did
+/// not hold.
+fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
+    let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
+    let failed = summary.failures.len().to_string();
+    let suite = writer.create_element("testsuite").with_attributes([
+        ("name", "chaos"),
+        ("tests", &*summary.stories.len().to_string()),
+        ("failures", &*failed),
+    ]);
+    suite.write_inner_content(|writer| {
+        for (family, (seeds, _)) in &summary.stories {
+            let name = format!("{family}, {seeds} seeds");
+            let case = [("classname", engine.name()), ("name", &*name)];
+            let failures: Vec<_> = summary.failures.iter().filter(|trial| trial.story == *family).collect();
+            let element = writer.create_element("testcase").with_attributes(case);
+            if failures.is_empty() {
+                element.write_empty()?;
+                continue;
+            }
+            element.write_inner_content(|writer| {
+                for trial in failures {
+                    let violated =
+                        trial.finding().map(|violated| format!("{}: {}", violated.name, violated.because));
+                    let message = trial.crash.clone().or(violated).unwrap_or_default();
+                    let failure = writer.create_element("failure").with_attribute(("message", &*message));
+                    failure.write_text_content(BytesText::new(&engine.replay(trial)))?;
+                }
+                Ok(())
+            })?;
+        }
+        if !notes.is_empty() {
+            writer.create_element("system-out").write_text_content(BytesText::new(notes))?;
+        }
+        Ok(())
+    })?;
+    String::from_utf8(writer.into_inner()).map_err(io::Error::other)
+}
+
+/// The coverage tables, with zero counts in red.
+fn coverage(coverage: &Coverage) -> String {
+    let mut text = String::from("\nhow often a fault began while this was under way\n");
+    // Writing to a string cannot fail.
+    for (number, phase) in PHASES.iter().enumerate() {
+        let _ = writeln!(text, "  {:>2} {phase}", number + 1);
+    }
+    let _ = writeln!(
+        text,
+        "{:<34}{}",
+        "fault",
+        (1..=PHASES.len()).map(|number| format!("{number:>8}")).collect::<String>()
+    );
+    for &fault in FaultKind::ALL_NAMES {
+        let cells = counts(coverage, fault).map(|count| match count {
+            0 => style(format!("{:>8}", "0")).red().bold().to_string(),
+            count => format!("{count:>8}"),
+        });
+        let _ = writeln!(text, "{fault:<34}{}", cells.collect::<String>());
+    }
+    let _ = writeln!(text, "\n{:<34}{:>10}", "packet, as its client saw it", "times");
+    for (name, count) in &coverage.packets {
+        let _ = writeln!(text, "{name:<34}{count:>10}");
+    }
+    for name in coverage.packets_missing() {
+        let _ = writeln!(text, "{name:<34}{}", style(format!("{:>10}", "0")).red().bold());
+    }
+    text.push('\n');
+    text
+}
+
+fn counts<'a>(coverage: &'a Coverage, fault: &str) -> impl Iterator<Item = u64> + use<'a> {
+    let phases = coverage.faults.get(fault);
+    PHASES.iter().map(move |phase| phases.and_then(|phases| phases.get(*phase)).copied().unwrap_or(0))
+}
+
+/// The results of a campaign as a page of Markdown.
+fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
+    let mut text = String::from("# What a long campaign came to\n\n");
+    // Writing to a string cannot fail.
+    let _ = writeln!(
+        text,
+        "{}; {} s of simulated time, {} messages. Before them {} seeds that had failed once.\n",
+        summary.line(),
+        summary.simulated_ms / 1_000,
+        summary.messages,
+        summary.regressions
+    );
+    if !notes.is_empty() {
+        // An indented code block shows file names and commands literally.
+        let _ = writeln!(text, "{}", notes.lines().map(|line| format!("    {line}\n")).collect::<String>());
+    }
+    let _ = writeln!(text, "| scenario | runs | failed |\n|---|---:|---:|");
+    for (name, (runs, failed)) in &summary.stories {
+        let _ = writeln!(text, "| `{name}` | {runs} | {failed} |");
+    }
+    let _ = writeln!(text, "\n| situation | runs that reached it |\n|---|---:|");
+    for (name, runs) in &summary.situations {
+        let _ = writeln!(text, "| {name} | {runs} |");
+    }
+    let _ = writeln!(text, "\n| fault, by what was under way when it began | {} |", PHASES.join(" | "));
+    let _ = writeln!(text, "|---|{}", "---:|".repeat(PHASES.len()));
+    for &fault in FaultKind::ALL_NAMES {
+        let cells: Vec<String> = counts(&summary.coverage, fault)
+            .map(|count| if count == 0 { "**0**".to_owned() } else { count.to_string() })
+            .collect();
+        let _ = writeln!(text, "| {fault} | {} |", cells.join(" | "));
+    }
+    if !summary.failures.is_empty() {
+        let _ = writeln!(text, "\nThe runs that failed:\n");
+    }
+    for trial in &summary.failures {
+        let _ = writeln!(text, "- `{}`", engine.replay(trial));
+    }
+    text
+}
+
+/// The maximum number of failures that are listed.
+pub(crate) const FAILURES_SHOWN_MAX: usize = 20;
+
+/// The `--mistake` option for printed replay commands. Empty if no seeded bug is enabled.
+pub(crate) fn seeded_bug_option(options: &ArgMatches) -> String {
+    super::mistake(options).map(|bug| format!(" --mistake {}", bug.name())).unwrap_or_default()
+}
+
+/// Formats a failed run as its replay command and the cause of the failure.
+pub(crate) fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String {
+    let crash = trial.crash.as_ref().map(|message| format!("the broker crashed: {message}"));
+    let first = trial.broken.first().map(|violated| format!("{}: {}", violated.name, violated.because));
+    let why = crash.or(first).unwrap_or_default();
+    format!("{}{bug_option}: {why}", engine.replay(trial))
+}
+
+/// The summary tables, without the last line. `bug_option` is the result of [`seeded_bug_option`].
+fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+    let mut text = String::new();
+    // Writing to a string cannot fail.
+    let _ = writeln!(text, "{:<26}{:>8}{:>8}", "scenario", "seeds", "failed");
+    for (name, (seeds, failed)) in &summary.stories {
+        let _ = writeln!(text, "{name:<26}{seeds:>8}{failed:>8}");
+    }
+    let _ = writeln!(text, "\n{:<60}{:>8}", "situation", "seeds");
+    for (name, count) in &summary.situations {
+        let _ = writeln!(text, "{name:<60}{count:>8}{}", if *count == 0 { "  never reached" } else { "" });
+    }
+    if !summary.failures.is_empty() {
+        let _ = writeln!(text, "\n{:<26}{:>8}  the one with the fewest messages", "broken promise", "seeds");
+        let mut row = |name: &str, count: u64, fails: &dyn Fn(&Trial) -> bool| {
+            let failures = summary.failures.iter().filter(|trial| fails(trial));
+            if let Some(trial) = failures.min_by_key(|trial| trial.published) {
+                let Trial { story: family, seed, published, .. } = trial;
+                let _ = writeln!(text, "{name:<26}{count:>8}  {family} {seed}, with {published}");
+            }
+        };
+        row("(the broker crashed)", summary.crashes, &|trial| trial.crash.is_some());
+        for (name, count) in &summary.broken {
+            row(name, *count, &|trial| trial.broken.iter().any(|violated| violated.name == *name));
+        }
+        let _ = writeln!(text);
+    }
+    for trial in summary.failures.iter().take(FAILURES_SHOWN_MAX) {
+        let _ = writeln!(text, "{}", failure(engine, trial, bug_option));
+    }
+    if summary.failures.len() > FAILURES_SHOWN_MAX {
+        let _ = writeln!(text, "and {} more", summary.failures.len() - FAILURES_SHOWN_MAX);
+    }
+    // Of the most severe failures, the one with the fewest messages is probably the easiest to debug.
+    let simplest = summary.failures.iter().min_by_key(|trial| (trial.ending(), trial.published));
+    if let (Engine::Des, Some(trial)) = (engine, simplest) {
+        let _ = writeln!(
+            text,
+            "`chaos shrink {} {}{bug_option}` makes the plainest of them small, and explains it",
+            trial.story, trial.seed
+        );
+    }
+    if !summary.faults.is_empty() {
+        let _ = writeln!(text, "\n{:<34}{:>8}", "fault", "times");
+        for (name, times) in &summary.faults {
+            let _ = writeln!(text, "{name:<34}{times:>8}");
+        }
+        let _ = writeln!(
+            text,
+            "\nchecked: {} publishes, {} deliveries, {} connections",
+            summary.published,
+            summary.messages - summary.published,
+            summary.connections
+        );
+    }
+    let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);
+    text
+}

@@ -1,0 +1,260 @@
+//! The network between nodes. Each link runs through a relay, which delays or blocks the traffic as
+//! the scenario says. Packet loss delays each read of each connection by its own retransmissions,
+//! and also the opening and the closing of a connection.
+
+use broker_core::ids::NodeId;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::Duration;
+use bytes::{Buf as _, Bytes};
+use real_runtime::internal::util::deadline_timer::DeadlineTimer;
+use real_runtime::{Listener, Net as _, TokioNet};
+use sans_io_sim::fault::retransmission_delay;
+use sim::conductor::PeerWeather;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+use tokio::io::{AsyncRead as _, AsyncWrite as _, ReadBuf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep};
+
+/// The most bytes that are read at once.
+const READ_BYTES: usize = 16 << 10;
+/// How many bytes can be in flight in one direction before the sender must wait.
+const IN_FLIGHT_BYTES_MAX: usize = 1 << 20;
+/// The first timeout of a SYN is this many times that of data: 1 s and 200 ms.
+const SYN_TIMEOUT_FACTOR: u32 = 5;
+
+/// All relays, by source and destination node.
+#[derive(Default)]
+pub(super) struct Relays(BTreeMap<(NodeId, NodeId), Rc<Relay>>);
+
+/// The fault state of the traffic from one node to another.
+struct Relay {
+    faults: Cell<PeerWeather>,
+    /// The share of packets that is lost.
+    loss_percent: Cell<u8>,
+    rng: RefCell<Rng>,
+    /// How often the connections opened in this direction were reset.
+    resets: Cell<u64>,
+    wakers: RefCell<Vec<Waker>>,
+}
+
+impl Relays {
+    /// Creates fault-free relays between all of these nodes.
+    pub(super) fn between(nodes: &[NodeId], rng: &Rng) -> Self {
+        let pairs = nodes.iter().flat_map(|from| nodes.iter().map(|to| (*from, *to)));
+        let relay = |(from, to)| ((from, to), Rc::new(Relay::new(rng.fork(&format!("{from} to {to}")))));
+        Relays(pairs.filter(|(from, to)| from != to).map(relay).collect())
+    }
+
+    /// Sets each relay's link faults and packet loss to the result of `faults`.
+    pub(super) fn set(&self, faults: impl Fn(NodeId, NodeId) -> (PeerWeather, u8)) {
+        for ((from, to), relay) in &self.0 {
+            let (faults, loss_percent) = faults(*from, *to);
+            relay.loss_percent.set(loss_percent);
+            if relay.faults.replace(faults) != faults {
+                relay.wake();
+            }
+        }
+    }
+
+    /// Closes every connection between two nodes.
+    pub(super) fn reset(&self, a: NodeId, b: NodeId) {
+        for relay in [(a, b), (b, a)].into_iter().filter_map(|pair| self.0.get(&pair)) {
+            relay.resets.set(relay.resets.get() + 1);
+            relay.wake();
+        }
+    }
+
+    /// Forwards the connections that node `from` opens to `listener` to node `to`, which listens at
+    /// `address`.
+    pub(super) fn open(&self, from: NodeId, to: NodeId, mut listener: TcpListener, address: SocketAddr) {
+        let (forward, reverse) = (self.0[&(from, to)].clone(), self.0[&(to, from)].clone());
+        spawn_local(async move {
+            while let Ok((stream, _)) = Listener::accept(&mut listener).await {
+                spawn_local(Link::run(stream, address, forward.clone(), reverse.clone()));
+            }
+        });
+    }
+}
+
+impl Relay {
+    fn new(rng: Rng) -> Self {
+        let (faults, loss_percent, resets, wakers) = Default::default();
+        Relay { faults, loss_percent, rng: RefCell::new(rng), resets, wakers }
+    }
+
+    /// Draws the time that retransmissions add to the next packet.
+    fn loss_delay(&self) -> Duration {
+        retransmission_delay(|| self.rng.borrow_mut().chance(self.loss_percent.get().into(), 100))
+    }
+
+    fn wake(&self) {
+        self.wakers.take().iter().for_each(Waker::wake_by_ref);
+    }
+
+    /// The current link faults. The task of `context` is woken when they change.
+    fn watch(&self, context: &Context<'_>) -> PeerWeather {
+        let mut wakers = self.wakers.borrow_mut();
+        if !wakers.iter().any(|waker| waker.will_wake(context.waker())) {
+            wakers.push(context.waker().clone());
+        }
+        self.faults.get()
+    }
+}
+
+/// One connection between two nodes.
+struct Link {
+    forward: Direction,
+    reverse: Direction,
+    resets: u64,
+}
+
+impl Link {
+    /// Relays a connection that a node has opened, until the connection ends.
+    async fn run(mut inbound: TcpStream, address: SocketAddr, forward: Rc<Relay>, reverse: Rc<Relay>) {
+        let resets = forward.resets.get();
+        let syn_delay = (forward.loss_delay() + reverse.loss_delay()) * SYN_TIMEOUT_FACTOR;
+        if !syn_delay.is_zero() {
+            sleep(syn_delay).await;
+        }
+        let mut link = Link { forward: Direction::new(forward), reverse: Direction::new(reverse), resets };
+        // If the node gives up while the link is blocked, its peer never sees the connection.
+        let gets_through = poll_fn(|context| {
+            link.forward.read_from(&mut inbound, context);
+            let is_closed =
+                [&link.forward, &link.reverse].map(|direction| is_closed(direction.relay.watch(context)));
+            match (link.is_reset() || link.forward.ended, is_closed) {
+                (true, _) => Poll::Ready(false),
+                (false, [false, false]) => Poll::Ready(true),
+                (false, _) => Poll::Pending,
+            }
+        });
+        if !gets_through.await {
+            return;
+        }
+        let Ok(mut outbound) = TokioNet.connect(address).await else { return };
+        let mut timer = DeadlineTimer::new();
+        poll_fn(|context| link.poll(&mut inbound, &mut outbound, &mut timer, context)).await;
+    }
+
+    fn is_reset(&self) -> bool {
+        self.forward.relay.resets.get() != self.resets
+    }
+
+    fn poll(
+        &mut self,
+        inbound: &mut TcpStream,
+        outbound: &mut TcpStream,
+        timer: &mut DeadlineTimer,
+        context: &mut Context<'_>,
+    ) -> Poll<()> {
+        loop {
+            self.forward.read_from(inbound, context);
+            self.reverse.read_from(outbound, context);
+            let written = [self.forward.write_to(outbound, context), self.reverse.write_to(inbound, context)];
+            let is_over = self.forward.shut && self.reverse.shut;
+            let [Ok(forward), Ok(reverse)] = written else { return Poll::Ready(()) };
+            if is_over || self.is_reset() {
+                return Poll::Ready(());
+            }
+            let next = forward.into_iter().chain(reverse).min();
+            if next.is_none_or(|at| timer.poll(at, context).is_pending()) {
+                return Poll::Pending;
+            }
+        }
+    }
+}
+
+fn is_closed(faults: PeerWeather) -> bool {
+    faults.blocked || faults.clogged
+}
+
+/// One direction of a connection.
+struct Direction {
+    relay: Rc<Relay>,
+    /// The bytes in flight, and the earliest time at which they arrive.
+    in_flight: VecDeque<(Instant, Bytes)>,
+    bytes: usize,
+    /// Whether the sender has closed this direction.
+    ended: bool,
+    /// The earliest time at which the receiver is told that the sender has closed.
+    shut_at: Instant,
+    /// Whether the receiver was told that the sender has closed.
+    shut: bool,
+    /// When a bandwidth-limited link can take more bytes.
+    free_at: Instant,
+}
+
+impl Direction {
+    fn new(relay: Rc<Relay>) -> Self {
+        let (in_flight, now) = (VecDeque::new(), Instant::now());
+        Direction { relay, in_flight, bytes: 0, ended: false, shut_at: now, shut: false, free_at: now }
+    }
+
+    /// Buffers the sender's available bytes.
+    fn read_from(&mut self, from: &mut TcpStream, context: &mut Context<'_>) {
+        let mut buffer = [0; READ_BYTES];
+        while !self.ended && self.bytes < IN_FLIGHT_BYTES_MAX {
+            let mut read = ReadBuf::new(&mut buffer);
+            match Pin::new(&mut *from).poll_read(context, &mut read) {
+                Poll::Pending => return,
+                Poll::Ready(Ok(())) if !read.filled().is_empty() => {
+                    let at = Instant::now() + self.relay.faults.get().extra + self.relay.loss_delay();
+                    self.bytes += read.filled().len();
+                    self.in_flight.push_back((at, Bytes::copy_from_slice(read.filled())));
+                }
+                Poll::Ready(_) => {
+                    self.ended = true;
+                    self.shut_at = Instant::now() + self.relay.loss_delay();
+                }
+            }
+        }
+    }
+
+    /// Passes on the bytes that have arrived. Returns when more bytes will arrive, or an error if
+    /// the receiver is gone.
+    fn write_to(&mut self, to: &mut TcpStream, context: &mut Context<'_>) -> Result<Option<Instant>, ()> {
+        let faults = self.relay.watch(context);
+        while !is_closed(faults) && !self.shut {
+            let now = Instant::now();
+            let Some((at, bytes)) = self.in_flight.front_mut() else {
+                if self.ended && self.shut_at > now {
+                    return Ok(Some(self.shut_at));
+                }
+                if self.ended && Pin::new(&mut *to).poll_shutdown(context).is_ready() {
+                    self.shut = true;
+                }
+                return Ok(None);
+            };
+            let at = (*at).max(self.free_at);
+            if at > now {
+                return Ok(Some(at));
+            }
+            let write_max = faults
+                .bytes_per_ms
+                .map_or(usize::MAX, |bytes| usize::try_from(bytes.max(1)).unwrap_or(usize::MAX));
+            match Pin::new(&mut *to).poll_write(context, &bytes[..bytes.len().min(write_max)]) {
+                Poll::Pending => return Ok(None),
+                Poll::Ready(Ok(count)) if count > 0 => {
+                    bytes.advance(count);
+                    self.bytes -= count;
+                    if bytes.is_empty() {
+                        self.in_flight.pop_front();
+                    }
+                    if let Some(per_ms) = faults.bytes_per_ms {
+                        let took_us = 1_000 * count as u64 / per_ms.max(1);
+                        self.free_at = now + Duration::from_micros(took_us);
+                    }
+                }
+                Poll::Ready(_) => return Err(()),
+            }
+        }
+        Ok(None)
+    }
+}

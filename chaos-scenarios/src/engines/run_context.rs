@@ -1,0 +1,362 @@
+//! The state of a running scenario, shared by the engine and the client connections on one thread.
+
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::time::{Duration, Instant};
+use bytes::Bytes;
+use sim::Outcome;
+use sim::conductor::{Conductor, Cue, Ground, PeerWeather, Weather};
+use sim::history::{ClientNo, Closer, NodeDown, What};
+use sim::scenario::{FaultKind, Scenario};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+/// A running scenario, shared between tasks.
+pub(super) type SharedRunContext = Rc<RunContext>;
+
+/// A running scenario.
+pub(super) struct RunContext {
+    now: Box<dyn Fn() -> Instant>,
+    state: RefCell<State>,
+}
+
+struct State {
+    conductor: Conductor,
+    cues: Vec<Cue>,
+    /// The clients' open and pending connections.
+    connections: BTreeMap<ConnId, Connection>,
+    /// For each client, the connections that it has yet to open, and the waker of the task that
+    /// opens them.
+    pending_connects: BTreeMap<ClientNo, (VecDeque<(ConnId, NodeId)>, Waker)>,
+    /// Cues that the engine has yet to apply to the nodes and their peer links.
+    engine_cues: VecDeque<Cue>,
+    /// How often each node went down.
+    down_count: BTreeMap<NodeId, u64>,
+}
+
+/// A client connection, as its task sees it.
+#[derive(Debug)]
+struct Connection {
+    client: ClientNo,
+    node: NodeId,
+    /// How often the node had gone down when the connection was opened.
+    down_count: u64,
+    outbox: VecDeque<(Instant, Bytes)>,
+    state: ConnectionState,
+    waker: Waker,
+    wake_at: Option<Instant>,
+}
+
+/// What a connection's task must do with the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ConnectionState {
+    /// Transfer bytes in both directions.
+    Open,
+    /// Half-open: transfer nothing, and notify neither side.
+    HalfOpen,
+    /// Reset the connection and notify its client.
+    Broken,
+    /// Close the connection on behalf of its client.
+    Closing {
+        /// Flush the outbox first.
+        in_order: bool,
+    },
+}
+
+/// The current state of a connection and of the network that carries it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ConnectionView {
+    pub(super) state: ConnectionState,
+    pub(super) weather: Weather,
+}
+
+impl RunContext {
+    /// Starts `scenario`. `now` returns the time that has passed since the start.
+    pub(super) fn new(
+        scenario: Scenario,
+        events: bool,
+        now: impl Fn() -> Instant + 'static,
+    ) -> SharedRunContext {
+        let state = State {
+            conductor: Conductor::new(scenario, events),
+            cues: Vec::new(),
+            connections: BTreeMap::new(),
+            pending_connects: BTreeMap::new(),
+            engine_cues: VecDeque::new(),
+            down_count: BTreeMap::new(),
+        };
+        Rc::new(RunContext { now: Box::new(now), state: RefCell::new(state) })
+    }
+
+    /// The current time of the run.
+    pub(super) fn now(&self) -> Instant {
+        (self.now)()
+    }
+
+    /// Executes the steps and faults that are due. Returns true when the run is over.
+    pub(super) fn advance(&self) -> bool {
+        let now = self.now();
+        let state = &mut *self.state.borrow_mut();
+        state.conductor.advance(now, &mut state.cues);
+        state.dispatch_cues(now);
+        for connection in state.connections.values_mut() {
+            if connection.wake_at.take_if(|at| *at <= now).is_some() {
+                connection.waker.wake_by_ref();
+            }
+        }
+        state.conductor.is_over()
+    }
+
+    /// All clients.
+    #[cfg(madsim)]
+    pub(super) fn clients(&self) -> impl Iterator<Item = ClientNo> + use<> {
+        (0..).map(ClientNo).take(self.state.borrow().conductor.scenario().clients.len())
+    }
+
+    /// Takes the next cue that the engine must apply.
+    pub(super) fn next_cue(&self) -> Option<Cue> {
+        self.state.borrow_mut().engine_cues.pop_front()
+    }
+
+    /// Appends a node's event to the history.
+    pub(super) fn record(&self, what: What) {
+        let now = self.now();
+        let state = &mut *self.state.borrow_mut();
+        if state.conductor.is_over() {
+            return;
+        }
+        match &what {
+            What::NodeDown { node, .. } => *state.down_count.entry(*node).or_default() += 1,
+            What::NodeUp { node } => state.reset_stale_connections(*node),
+            _ => {}
+        }
+        state.conductor.record(now, what);
+    }
+
+    /// Records that a node went down.
+    pub(super) fn node_down(&self, node: NodeId, why: NodeDown) {
+        self.record(What::NodeDown { node, why });
+    }
+
+    /// The current state of the network from one node to another.
+    pub(super) fn peer_weather(&self, from: NodeId, to: NodeId) -> PeerWeather {
+        self.state.borrow().conductor.peer_weather(from, to)
+    }
+
+    /// The share of the packets from one node to another that is currently lost, in percent.
+    #[cfg(not(madsim))]
+    pub(super) fn packet_loss(&self, from: NodeId, to: NodeId) -> u8 {
+        self.state.borrow().conductor.packet_loss(from, to)
+    }
+
+    /// The faults that currently affect a node.
+    pub(super) fn ground(&self, node: NodeId) -> Ground {
+        self.state.borrow().conductor.ground(node)
+    }
+
+    /// Whether the disk of a node is currently full.
+    pub(super) fn is_full(&self, node: NodeId) -> bool {
+        self.state.borrow().conductor.is_full(node)
+    }
+
+    /// Ends the run. No task may still hold the context.
+    pub(super) fn finish(run_context: SharedRunContext, crash: Option<String>) -> Outcome {
+        let run_context = Rc::into_inner(run_context).expect("all tasks are gone");
+        run_context.state.into_inner().conductor.finish(crash)
+    }
+
+    /// Waits for the next connection that `client` must open. Returns the connection and its node.
+    pub(super) async fn next_connect(&self, client: ClientNo) -> (ConnId, NodeId) {
+        poll_fn(|context| {
+            let mut state = self.state.borrow_mut();
+            let (pending_connects, waker) = state
+                .pending_connects
+                .entry(client)
+                .or_insert_with(|| (VecDeque::new(), Waker::noop().clone()));
+            match pending_connects.pop_front() {
+                Some(request) => Poll::Ready(request),
+                None => {
+                    waker.clone_from(context.waker());
+                    Poll::Pending
+                }
+            }
+        })
+        .await
+    }
+
+    /// Returns the connection's state, and registers its task to be woken on a change and at `wake_at`.
+    pub(super) fn watch(
+        &self,
+        conn: ConnId,
+        wake_at: Option<Instant>,
+        context: &Context<'_>,
+    ) -> ConnectionView {
+        let state = &mut *self.state.borrow_mut();
+        let connection = state.connections.get_mut(&conn).expect("a connection exists until its task ends");
+        connection.waker.clone_from(context.waker());
+        connection.wake_at = wake_at;
+        ConnectionView { state: connection.state, weather: state.conductor.weather(connection.client) }
+    }
+
+    /// The next bytes that a connection must send, at most `bytes_max` of them. Latency holds all
+    /// bytes back by `extra`.
+    pub(super) fn to_send(&self, conn: ConnId, extra: Duration, bytes_max: usize) -> ToSend {
+        let now = self.now();
+        let state = self.state.borrow();
+        match state.connections[&conn].outbox.front() {
+            None => ToSend::Nothing,
+            Some((at, _)) if *at + extra > now => ToSend::Later(*at + extra),
+            Some((_, bytes)) => ToSend::Now(bytes.slice(..bytes.len().min(bytes_max))),
+        }
+    }
+
+    /// Removes bytes from a connection's outbox that the network has accepted.
+    pub(super) fn sent(&self, conn: ConnId, bytes: usize) {
+        let mut state = self.state.borrow_mut();
+        let outbox =
+            &mut state.connections.get_mut(&conn).expect("a connection exists until its task ends").outbox;
+        let (_, first) = outbox.front_mut().expect("`to_send` returned these bytes");
+        let _ = first.split_to(bytes);
+        if first.is_empty() {
+            outbox.pop_front();
+        }
+    }
+
+    /// Hands bytes that a connection received to its client.
+    pub(super) fn received(&self, conn: ConnId, bytes: &[u8]) {
+        let now = self.now();
+        let state = &mut *self.state.borrow_mut();
+        state.conductor.received(now, conn, bytes, &mut state.cues);
+        state.dispatch_cues(now);
+    }
+
+    /// Removes a connection whose task is ending. `by` is the closer that the network reported, or `None` if
+    /// the client closed the connection; otherwise the client is notified.
+    pub(super) fn ended(&self, conn: ConnId, by: Option<Closer>) {
+        let now = self.now();
+        let state = &mut *self.state.borrow_mut();
+        let connection = state.connections.remove(&conn).expect("a connection exists until its task ends");
+        // Connections closed by the teardown after the run are not part of the history.
+        let Some(by) = by.filter(|_| !state.conductor.is_over()) else { return };
+        // When a process is killed, the operating system closes its connections in order. This is
+        // not the broker's decision, so report the network as the closer.
+        let node_went_down = state.down_count_of(connection.node) != connection.down_count;
+        let by = if node_went_down { Closer::Network } else { by };
+        state.conductor.ended(now, conn, by, &mut state.cues);
+        state.dispatch_cues(now);
+    }
+}
+
+/// The next bytes in a connection's outbox.
+pub(super) enum ToSend {
+    Nothing,
+    Later(Instant),
+    Now(Bytes),
+}
+
+impl State {
+    /// Hands each cue to the connection, the client or the engine that it concerns.
+    fn dispatch_cues(&mut self, now: Instant) {
+        let mut cues = std::mem::take(&mut self.cues);
+        for cue in cues.drain(..) {
+            match cue {
+                Cue::Open { conn, client, node } => self.open(conn, client, node),
+                Cue::Write { conn, bytes } => {
+                    self.update(conn, |connection| connection.outbox.push_back((now, bytes)));
+                }
+                Cue::Close { conn, in_order } => {
+                    // A half-open connection stays half-open: the peer does not see the close either.
+                    self.update(conn, |connection| {
+                        if connection.state != ConnectionState::HalfOpen {
+                            connection.state = ConnectionState::Closing { in_order };
+                        }
+                    });
+                }
+                Cue::Begin(FaultKind::Reset { client }) => {
+                    self.set_state_of_client(client, ConnectionState::Broken);
+                }
+                Cue::Begin(FaultKind::HalfOpen { client }) => {
+                    self.set_state_of_client(client, ConnectionState::HalfOpen);
+                }
+                Cue::Begin(kind) | Cue::End(kind) if kind.client().is_some() => {
+                    for connection in self
+                        .connections
+                        .values()
+                        .filter(|connection| Some(connection.client) == kind.client())
+                    {
+                        connection.waker.wake_by_ref();
+                    }
+                }
+                Cue::Heal => {
+                    let is_half_open =
+                        |connection: &&mut Connection| connection.state == ConnectionState::HalfOpen;
+                    self.connections
+                        .values_mut()
+                        .filter(is_half_open)
+                        .for_each(|connection| connection.set_state(ConnectionState::Broken));
+                    self.engine_cues.push_back(cue);
+                }
+                Cue::Begin(_) | Cue::End(_) | Cue::ResetPeers(..) => self.engine_cues.push_back(cue),
+            }
+        }
+        self.cues = cues;
+    }
+
+    fn down_count_of(&self, node: NodeId) -> u64 {
+        self.down_count.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Breaks a restarted node's earlier connections, which the node no longer knows. Over real
+    /// TCP, a client learns of this when it retransmits. Simulated networks never retransmit.
+    fn reset_stale_connections(&mut self, node: NodeId) {
+        let down_count = self.down_count_of(node);
+        let stale = self
+            .connections
+            .values_mut()
+            .filter(|connection| connection.node == node && connection.down_count != down_count);
+        stale
+            .filter(|connection| connection.state == ConnectionState::Open)
+            .for_each(|connection| connection.set_state(ConnectionState::Broken));
+    }
+
+    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
+        let connection = Connection {
+            client,
+            node,
+            down_count: self.down_count_of(node),
+            outbox: VecDeque::new(),
+            state: ConnectionState::Open,
+            waker: Waker::noop().clone(),
+            wake_at: None,
+        };
+        self.connections.insert(conn, connection);
+        let (pending_connects, waker) =
+            self.pending_connects.entry(client).or_insert_with(|| (VecDeque::new(), Waker::noop().clone()));
+        pending_connects.push_back((conn, node));
+        waker.wake_by_ref();
+    }
+
+    /// Changes a connection and wakes its task, unless the task has already ended.
+    fn update(&mut self, conn: ConnId, change: impl FnOnce(&mut Connection)) {
+        if let Some(connection) = self.connections.get_mut(&conn) {
+            change(connection);
+            connection.waker.wake_by_ref();
+        }
+    }
+
+    fn set_state_of_client(&mut self, client: ClientNo, state: ConnectionState) {
+        let open = |connection: &&mut Connection| {
+            connection.client == client && connection.state == ConnectionState::Open
+        };
+        self.connections.values_mut().filter(open).for_each(|connection| connection.set_state(state));
+    }
+}
+
+impl Connection {
+    fn set_state(&mut self, state: ConnectionState) {
+        self.state = state;
+        self.waker.wake_by_ref();
+    }
+}

@@ -1,0 +1,42 @@
+//! More than one log entry in a millisecond.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{Action, Architecture, PublishSpec, Scenario, Span, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "busy-shard",
+    "millisecond rounding accumulates with every log entry, so nothing expires in a busy shard",
+    "ours",
+    make,
+);
+
+/// When the shard gets busy. By then leadership has settled, and all nodes have known for long that
+/// the subscriber is gone.
+const BEGIN_MS: u64 = 28_000;
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("busy-shard", seed);
+    builder.scenario.architecture = Architecture::Ownership { shards: 1, replicas: 3 };
+    builder.scenario.topology.peers.latency_us = Span { min: 20, max: 60 };
+    for node in &mut builder.scenario.topology.nodes {
+        node.sync_us = Span { min: 20, max: 60 };
+    }
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        let weights = Weights { publish_qos1: 1, ..NOTHING };
+        builder.work(publisher, (BEGIN_MS, BEGIN_MS + 2_600), (1, 1), weights, &["busy/a", "busy/b"]);
+    }
+    let (publisher, subscriber) = (builder.durable_v5("publisher"), builder.durable_v5("subscriber"));
+    builder.subscribe(50, subscriber, "brief", Qos::AtLeastOnce);
+    builder.leave(400, subscriber);
+    for _ in 0..5 {
+        let at_ms = BEGIN_MS + builder.ms(100, 300);
+        let spec = PublishSpec { expiry_s: Some(1), ..PublishSpec::new("brief", Qos::AtLeastOnce) };
+        builder.at(at_ms, publisher, Action::Publish(spec));
+    }
+    builder.connect(BEGIN_MS + 2_500, subscriber);
+    builder.read_shard_time(&["clock"], BEGIN_MS - 100, BEGIN_MS + 2_600);
+    builder.ends(BEGIN_MS + 3_500)
+}

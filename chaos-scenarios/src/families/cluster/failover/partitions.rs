@@ -1,0 +1,40 @@
+//! The network is partitioned in various topologies, and heals.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "split-views",
+    "nodes disagree on reachability under partitions, bridges, rings and one-way links, and violate an invariant",
+    "emqx PR#17269, emqx PR#14248",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("split-views", seed);
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (200, 8_000), (10, 80), RELIABLE, &["t/a", "t/b", "t/c"]);
+    }
+    for name in ["three", "four", "five"] {
+        let subscriber = if builder.rng.chance(1, 3) { builder.clean(name) } else { builder.durable(name) };
+        let qos = builder.reliable();
+        builder.subscribe(50, subscriber, "t/#", qos);
+    }
+    for _ in 0..builder.ms(1, 3) {
+        let nodes = builder.nodes.clone();
+        let kind = match builder.rng.chance(1, 5) {
+            true => {
+                let order = cluster::shuffled(&mut builder.rng, &nodes);
+                FaultKind::Flap { a: order[0], b: order[1], period_ms: builder.ms(50, 2_000) }
+            }
+            false => cluster::split(&mut builder.rng, &nodes),
+        };
+        let at_ms = builder.ms(800, 6_000);
+        let lasts_ms = *builder.rng.pick(&[300, 1_500, 4_000, 6_000]);
+        builder.fault(at_ms, at_ms + lasts_ms, kind);
+    }
+    builder.ends(9_000)
+}

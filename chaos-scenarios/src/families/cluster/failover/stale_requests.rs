@@ -1,0 +1,71 @@
+//! A client moves to another node while its old gateway still holds requests, which reach their shards late.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generator::cluster;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario, Span};
+
+pub(in crate::families::cluster) const PUBLISH: ScenarioFamily = ScenarioFamily::new(
+    "publish-left-behind",
+    "a publish delayed at an isolated gateway is applied after the client's later publishes",
+    "ours",
+    publish,
+);
+
+pub(in crate::families::cluster) const RELEASE: ScenarioFamily = ScenarioFamily::new(
+    "release-left-behind",
+    "PUBCOMP is sent before every shard has released the packet identifier, so its next message counts as a duplicate",
+    "ours",
+    release,
+);
+
+const TOPICS: [&str; 4] = ["t/a", "t/b", "t/c", "t/d"];
+
+fn publish(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(PUBLISH.name, seed, &[4, 8]);
+    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let (former, next) = (order[0], order[1]);
+    let listener = builder.durable("listener");
+    builder.prefer_node(listener, next);
+    builder.subscribe(50, listener, "t/#", Qos::AtLeastOnce);
+    let back_ms = 3_000 + builder.ms(2_000, 4_000);
+    builder.fault(3_000, back_ms, FaultKind::Isolate { node: former });
+    for (number, topic) in TOPICS.into_iter().enumerate() {
+        // A durable session would send the same message again, in its turn.
+        let publisher = builder.clean(&format!("publisher{number}"));
+        builder.prefer_node(publisher, former);
+        builder.publish(3_020, publisher, topic, Qos::AtLeastOnce);
+        let moves_ms = 3_000 + builder.ms(100, 1_500);
+        builder.connect_to(moves_ms, publisher, next);
+        builder.work(publisher, (moves_ms, back_ms), (100, 300), RELIABLE, &[topic]);
+    }
+    builder.ends(back_ms + 1_500)
+}
+
+fn release(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(RELEASE.name, seed, &[4, 8]);
+    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let (home, stop, far) = (order[0], order[1], order[2]);
+    let listener = builder.durable("listener");
+    builder.subscribe(50, listener, "t/#", Qos::ExactlyOnce);
+    let extra_ms = builder.ms(600, 900);
+    builder.fault(2_500, 6_000, FaultKind::PeerLatency { from: stop, to: far, extra_ms });
+    for (number, topic) in TOPICS.into_iter().cycle().take(8).enumerate() {
+        let publisher = builder.durable(&format!("publisher{number}"));
+        builder.prefer_node(publisher, home);
+        builder.spec(publisher).conduct.rising_ids = false;
+        // The session has had identifiers in several shards. The next node does not know which has the last one.
+        for topic in TOPICS {
+            builder.publish(1_500, publisher, topic, Qos::ExactlyOnce);
+        }
+        // The client leaves between PUBREC and PUBREL.
+        builder.spec(publisher).conduct.ack_ms = Span { min: 100, max: 100 };
+        builder.publish(3_000, publisher, topic, Qos::ExactlyOnce);
+        builder.connect_to(3_080, publisher, stop);
+        let back_ms = 3_080 + builder.ms(150, 400);
+        builder.connect_to(back_ms, publisher, home);
+        builder.publish(back_ms + 10, publisher, topic, Qos::ExactlyOnce);
+    }
+    builder.ends(6_500)
+}

@@ -1,0 +1,53 @@
+//! More retained messages than one frame between nodes carries.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NOTHING, ScenarioBuilder};
+use broker_core::ids::ShardId;
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{Action, Architecture, FaultKind, PublishSpec, Scenario, Weights};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "many-retained",
+    "a subscriber receives only the first batch of many retained messages",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::in_cluster("many-retained", seed);
+    let shards = *builder.rng.pick(&[1, 2]);
+    builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
+    let writer = builder.durable("writer");
+    for number in 0..builder.ms(70, 200) {
+        let (at_ms, qos) = (builder.ms(50, 3_000), builder.any_qos());
+        let spec = PublishSpec { retain: true, ..PublishSpec::new(&format!("m/{number}"), qos) };
+        builder.at(at_ms, writer, Action::Publish(spec));
+    }
+    let changer = builder.durable("changer");
+    builder.work(
+        changer,
+        (4_000, 7_000),
+        (5, 50),
+        Weights { retain: 3, clear: 1, ..NOTHING },
+        &["m/3", "m/14", "m/15", "m/92"],
+    );
+    for number in 0..3 {
+        let reader = match builder.rng.chance(1, 2) {
+            true => builder.durable(&format!("reader{number}")),
+            false => builder.clean(&format!("reader{number}")),
+        };
+        let (at_ms, qos) = (builder.ms(4_000, 6_500), builder.any_qos());
+        builder.spec(reader).connect_at = Some(Instant::from_millis(at_ms));
+        builder.subscribe(at_ms, reader, "m/+", qos);
+    }
+    if builder.rng.chance(1, 2) {
+        let (otherwise, at_ms) = (builder.any_node(), builder.ms(4_000, 6_500));
+        let until_ms = at_ms + builder.ms(50, 2_000);
+        builder.fault(at_ms, until_ms, FaultKind::CrashLeader { shard: ShardId(0), otherwise, power: false });
+    }
+    let last = builder.clean("last");
+    builder.spec(last).connect_at = Some(Instant::from_millis(7_500));
+    builder.subscribe(7_500, last, "#", Qos::ExactlyOnce);
+    builder.ends(8_500)
+}

@@ -1,0 +1,38 @@
+//! Clients pipeline SUBSCRIBE, PUBLISH to the same topic, and UNSUBSCRIBE, without waiting for answers.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{ScenarioBuilder, subscribe_to};
+use sim::history::Qos;
+use sim::scenario::{Action, Scenario};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "in-one-go",
+    "a client misses its own publish that is pipelined after its SUBSCRIBE or before its UNSUBSCRIBE",
+    "rmqtt's and mosquitto's own test suites",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("in-one-go", seed);
+    for name in ["one", "two", "three"] {
+        let client = if builder.rng.chance(2, 3) { builder.clean(name) } else { builder.durable(name) };
+        let mut at_ms = builder.ms(2_500, 3_500);
+        for round in 0..6 {
+            let topic = format!("{name}/{round}");
+            let qos = builder.any_qos();
+            if builder.rng.chance(1, 2) {
+                builder.publish(at_ms, client, &format!("{name}/before"), Qos::AtLeastOnce);
+            }
+            builder.at(at_ms, client, subscribe_to(&topic, qos));
+            for _ in 0..builder.rng.between(1, 3) {
+                let qos = builder.any_qos();
+                builder.publish(at_ms, client, &topic, qos);
+            }
+            if builder.rng.chance(1, 2) {
+                builder.at(at_ms, client, Action::Unsubscribe { filters: vec![topic] });
+            }
+            at_ms += builder.ms(50, 600);
+        }
+    }
+    builder.ends(8_000)
+}

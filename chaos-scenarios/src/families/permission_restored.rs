@@ -1,0 +1,43 @@
+//! A publisher briefly loses the permission to publish, while its connection breaks repeatedly.
+
+use super::ScenarioFamily;
+use super::builder::{EXACTLY_ONCE, ScenarioBuilder};
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{AccessAction, AccessList, AccessRule, FaultKind, Scenario};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "right-regained",
+    "an accepted QoS 2 message is duplicated because its publisher briefly lost the permission to publish",
+    "ours",
+    make,
+)
+// At feature level 1, a gateway cannot ask a shard whether it has accepted a publish.
+.of_one_version();
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("right-regained", seed);
+    let publisher = builder.durable_v5("publisher");
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "#", Qos::ExactlyOnce);
+    builder.work(publisher, (200, 4_000), (1, 30), EXACTLY_ONCE, &["t", "u"]);
+    builder.spec(publisher).conduct.inflight_max = 8;
+    let list = |from_ms, rules| AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true };
+    builder.scenario.acl.push(list(0, Vec::new()));
+    let mut at_ms = 300;
+    while at_ms < 3_800 {
+        let deny =
+            AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: "t".to_owned() };
+        let lost_ms = at_ms + builder.ms(1, 40);
+        let regained_ms = lost_ms + builder.ms(1, 80);
+        builder.scenario.acl.push(list(lost_ms, vec![deny]));
+        builder.scenario.acl.push(list(regained_ms, Vec::new()));
+        for _ in 0..3 {
+            let breaks_ms = builder.ms(at_ms, regained_ms);
+            builder.fault(breaks_ms, breaks_ms, FaultKind::Reset { client: publisher });
+        }
+        at_ms = regained_ms + builder.ms(50, 300);
+    }
+    builder.maybe_slow_disk();
+    builder.ends(4_500)
+}

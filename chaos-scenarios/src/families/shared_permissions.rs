@@ -1,0 +1,54 @@
+//! Members of a shared subscription lack or lose the permission to read some of its topics. One member may
+//! always read all of them.
+
+use super::ScenarioFamily;
+use super::builder::{RELIABLE, ScenarioBuilder};
+use broker_core::time::Instant;
+use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};
+
+pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "shared-rights",
+    "a message is dispatched to a group member that may not read it, although another member may",
+    "ours",
+    make,
+)
+// Older releases cannot redispatch a message.
+.of_one_version();
+
+const TOPICS: [&str; 3] = ["job/a", "job/b", "job/c"];
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new(FAMILY.name, seed);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (200, 3_500), (2, 40), RELIABLE, &TOPICS);
+    let mut members = Vec::new();
+    for name in ["reader", "guest1", "guest2"] {
+        let is_durable = builder.rng.chance(2, 3);
+        let member = if is_durable { builder.durable(name) } else { builder.clean(name) };
+        let qos = builder.reliable();
+        builder.subscribe(50, member, "$share/g/job/+", qos);
+        // A slow member has a backlog when its permissions change.
+        builder.spec(member).conduct.ack_ms.max = builder.ms(0, 300);
+        builder.spec(member).receive_max = Some(2);
+        if is_durable && builder.rng.chance(1, 2) {
+            let (from_ms, until_ms) = (builder.ms(400, 2_000), builder.ms(2_100, 3_800));
+            builder.away(member, from_ms, until_ms);
+        }
+        members.push(member);
+    }
+    for from_ms in [0, builder.ms(500, 1_500), builder.ms(1_600, 3_000)] {
+        let deny = |guest: &_| AccessRule {
+            client: Some(*guest),
+            allow: false,
+            action: AccessAction::Subscribe,
+            filter: (*builder.rng.pick(&TOPICS)).to_owned(),
+        };
+        let rules = members[1..].iter().map(deny).collect();
+        builder.scenario.acl.push(AccessList { from: Instant::from_millis(from_ms), rules, otherwise: true });
+    }
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.ms(500, 3_500);
+        builder.crash(at_ms);
+    }
+    builder.ends(5_000)
+}

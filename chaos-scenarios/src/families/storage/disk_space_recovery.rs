@@ -1,0 +1,40 @@
+//! The disk is full while messages are in flight, and then space is freed.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "room-again",
+    "a temporarily full disk stops the node, loses acknowledged data, or is considered full forever",
+    "ours",
+    make,
+);
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::new("room-again", seed);
+    for name in ["one", "two"] {
+        let publisher = builder.durable(name);
+        builder.work(publisher, (50, 9_000), (2, 40), RELIABLE, &["t/a", "t/b"]);
+        builder.spec(publisher).workload.as_mut().expect("set above").payload_bytes.max = 1_000;
+    }
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(20, subscriber, "t/#", Qos::ExactlyOnce);
+    // This client's queue fills. The client fetches its messages while the disk is full, or afterwards.
+    let sleeper = builder.durable("sleeper");
+    builder.subscribe(20, sleeper, "t/#", Qos::AtLeastOnce);
+    let (from_ms, until_ms) = (builder.ms(200, 1_000), builder.ms(2_000, 9_000));
+    builder.away(sleeper, from_ms, until_ms);
+    let node = &mut builder.scenario.topology.nodes[0];
+    node.segment_bytes = *builder.rng.pick(&[16 << 10, 64 << 10]);
+    node.snapshot_log_bytes = *builder.rng.pick(&[16 << 10, 256 << 10]);
+    let from_ms = builder.ms(300, 3_000);
+    let until_ms = from_ms + builder.ms(500, 5_000);
+    builder.fault(from_ms, until_ms, FaultKind::DiskFull { node: NODE });
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.ms(from_ms, until_ms);
+        builder.crash(at_ms);
+    }
+    builder.ends(10_000)
+}

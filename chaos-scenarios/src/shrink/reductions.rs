@@ -1,0 +1,192 @@
+//! Reductions: ways to remove a part of a scenario and leave the rest valid.
+
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::{Duration, Instant};
+use sim::history::ClientNo;
+use sim::scenario::{Architecture, FaultKind, Scenario, When};
+use std::ops::Range;
+
+/// The idle time that remains of a closed gap, in milliseconds.
+const PAUSE_MS: u64 = 20;
+
+/// The kinds of removable items in a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ItemKind {
+    Faults,
+    /// Clients that do something.
+    Clients,
+    Steps,
+}
+
+impl ItemKind {
+    pub(super) fn count(self, scenario: &Scenario) -> usize {
+        match self {
+            ItemKind::Faults => scenario.faults.len(),
+            ItemKind::Clients => scenario.busy_clients().count(),
+            ItemKind::Steps => scenario.steps.len(),
+        }
+    }
+
+    /// The scenario without the items in `range`.
+    pub(super) fn without(self, scenario: &Scenario, range: Range<usize>) -> Scenario {
+        let mut reduced = scenario.clone();
+        let range = range.start..range.end.min(self.count(scenario));
+        match self {
+            ItemKind::Faults => drop(reduced.faults.drain(range)),
+            ItemKind::Steps => drop(reduced.steps.drain(range)),
+            ItemKind::Clients => {
+                for number in scenario.busy_clients().skip(range.start).take(range.len()) {
+                    deactivate_client(&mut reduced, number);
+                }
+            }
+        }
+        reduced
+    }
+}
+
+/// Makes a client idle. It keeps its index, so the other clients keep their numbers and random streams.
+fn deactivate_client(scenario: &mut Scenario, number: ClientNo) {
+    let spec = &mut scenario.clients[number.index()];
+    (spec.connect_at, spec.workload, spec.will) = (None, None, None);
+    scenario.steps.retain(|step| step.client != number);
+    scenario.faults.retain(|fault| fault.kind.client() != Some(number));
+}
+
+/// Removes the clients that do nothing. The other clients get new numbers.
+pub(super) fn compact(scenario: &Scenario) -> Scenario {
+    let busy: Vec<ClientNo> = scenario.busy_clients().collect();
+    let new = |old: ClientNo| {
+        let index = busy.iter().position(|number| *number == old);
+        index.map(|index| ClientNo(u32::try_from(index).expect("a number became smaller")))
+    };
+    let mut reduced = scenario.clone();
+    reduced.clients = busy.iter().map(|number| scenario.clients[number.index()].clone()).collect();
+    for step in &mut reduced.steps {
+        step.client = new(step.client).unwrap_or_default();
+        if let When::Received { client, .. } = &mut step.when {
+            // A client that does nothing receives nothing, so this step never happens, as before.
+            *client = new(*client).unwrap_or(ClientNo(u32::MAX));
+        }
+    }
+    reduced.faults.retain(|fault| fault.kind.client().is_none_or(|client| new(client).is_some()));
+    for fault in &mut reduced.faults {
+        if let Some(client) = fault.kind.client().and_then(new) {
+            fault.kind = fault.kind.clone().at_client(client);
+        }
+    }
+    for list in &mut reduced.acl {
+        list.rules.retain(|rule| rule.client.is_none_or(|client| new(client).is_some()));
+        list.rules.iter_mut().for_each(|rule| rule.client = rule.client.and_then(new));
+    }
+    reduced
+}
+
+/// Reduces the scenario to its first `count` nodes. Returns `None` if it has no more than these.
+pub(crate) fn with_nodes(scenario: &Scenario, count: usize) -> Option<Scenario> {
+    let mut reduced = scenario.clone();
+    if count >= reduced.topology.nodes.len() {
+        return None;
+    }
+    reduced.topology.nodes.truncate(count);
+    let nodes: Vec<NodeId> = reduced.topology.nodes.iter().map(|node| node.node).collect();
+    for (index, client) in reduced.clients.iter_mut().enumerate() {
+        client.nodes.retain(|node| nodes.contains(node));
+        if client.nodes.is_empty() {
+            client.nodes.push(nodes[index % count]);
+        }
+    }
+    reduced.faults = reduced
+        .faults
+        .into_iter()
+        .filter_map(|mut fault| {
+            fault.kind = fault.kind.among(&nodes)?;
+            Some(fault)
+        })
+        .collect();
+    reduced.steps.iter_mut().for_each(|step| {
+        if let sim::scenario::Action::Connect { node, .. } = &mut step.action {
+            *node = node.filter(|node| nodes.contains(node));
+        }
+    });
+    Some(reduced)
+}
+
+/// Reduces the scenario to `count` shards. Returns `None` if it has no more than these.
+pub(super) fn with_shards(scenario: &Scenario, count: u16) -> Option<Scenario> {
+    let mut reduced = scenario.clone();
+    let Architecture::Ownership { shards, .. } = &mut reduced.architecture else { return None };
+    if *shards <= count {
+        return None;
+    }
+    *shards = count;
+    for fault in &mut reduced.faults {
+        if let FaultKind::CrashLeader { shard, .. } | FaultKind::IsolateLeader { shard, .. } = &mut fault.kind
+        {
+            *shard = ShardId(shard.0 % count);
+        }
+    }
+    Some(reduced)
+}
+
+/// A time in which nothing is planned to begin or end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Gap {
+    from: Instant,
+    until: Instant,
+}
+
+/// All gaps of a scenario, the longest first.
+pub(super) fn gaps(scenario: &Scenario) -> Vec<Gap> {
+    let mut moments = vec![Instant::ZERO, scenario.phases.heal_at()];
+    let mut scenario = scenario.clone();
+    for_each_instant(&mut scenario, |moment| moments.push(*moment));
+    moments.sort_unstable();
+    let pairs = moments.windows(2).map(|pair| Gap { from: pair[0], until: pair[1] });
+    let mut gaps: Vec<Gap> = pairs.filter(|gap| gap.length() > Duration::from_millis(PAUSE_MS)).collect();
+    gaps.sort_by_key(|gap| std::cmp::Reverse(gap.length()));
+    gaps
+}
+
+impl Gap {
+    fn length(&self) -> Duration {
+        self.until.saturating_since(self.from)
+    }
+}
+
+/// Moves everything after `gap` to an earlier time, by one `part`-th of the gap's length.
+pub(super) fn earlier(scenario: &Scenario, gap: &Gap, part: u32) -> Option<Scenario> {
+    let pause = if part == 1 { Duration::from_millis(PAUSE_MS) } else { Duration::ZERO };
+    let by = u64::try_from(((gap.length() - pause) / part).as_nanos()).ok()?;
+    let sooner = |moment: Instant| Instant::from_nanos(moment.as_nanos() - by);
+    let mut reduced = scenario.clone();
+    if reduced.phases.heal_at() >= gap.until {
+        reduced.phases.safety_ms = sooner(reduced.phases.heal_at()).as_millis() + 1;
+    }
+    for_each_instant(&mut reduced, |moment| {
+        if *moment >= gap.until {
+            *moment = sooner(*moment);
+        }
+    });
+    Some(reduced)
+}
+
+/// Calls `each` for every time in the scenario, except that of the heal.
+fn for_each_instant(scenario: &mut Scenario, mut each: impl FnMut(&mut Instant)) {
+    for client in &mut scenario.clients {
+        client.connect_at.iter_mut().for_each(&mut each);
+        if let Some(load) = &mut client.workload {
+            each(&mut load.from);
+            each(&mut load.until);
+        }
+    }
+    for step in &mut scenario.steps {
+        if let When::At(at) = &mut step.when {
+            each(at);
+        }
+    }
+    for fault in &mut scenario.faults {
+        each(&mut fault.from);
+        each(&mut fault.until);
+    }
+    scenario.acl.iter_mut().filter(|list| list.from > Instant::ZERO).for_each(|list| each(&mut list.from));
+}
