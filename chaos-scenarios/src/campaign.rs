@@ -169,6 +169,13 @@ fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
     for shortcoming in tasks.iter().flat_map(|task| task.story.shortcomings()) {
         summary.situations.insert(shortcoming.what, 0);
     }
+    // Only the simulator reports markers.
+    let reports_markers =
+        |trial: &Trial| trial.situations.keys().any(|name| situations::markers::contains(name));
+    if let Some((&place, trial)) = trials.iter().find(|(_, trial)| reports_markers(trial)) {
+        let architecture = tasks[place].story.architecture(trial.seed);
+        summary.situations.extend(situations::markers::names(architecture).map(|name| (name, 0)));
+    }
     for (place, trial) in trials {
         summary.count(trial, tasks[place].regression);
     }

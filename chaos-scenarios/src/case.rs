@@ -41,7 +41,7 @@ struct RunJson<T> {
 impl Case {
     /// The run of `story` with `seed`.
     pub fn of(story: &'static ScenarioFamily, seed: u64, mistake: SeededBug) -> Self {
-        Case { story, scenario: story.scenario(seed), mistake }
+        Case { story, scenario: story.scenario_with(seed, mistake), mistake }
     }
 
     /// Reads a case from a `run.json`.
@@ -89,7 +89,8 @@ impl Case {
 
     /// Runs the case and judges the run.
     pub fn trial(&self) -> Trial {
-        trial::judge(self.story, &self.scenario, &self.perform(RunOptions::default()))
+        let run = sim::run_observed(self.scenario.clone(), &self.mistake, RunOptions::default());
+        trial::judge_observed(self.story, &run)
     }
 }
 

@@ -4,6 +4,7 @@
 //! the clients do not do what they were meant to do.
 
 mod cluster;
+pub(crate) mod markers;
 mod upgrades;
 
 pub use cluster::MIXED;

@@ -7,12 +7,11 @@ use crate::checkers::{self, CONVERGES, Verdict, Violation};
 use crate::coverage::Coverage;
 use crate::families::ScenarioFamily;
 use crate::model::Model;
-use crate::seeded_bugs::SeededBug;
 use crate::situations;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
-use sim::{Outcome, Production, RunOptions, TraceHash};
+use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
 use std::collections::BTreeMap;
 
 /// The result of a run. Two runs of the same story and seed have the same result.
@@ -143,12 +142,14 @@ impl Trial {
 
 /// Runs `story` with `seed` and judges the run.
 pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
-    let scenario = story.scenario(seed);
-    let outcome = match story.mistake {
-        SeededBug::None => perform(&scenario),
-        mistake => sim::run(&scenario, &mistake, RunOptions::default()),
-    };
-    judge(story, &scenario, &outcome)
+    judge_observed(story, &story.run(seed, story.mistake))
+}
+
+/// Like [`judge`], and adds the markers and buggify points that the run reached to its situations.
+pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
+    let mut trial = judge(family, &run.scenario, &run.outcome);
+    trial.situations.extend(situations::markers::reached(run));
+    trial
 }
 
 /// Runs a scenario on the production core.

@@ -87,7 +87,8 @@ fn the_page_of_invariants_lists_every_checker() {
 #[test]
 fn the_page_of_the_simulation_lists_every_fault() {
     let stories = families::ALL.iter().chain(families::cluster::all());
-    let scenarios = stories.flat_map(|story| (0..60).map(|seed| story.scenario(seed)));
+    let scenarios = stories
+        .flat_map(|story| (0..if story.is_guided() { 4 } else { 60 }).map(|seed| story.scenario(seed)));
     let faults = scenarios.flat_map(|scenario| scenario.faults);
     let known: BTreeMap<&str, &str> = faults.map(|fault| (fault.kind.name(), fault.kind.about())).collect();
     assert_eq!(

@@ -33,6 +33,8 @@ pub mod conductor;
 mod context;
 pub mod disk;
 pub mod history;
+mod markers;
+mod nemesis;
 mod node;
 mod opener;
 mod operator;
@@ -44,7 +46,11 @@ mod time;
 mod trace;
 mod world_config;
 
+#[doc(hidden)]
+pub use markers::Reach;
 pub use opener::{Opener, Production};
+#[doc(hidden)]
+pub use run::{ObservedRun, run_guided, run_observed};
 pub use run::{Outcome, RunOptions, Stats, run};
 pub use sans_io_sim::panics;
 pub use sans_io_sim::world::TraceHash;

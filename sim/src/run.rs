@@ -1,13 +1,16 @@
 //! Running a scenario.
 
 use crate::history::{FaultId, History, NodeDown, Packet, Record, What};
+use crate::markers::Reach;
+use crate::nemesis::Nemesis;
 use crate::opener::Opener;
-use crate::scenario::Scenario;
+use crate::scenario::{Fault, Scenario};
 use crate::system::BrokerSystem;
 use crate::time;
 use crate::trace::TraceEvent;
 use crate::world_config::world_config;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::markers::install;
 use broker_core::time::Instant;
 use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
 use sans_io_sim::{Node, StopReason};
@@ -133,12 +136,51 @@ fn to_record(scenario: &Scenario, entry: Entry<What>) -> Option<Record> {
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
 pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Outcome {
+    simulate(scenario, opener, options, None).0
+}
+
+/// A run, with the scenario that replays it and the markers that it reached.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ObservedRun {
+    /// [`run`] gives the same outcome for this scenario.
+    pub scenario: Scenario,
+    /// The result.
+    pub outcome: Outcome,
+    /// The markers and buggify points that the run reached.
+    pub reach: Reach,
+}
+
+/// Like [`run`], and counts the markers.
+pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
+    let (outcome, reach, _) = simulate(&scenario, opener, options, None);
+    ObservedRun { scenario, outcome, reach }
+}
+
+/// Like [`run_observed`], with a nemesis that adds faults to the scenario while it runs. The faults depend
+/// only on the scenario and the cores.
+pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
+    let nemesis = Nemesis::new(&mut scenario);
+    let (outcome, reach, injected) = simulate(&scenario, opener, options, Some(nemesis));
+    scenario.faults.extend(injected);
+    ObservedRun { scenario, outcome, reach }
+}
+
+/// Returns the outcome, the reach and the faults that the nemesis has injected.
+fn simulate(
+    scenario: &Scenario,
+    opener: &dyn Opener,
+    options: RunOptions,
+    nemesis: Option<Nemesis>,
+) -> (Outcome, Reach, Vec<Fault>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
     config.reseed = options.reseed.map(|(at, seed)| (time::to_engine(at), seed));
     (config.keep_trace, config.trace_events_max) = (options.events, options.events_max);
     let mut world = World::new(config);
     let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
+    system.nemesis = nemesis;
+    let _installed = install(system.hooks.clone());
     let crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),
         Ending::Livelock => {
@@ -152,5 +194,5 @@ pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Out
     if options.states {
         outcome.states = system.states();
     }
-    outcome
+    (outcome, system.hooks.take_reach(), system.nemesis.map(Nemesis::into_faults).unwrap_or_default())
 }

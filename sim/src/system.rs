@@ -1,9 +1,13 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
+mod points;
+
 use crate::clients::{Clients, Transport};
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer, What};
+use crate::markers::CoreHooks;
+use crate::nemesis::Nemesis;
 use crate::node::{NodeContext, Process};
 use crate::opener::Opener;
 use crate::operator::{self, Operator};
@@ -16,6 +20,7 @@ use sans_io_sim::fault::{Fault, FaultId};
 use sans_io_sim::world::{ClientEvent, Exit, FaultPhase, PeerEvent, ServerEvent, StreamId, System, World};
 use sans_io_sim::{Node, StopReason};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 pub(crate) struct BrokerSystem<'a> {
     scenario: &'a Scenario,
@@ -27,6 +32,9 @@ pub(crate) struct BrokerSystem<'a> {
     clients: Clients,
     view: ClusterView,
     operator: Operator,
+    pub(crate) hooks: Rc<CoreHooks>,
+    /// Present in a guided run.
+    pub(crate) nemesis: Option<Nemesis>,
     /// A buffer that is empty between events.
     outputs: Vec<Output>,
     /// The number of frames between nodes.
@@ -45,6 +53,7 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
+        self.hooks.enter(self.id(node));
         let process = Process::open(
             &mut node_context(world, self.scenario, &mut self.view, node),
             self.opener,
@@ -56,10 +65,12 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn on_started(&mut self, world: &mut World<Self>, node: Node) {
         self.with_process(world, node, Process::schedule_turn);
+        self.observe_start(world, node);
     }
 
     fn on_stopped(&mut self, node: Node) {
         self.processes[node.0] = None;
+        self.observe_stop(node);
         self.view.directories.remove(&self.id(node));
     }
 
@@ -119,6 +130,7 @@ impl<'a> System for BrokerSystem<'a> {
         let conn = conn_of(stream);
         let input = match event {
             ServerEvent::Accepted(client) => {
+                self.observe_accept(conn, ClientNo(client as u32));
                 Input::ClientOpened { conn, peer: ClientNo(client as u32).to_string() }
             }
             ServerEvent::Data(bytes) => Input::ClientBytes { conn, bytes },
@@ -147,15 +159,16 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn resolve_fault(&mut self, id: FaultId, _: Fault) -> Fault {
-        engine_fault(self.scenario, &self.view.resolve(fault_kind(self.scenario, id)))
+        engine_fault(self.scenario, &self.view.resolve(self.fault_kind(id)))
     }
 
     fn fault_name(&self, id: FaultId, _: &Fault) -> &'static str {
-        fault_kind(self.scenario, id).name()
+        self.fault_kind(id).name()
     }
 
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
-        let kind = fault_kind(self.scenario, id);
+        let kind = &self.fault_kind(id).clone();
+        self.hooks.on_fault(id, kind, phase, self.scenario.seed, world.context.core_now());
         self.clients.on_fault(&mut Streams(world, self.scenario), id, kind, phase);
         if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
             && phase == FaultPhase::Started
@@ -173,6 +186,7 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn reseed(&mut self, seed: u64) {
         self.clients.reseed(seed);
+        self.hooks.reseed(seed);
     }
 }
 
@@ -187,6 +201,8 @@ impl<'a> BrokerSystem<'a> {
             clients: Clients::new(scenario, context),
             view: ClusterView::default(),
             operator: Operator::default(),
+            hooks: Rc::default(),
+            nemesis: None,
             outputs: Vec::new(),
             frames: 0,
             frame_bytes: 0,
@@ -206,6 +222,12 @@ impl<'a> BrokerSystem<'a> {
             .collect()
     }
 
+    /// The kind of a fault of the scenario or of the nemesis.
+    fn fault_kind(&self, id: FaultId) -> &FaultKind {
+        let injected = self.nemesis.as_ref().and_then(|nemesis| nemesis.fault(id.0));
+        injected.map_or_else(|| fault_kind(self.scenario, id), |fault| &fault.kind)
+    }
+
     fn id(&self, node: Node) -> NodeId {
         self.scenario.topology.nodes[node.0].node
     }
@@ -222,13 +244,16 @@ impl<'a> BrokerSystem<'a> {
     }
 
     fn input(&mut self, world: &mut World<Self>, node: Node, input: Input) {
+        self.observe_input(world, node, &input);
         self.with_process(world, node, |process, cx| process.enqueue(cx, input));
     }
 
     /// Lets a process handle an event. Outputs that precede a failure are still sent.
     fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), Exit> {
         let mut outputs = std::mem::take(&mut self.outputs);
+        self.hooks.enter(self.id(node));
         let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
+        self.observe_step(world, node, &outputs);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;
         result.expect("the engine delivers events only to running processes")

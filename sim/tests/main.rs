@@ -5,6 +5,7 @@ mod disk_faults;
 mod end_to_end;
 mod few_replicas;
 mod log_compaction;
+mod nemesis;
 mod peer_links;
 mod random_faults;
 mod receive_maximum;

@@ -54,7 +54,10 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::SetReplicas { .. }
         | FaultKind::PermanentFailure { .. }
         | FaultKind::Replace { .. } => &[Process],
-        FaultKind::ClockRate { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => &[],
+        FaultKind::Buggify { .. }
+        | FaultKind::ClockRate { .. }
+        | FaultKind::Upgrade { .. }
+        | FaultKind::UpgradeFrom { .. } => &[],
     }
 }
 

@@ -27,15 +27,15 @@ pub(crate) fn belongs_to(story: &ScenarioFamily, architecture: &str) -> bool {
     story.name.strip_prefix(architecture).is_some_and(|rest| rest.starts_with('/'))
 }
 
-/// The story of an architecture for `seed`. Every other seed gets the swarm, and the rest get the
-/// other stories in turn.
+/// The family of an architecture for `seed`. Even seeds get a swarm, and odd seeds get the other families
+/// in turn.
 ///
 /// # Panics
 /// If there is no such architecture.
 pub fn turn(architecture: &str, seed: u64) -> &'static ScenarioFamily {
     let stories: Vec<&ScenarioFamily> =
         all().iter().filter(|story| belongs_to(story, architecture)).collect();
-    let (swarm, others) = stories.split_first().expect("an architecture has stories");
+    let (swarm, others) = (super::general::turn(&stories, seed), &stories[2..]);
     let round = usize::try_from(seed / 2 % others.len() as u64).expect("below a length");
     if seed.is_multiple_of(2) { swarm } else { others[round] }
 }

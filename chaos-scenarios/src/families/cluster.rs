@@ -21,8 +21,9 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Stories that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 65] = [
+const OWN: [ScenarioFamily; 66] = [
     super::general::CLUSTER_SWARM,
+    super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
     clients::gateways::PUBLISHER,
     clients::gateways::SUBSCRIBER,
@@ -90,7 +91,7 @@ const OWN: [ScenarioFamily; 65] = [
 ];
 
 /// Single-node stories that say nothing, or take too long, in a cluster.
-const ALONE: [&str; 4] = ["swarm", "id-wrap", "bit-rot", "async-crash"];
+const ALONE: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
 
 /// All stories for clusters: the swarm first, and the single-node stories last.
 pub fn all() -> &'static [ScenarioFamily] {
@@ -101,10 +102,9 @@ pub fn all() -> &'static [ScenarioFamily] {
     &STORIES
 }
 
-/// The story for `seed`. Every other seed gets the swarm, and the rest get the other stories in
-/// turn.
+/// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
 pub fn turn(seed: u64) -> &'static ScenarioFamily {
-    let (swarm, others) = all().split_first().expect("there are stories");
+    let (swarm, others) = (super::general::turn(all(), seed), &all()[2..]);
     let round = seed / 2 % others.len() as u64;
     let story = &others[usize::try_from(round).expect("below a length")];
     if seed.is_multiple_of(2) { swarm } else { story }

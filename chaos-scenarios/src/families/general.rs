@@ -12,3 +12,25 @@ pub(super) const CLUSTER_SWARM: ScenarioFamily = ScenarioFamily::new(
     "ours",
     generator::cluster::swarm,
 );
+
+pub(super) const GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "guided-swarm",
+    "the swarm, with buggify points and with faults that are aimed at half-done operations",
+    "ours",
+    generator::scenario,
+)
+.guided();
+
+pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "cluster-guided-swarm",
+    "the cluster swarm, with buggify points and with faults that are aimed at half-done operations",
+    "ours",
+    generator::cluster::swarm,
+)
+.guided();
+
+/// The general family of an even seed. `families` begins with the swarm and the guided swarm. One turn in
+/// four has no nemesis, because some invariants apply only while no fault is active.
+pub(super) fn turn<T>(families: &[T], seed: u64) -> &T {
+    &families[usize::from(!seed.is_multiple_of(8))]
+}

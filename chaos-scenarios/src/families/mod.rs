@@ -24,6 +24,7 @@ use crate::architectures::{self, Architecture, Shortcoming};
 use crate::generator;
 use crate::seeded_bugs::SeededBug;
 use sim::scenario::Scenario;
+use sim::{ObservedRun, RunOptions};
 use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 
@@ -51,6 +52,8 @@ pub struct ScenarioFamily {
     mixed: bool,
     /// What the architecture that the story runs on cannot do.
     shortcomings: &'static [Shortcoming],
+    /// Whether a nemesis adds faults to its scenarios.
+    is_guided: bool,
 }
 
 /// A family of scenarios that is defined at run time.
@@ -87,9 +90,10 @@ enum Open {
     AfterCrash,
 }
 
-/// All stories; the first is the swarm.
+/// All single-node families. The swarm and the guided swarm are first.
 pub const ALL: &[ScenarioFamily] = &[
     general::SWARM,
+    general::GUIDED_SWARM,
     storage::queued_at_crash::FAMILY,
     delivery::qos2_replay::FAMILY,
     delivery::pubcomp_without_delivery::FAMILY,
@@ -150,6 +154,7 @@ impl ScenarioFamily {
             scene: Scene::Own,
             mixed: true,
             shortcomings: &[],
+            is_guided: false,
         }
     }
 
@@ -172,6 +177,7 @@ impl ScenarioFamily {
             scene: Scene::Own,
             mixed: false,
             shortcomings,
+            is_guided: false,
         }
     }
 
@@ -188,6 +194,23 @@ impl ScenarioFamily {
     /// The same story, with today's program on every node.
     pub(crate) const fn of_one_version(self) -> Self {
         ScenarioFamily { mixed: false, ..self }
+    }
+
+    /// The same family, with a nemesis.
+    const fn guided(self) -> Self {
+        ScenarioFamily { is_guided: true, ..self }
+    }
+
+    /// Whether a nemesis adds faults to the family's scenarios. Creating such a scenario costs a run.
+    pub fn is_guided(&self) -> bool {
+        self.is_guided
+    }
+
+    /// The swarm on which a guided family is based, or else the family itself. Only the simulator repeats
+    /// the moments at which a nemesis aims, so other engines use this family instead.
+    pub fn unguided(&'static self) -> &'static Self {
+        let swarm = self.name.strip_suffix("guided-swarm").and_then(|prefix| find(&format!("{prefix}swarm")));
+        swarm.filter(|_| self.is_guided).unwrap_or(self)
     }
 
     /// The same story, but taken in only one of so many turns.
@@ -232,6 +255,27 @@ impl ScenarioFamily {
 
     /// The scenario of `seed`.
     pub fn scenario(&self, seed: u64) -> Scenario {
+        self.scenario_with(seed, self.mistake)
+    }
+
+    /// The scenario of `seed` for brokers with the seeded `bug`, whose behaviour a nemesis follows.
+    pub(crate) fn scenario_with(&self, seed: u64, bug: SeededBug) -> Scenario {
+        if self.is_guided { self.run(seed, bug).scenario } else { self.generate(seed) }
+    }
+
+    /// Runs `seed` in the simulator.
+    pub(crate) fn run(&self, seed: u64, bug: SeededBug) -> ObservedRun {
+        let run = if self.is_guided { sim::run_guided } else { sim::run_observed };
+        run(self.generate(seed), &bug, RunOptions::default())
+    }
+
+    /// The architecture of the scenario of `seed`.
+    pub(crate) fn architecture(&self, seed: u64) -> sim::scenario::Architecture {
+        self.generate(seed).architecture
+    }
+
+    /// The scenario of `seed`, without the faults of a nemesis.
+    fn generate(&self, seed: u64) -> Scenario {
         let mut scenario = match self.make {
             Source::BuiltIn(make) => make(seed),
             Source::Template(template) => return template.scenario(seed),
@@ -263,10 +307,9 @@ pub fn find(name: &str) -> Option<&'static ScenarioFamily> {
     ALL.iter().chain(cluster::all()).chain(by_architecture::all()).find(|story| story.name == name)
 }
 
-/// The story for `seed`. Every other seed gets the swarm, and the rest get the other stories in
-/// turn.
+/// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
 pub fn turn(seed: u64) -> &'static ScenarioFamily {
-    let (swarm, others) = ALL.split_first().expect("there are stories");
+    let (swarm, others) = (general::turn(ALL, seed), &ALL[2..]);
     if seed.is_multiple_of(2) {
         return swarm;
     }

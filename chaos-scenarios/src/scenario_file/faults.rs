@@ -3,12 +3,12 @@
 use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
-use super::values::{ClientRef, Flag, List, NodeRef, Pair, are_distinct};
+use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, are_distinct};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, FaultId};
-use sim::scenario::{Direction, Fault, FaultKind, Scenario, Span};
+use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
 use std::collections::BTreeSet;
 
 /// The default of `for`, for faults that last.
@@ -85,6 +85,7 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("drain", FaultKind::Drain { node }),
         ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
+        ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
     ]
@@ -304,6 +305,12 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields
                 .ensure(old != new, "with", || "a node cannot replace itself; name another node".to_owned());
             fields.optional("lost", lost, false, &Flag);
+        }
+        FaultKind::Buggify { point, node, one_in } => {
+            let points: Vec<_> = BuggifyPoint::ALL.iter().map(|point| (point.name(), *point)).collect();
+            fields.required("point", point, &Choice(&points));
+            fields.optional("node", node, None, &Optional(nodes));
+            fields.optional("one_in", one_in, 1, &POSITIVE);
         }
         FaultKind::SetReplicas { replicas } => {
             fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));

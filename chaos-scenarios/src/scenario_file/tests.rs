@@ -35,7 +35,7 @@ fn json(scenario: &Scenario) -> String {
 fn scenarios_of_all_stories_load_back_unchanged_under_the_same_rules() {
     let mut failures = Vec::new();
     for story in all_stories() {
-        for seed in 0..if story.name.ends_with("swarm") { 20 } else { 2 } {
+        for seed in 0..if story.name.ends_with("swarm") && !story.is_guided() { 20 } else { 2 } {
             let scenario = story.scenario(seed);
             let file = match to_toml(&scenario, SeededBug::None).and_then(|text| parse(&text)) {
                 Ok(file) => file,

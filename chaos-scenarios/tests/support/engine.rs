@@ -17,7 +17,7 @@ fn cores() -> usize {
 
 /// The first `count` seeds of clusters that `engine` can play.
 fn tasks(engine: Engine, count: usize) -> Vec<Task> {
-    let tasks = (0..).map(|seed| Task { story: cluster::turn(seed), seed, regression: false });
+    let tasks = (0..).map(|seed| Task { story: cluster::turn(seed).unguided(), seed, regression: false });
     tasks.filter(|task| engine.plays(task.story, task.seed)).take(count).collect()
 }
 

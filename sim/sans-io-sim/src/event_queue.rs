@@ -3,6 +3,7 @@
 use crate::time::{Duration, Instant};
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
+use std::ops::Range;
 
 /// The maximum number of imminent events that are kept in a sorted list instead of the heap.
 const SOON_MAX: usize = 32;
@@ -47,6 +48,18 @@ impl<E> EventQueue<E> {
         if self.soon.len() > SOON_MAX {
             self.later.extend(self.soon.drain(..SOON_MAX / 2).map(Reverse));
         }
+    }
+
+    /// Reserves `count` places in the order of scheduling, for [`EventQueue::schedule_in_place`].
+    pub(crate) fn reserve_places(&mut self, count: u64) -> Range<u64> {
+        self.scheduled += count;
+        self.scheduled - count + 1..self.scheduled + 1
+    }
+
+    /// Schedules `event` as if that had happened when `place` was reserved.
+    pub(crate) fn schedule_in_place(&mut self, place: u64, at: Instant, event: E) {
+        assert!(at > self.now, "an event in a reserved place must be in the future");
+        self.later.extend(self.soon.drain(..).chain([Entry { at, number: place, event }]).map(Reverse));
     }
 
     /// Schedules `event` for `delay` from now.
@@ -120,6 +133,17 @@ mod tests {
                 assert_eq!(next, sorted.pop_first());
             }
         }
+    }
+
+    #[test]
+    fn a_reserved_place_decides_the_order_among_simultaneous_events() {
+        let (mut queue, at) = (EventQueue::<&str>::default(), Instant::from_millis(1));
+        queue.schedule(at, "a");
+        let place = queue.reserve_places(1).start;
+        queue.schedule(at, "c");
+        queue.schedule_in_place(place, at, "b");
+        queue.schedule(at, "d");
+        assert_eq!(std::iter::from_fn(|| queue.next(at)).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
     }
 
     #[test]

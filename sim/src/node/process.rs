@@ -170,6 +170,11 @@ impl Process {
         self.broker.may_stop() && self.commit.is_idle() && self.snapshot.is_none() && self.inbox.is_empty()
     }
 
+    /// Whether a power loss could undo a write.
+    pub(crate) fn has_unsynced_writes(&self) -> bool {
+        !self.commit.is_idle()
+    }
+
     /// Schedules a wake-up for the core's deadline.
     pub(crate) fn schedule_wake(&mut self, cx: &mut NodeContext<'_>) {
         let Some((deadline, _)) = self.broker.deadline() else {

@@ -7,6 +7,7 @@ mod targets;
 use crate::history::{ClientNo, FaultId};
 use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::internal::markers::BuggifyPoint;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 
@@ -372,5 +373,15 @@ pub enum FaultKind {
         node: NodeId,
         /// The capacity in bytes.
         bytes: u64,
+    },
+    /// The core takes a legal but rare path at one of its buggify points. The set of points follows the
+    /// core's implementation, and may change in any release.
+    Buggify {
+        /// The point.
+        point: BuggifyPoint,
+        /// The node, or `None` for all nodes.
+        node: Option<NodeId>,
+        /// The core takes the rare path one in this many times, at least 1.
+        one_in: u32,
     },
 }

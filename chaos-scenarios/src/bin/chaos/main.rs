@@ -149,7 +149,7 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
         (None, false) => return Err(format!("a seed is required after {name}")),
         (Some(seed), false) => {
             let story = story(options)?.ok_or("a scenario is required")?;
-            Case::of(story, *seed, SeededBug::None)
+            Case::of(story, *seed, mistake(options).unwrap_or(SeededBug::None))
         }
     };
     if let Some(mistake) = mistake(options) {

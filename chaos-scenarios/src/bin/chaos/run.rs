@@ -86,6 +86,9 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
         None if of_cluster => campaign::tasks_of_cluster(from, seeds),
         None => campaign::tasks(from, seeds, story),
     };
+    if engine != Engine::Des && story.is_none() {
+        tasks.iter_mut().for_each(|task| task.story = task.story.unguided());
+    }
     if engine == Engine::Process {
         // Regression seeds reproduce failures only in the simulator.
         tasks.retain(|task| !task.regression);

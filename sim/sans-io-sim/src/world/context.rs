@@ -11,6 +11,7 @@ use crate::rng::Rng;
 use crate::time::{Duration, Instant};
 use crate::trace::{Trace, TraceEvent, TraceHash};
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Identifies one process: a node and one of its starts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +61,8 @@ impl<E> From<StreamPoll> for Event<E> {
 pub struct Context<E, R> {
     pub(super) queue: EventQueue<Event<E>>,
     pub(super) schedule: Vec<ScheduledFault>,
+    /// The unused places in the queue for the events of [`Context::add_fault`].
+    places: Range<u64>,
     pub(super) seed: u64,
     /// Whether the heal has begun. From then on no fault starts.
     pub(super) healing: bool,
@@ -97,6 +100,7 @@ impl<E, R> Context<E, R> {
         Context {
             queue: EventQueue::default(),
             schedule: config.faults.clone(),
+            places: 0..0,
             seed: config.seed,
             healing: false,
             healed: false,
@@ -158,7 +162,21 @@ impl<E, R> Context<E, R> {
                 self.schedule_fault(index, at);
             }
         }
+        self.places = self.queue.reserve_places(u32::MAX.into());
         self.queue.schedule(self.heal_at, Event::Heal);
+    }
+
+    /// Adds a timed fault during the run. A run that has this fault at the end of its schedule from the
+    /// start is identical, unless the fault acts before it starts, as an upgrade or a join does.
+    ///
+    /// # Panics
+    /// If `from` is not in the future, or before [`Context::schedule_faults`].
+    pub fn add_fault(&mut self, id: FaultId, from: Instant, duration: Duration, fault: Fault) {
+        let events = [(from, Event::FaultStart(self.schedule.len())), (from + duration, Event::FaultEnd(id))];
+        self.schedule.push(ScheduledFault::new(id, from, duration, fault));
+        for (at, event) in events {
+            self.queue.schedule_in_place(self.places.next().expect("the run has begun"), at, event);
+        }
     }
 
     /// Ends the run.

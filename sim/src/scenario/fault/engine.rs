@@ -107,6 +107,7 @@ impl FaultKind {
             | FaultKind::ClientCrash { .. }
             | FaultKind::LateAck { .. }
             | FaultKind::NoAck { .. }
+            | FaultKind::Buggify { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }
     }

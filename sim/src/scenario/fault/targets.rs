@@ -12,6 +12,7 @@ impl FaultKind {
         "bit rot",
         "block between nodes",
         "bridge",
+        "buggify",
         "client crash",
         "client stall",
         "clock rate",
@@ -95,6 +96,7 @@ impl FaultKind {
             FaultKind::Isolate { .. } => "isolated node",
             FaultKind::IsolateLeader { .. } => "isolated leader",
             FaultKind::Bridge { .. } => "bridge",
+            FaultKind::Buggify { .. } => "buggify",
             FaultKind::MajoritiesRing { .. } => "ring of majorities",
             FaultKind::Flap { .. } => "flapping link between nodes",
             FaultKind::Clog { .. } => "clogged node",
@@ -124,6 +126,7 @@ impl FaultKind {
                 "the node that leads a shard was killed, or its machine lost power"
             }
             FaultKind::Stop { .. } => "a node was told to stop, and did so in order",
+            FaultKind::Buggify { .. } => "the broker takes a legal but rare path at one buggify point",
             FaultKind::Pause { .. } => "a node stands still; its connections stay",
             FaultKind::CrashAtDiskOp { .. } => "a node goes down in the middle of one of its next disk calls",
             FaultKind::CrashInRecovery { .. } => "the next recoveries of a node lose power in the middle",
@@ -290,6 +293,7 @@ impl FaultKind {
             | FaultKind::Clog { node }
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
+            | FaultKind::Buggify { node: Some(node), .. }
             | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),
             FaultKind::Replace { old, new, .. } => here(old) && here(new),

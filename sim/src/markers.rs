@@ -1,0 +1,109 @@
+//! The simulator's side of the core's markers and buggify points.
+
+use crate::scenario::FaultKind;
+use broker_core::ids::NodeId;
+use broker_core::internal::markers::{BuggifyPoint, Hooks, Marker};
+use broker_core::time::Instant;
+use sans_io_sim::Rng;
+use sans_io_sim::fault::FaultId;
+use sans_io_sim::world::FaultPhase;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+/// How often a run reached each marker, and took the rare path at each buggify point.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    markers: Vec<u32>,
+    buggified: Vec<u32>,
+}
+
+impl Reach {
+    /// How often the run reached `marker`.
+    pub fn of_marker(&self, marker: Marker) -> u32 {
+        self.markers[marker as usize]
+    }
+
+    /// How often the run took the rare path at `point`.
+    pub fn of_buggify_point(&self, point: BuggifyPoint) -> u32 {
+        self.buggified[point as usize]
+    }
+}
+
+impl Default for Reach {
+    fn default() -> Self {
+        Reach { markers: vec![0; Marker::ALL.len()], buggified: vec![0; BuggifyPoint::ALL.len()] }
+    }
+}
+
+/// An active [`FaultKind::Buggify`].
+struct EnabledPoint {
+    point: BuggifyPoint,
+    node: Option<NodeId>,
+    one_in: u32,
+    rng: Rng,
+}
+
+/// The hooks of all nodes in one run.
+#[derive(Default)]
+pub(crate) struct CoreHooks {
+    /// The node whose code runs.
+    node: Cell<Option<NodeId>>,
+    /// The distinct markers that this node has reached since [`CoreHooks::enter`].
+    latest: RefCell<Vec<Marker>>,
+    reach: RefCell<Reach>,
+    enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
+}
+
+impl CoreHooks {
+    /// Attributes the following markers and buggify points to `node`.
+    pub(crate) fn enter(&self, node: NodeId) {
+        self.node.set(Some(node));
+        self.latest.borrow_mut().clear();
+    }
+
+    pub(crate) fn take_latest(&self) -> Vec<Marker> {
+        self.latest.take()
+    }
+
+    pub(crate) fn take_reach(&self) -> Reach {
+        self.reach.take()
+    }
+
+    /// Enables or disables the point of a buggify fault. Ignores other faults.
+    pub(crate) fn on_fault(&self, id: FaultId, kind: &FaultKind, phase: FaultPhase, seed: u64, now: Instant) {
+        let FaultKind::Buggify { point, node, one_in } = *kind else { return };
+        if phase == FaultPhase::Started {
+            // The stream does not depend on the fault's id, which a shrinker may change.
+            let rng = Rng::from_seed(seed).fork(&format!("{} {}", point.name(), now.as_nanos()));
+            self.enabled.borrow_mut().insert(id, EnabledPoint { point, node, one_in, rng });
+        } else {
+            self.enabled.borrow_mut().remove(&id);
+        }
+    }
+
+    pub(crate) fn reseed(&self, seed: u64) {
+        for enabled in self.enabled.borrow_mut().values_mut() {
+            enabled.rng = Rng::from_seed(enabled.rng.next_u64() ^ seed);
+        }
+    }
+}
+
+impl Hooks for CoreHooks {
+    fn reach(&self, marker: Marker) {
+        self.reach.borrow_mut().markers[marker as usize] += 1;
+        let mut latest = self.latest.borrow_mut();
+        if !latest.contains(&marker) {
+            latest.push(marker);
+        }
+    }
+
+    fn buggify(&self, point: BuggifyPoint) -> bool {
+        let is_taken = self.enabled.borrow_mut().values_mut().any(|enabled| {
+            enabled.point == point
+                && (enabled.node.is_none() || enabled.node == self.node.get())
+                && enabled.rng.chance(1, enabled.one_in.max(1).into())
+        });
+        self.reach.borrow_mut().buggified[point as usize] += u32::from(is_taken);
+        is_taken
+    }
+}

@@ -1,0 +1,225 @@
+//! The nemesis: observes a run, and injects faults at markers, frames, packets and disk writes.
+//!
+//! Each injection is an ordinary timed fault that starts after the event that caused it. The scenario with
+//! these faults added replays the run exactly, so checkers, shrinkers and reports know nothing of the
+//! nemesis. See `docs/internals/search.md`.
+
+mod action;
+mod policy;
+mod recovery;
+mod site;
+
+pub(crate) use site::{Point, Site, frame_kind, packet_kind};
+
+use crate::history::{ClientNo, FaultId};
+use crate::scenario::{Fault, FaultKind, Scenario};
+use action::{Action, Length, Targets};
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::internal::markers::Marker;
+use broker_core::time::{Duration, Instant};
+use policy::Policy;
+use sans_io_sim::Rng;
+use site::{CREDIT_MAX, Shares};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// With this delay, a fault starts before the next event.
+const AT_ONCE: Duration = Duration::from_nanos(1);
+/// A site counts as rare up to this many occurrences, and has [`RARE_WEIGHT`] times the usual share.
+const RARE_OCCURRENCES_MAX: u64 = 24;
+const RARE_WEIGHT: u64 = 3;
+/// In a chain, the rate of injections is this many times as high for [`CHAIN_WINDOW`].
+const CHAIN_WEIGHT: u64 = 6;
+const CHAIN_WINDOW: Duration = Duration::from_millis(1_500);
+/// The first byte of CONNACK.
+const CONNACK: u8 = 0x20;
+
+pub(crate) struct Nemesis {
+    policy: Policy,
+    rng: Rng,
+    shares: Shares,
+    /// The injected faults. Their ids are consecutive from `first_id`.
+    faults: Vec<Fault>,
+    first_id: u32,
+    /// The nodes that have run, and the nodes that have unsynced writes.
+    started: BTreeSet<NodeId>,
+    unsynced: BTreeSet<NodeId>,
+    /// The client of each connection.
+    pub(crate) clients: BTreeMap<ConnId, ClientNo>,
+    /// The client that has last sent or received a packet.
+    latest_client: ClientNo,
+    /// The end of each active outage.
+    outages: Vec<Instant>,
+    /// The start of the window in which the next injection of a chain is likely.
+    chain: Option<Instant>,
+    /// The end of the faults that put recovered state to use.
+    recovery_until: Instant,
+    injected_at: Instant,
+}
+
+impl Nemesis {
+    /// Draws the policy of a run, and adds its lasting conditions to `scenario`.
+    pub(crate) fn new(scenario: &mut Scenario) -> Self {
+        let mut rng = Rng::from_seed(scenario.seed).fork("nemesis");
+        let policy = Policy::draw(scenario, &mut rng);
+        policy::add_conditions(scenario, &policy, &mut rng);
+        Nemesis {
+            policy,
+            rng,
+            shares: Shares::default(),
+            faults: Vec::new(),
+            first_id: scenario.faults.iter().map(|fault| fault.id.0 + 1).max().unwrap_or(0),
+            started: BTreeSet::new(),
+            unsynced: BTreeSet::new(),
+            clients: BTreeMap::new(),
+            latest_client: ClientNo(0),
+            outages: Vec::new(),
+            chain: None,
+            recovery_until: Instant::ZERO,
+            injected_at: Instant::ZERO,
+        }
+    }
+
+    /// The injected fault with this id.
+    pub(crate) fn fault(&self, id: u32) -> Option<&Fault> {
+        self.faults.get(id.checked_sub(self.first_id)? as usize)
+    }
+
+    pub(crate) fn into_faults(self) -> Vec<Fault> {
+        self.faults
+    }
+
+    /// Records the start of a process. Returns its site, unless it is the node's first process.
+    pub(crate) fn on_started(&mut self, node: NodeId) -> Option<Site> {
+        (!self.started.insert(node)).then_some(Site::Restarted)
+    }
+
+    /// Records whether `node` has unsynced writes. Returns the site of a change.
+    pub(crate) fn on_disk_state(&mut self, node: NodeId, is_unsynced: bool) -> Option<Site> {
+        match is_unsynced {
+            true => self.unsynced.insert(node).then_some(Site::Written),
+            false => self.unsynced.remove(&node).then_some(Site::Synced),
+        }
+    }
+
+    /// Returns the faults to inject at `point`. All of them start after `now`.
+    pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: Point) -> &[Fault] {
+        let known = self.faults.len();
+        if now < scenario.phases.heal_at() && self.policy.budget > 0 {
+            self.decide(scenario, now, point);
+        }
+        &self.faults[known..]
+    }
+
+    fn decide(&mut self, scenario: &Scenario, now: Instant, point: Point) {
+        let (credit, occurrences) = self.shares.spend(point.site, now);
+        self.latest_client = point.client.unwrap_or(self.latest_client);
+        self.policy.waits_for_client &= point.site != Site::PacketSent(CONNACK);
+        // The points of one turn are the same moment for a fault.
+        if self.policy.waits_for_client || now == self.injected_at {
+            return;
+        }
+        self.outages.retain(|until| *until > now);
+        let scale = CREDIT_MAX * self.shares.sites().max(30);
+        if self.is_due(now, point.site, credit, occurrences, scale) {
+            let (action, length) = self.policy.action(&mut self.rng);
+            let is_chained = self.is_chained(now);
+            if !action.is_outage() || self.outages.len() < self.policy.outages_max + usize::from(is_chained) {
+                return self.inject(scenario, now, point, action, length);
+            }
+        }
+        if self.reveals_unsynced(point.site)
+            && self.outages.is_empty()
+            && self.rng.chance(self.policy.unsynced_rate * credit, 8 * CREDIT_MAX)
+        {
+            let action =
+                *self.rng.pick(&[Action::PowerLoss, Action::PowerLossOfMajority, Action::PowerLossOfAll]);
+            let length = *self.rng.pick(&[Length::RoundTrips, Length::Ticks]);
+            return self.inject(scenario, now, point, action, length);
+        }
+        if recovery::is_recovery(point.site)
+            && now >= self.recovery_until
+            && self.rng.chance(self.policy.recovery_percent, 100)
+        {
+            let targets = self.targets(scenario, point, point.node);
+            for (delay, kind, duration) in recovery::plan(scenario, &targets, &mut self.rng) {
+                self.recovery_until = self.recovery_until.max(now + delay + duration);
+                self.add(scenario, now + delay, duration, kind);
+            }
+            self.policy.budget -= 1;
+        }
+    }
+
+    /// Draws whether to inject one of the policy's actions at this occurrence of `site`.
+    fn is_due(&mut self, now: Instant, site: Site, credit: u64, occurrences: u64, scale: u64) -> bool {
+        if matches!(site, Site::Marker(marker) if self.policy.focus.contains(&marker)) {
+            return self.rng.chance(credit, CREDIT_MAX);
+        }
+        let rarity = if occurrences <= RARE_OCCURRENCES_MAX { RARE_WEIGHT } else { 1 };
+        let chain = if self.is_chained(now) { CHAIN_WEIGHT } else { 1 };
+        self.rng.chance((self.policy.rate * rarity * chain * credit).min(scale), scale)
+    }
+
+    fn is_chained(&self, now: Instant) -> bool {
+        self.chain.is_some_and(|from| from <= now && now < from + CHAIN_WINDOW)
+    }
+
+    /// Whether a node makes a promise at `site`, while a power loss could undo a write.
+    fn reveals_unsynced(&self, site: Site) -> bool {
+        let is_promise =
+            matches!(site, Site::PacketSent(_) | Site::Marker(Marker::VoteGranted | Marker::LeaderServing));
+        is_promise && self.policy.unsynced_rate > 0 && !self.unsynced.is_empty()
+    }
+
+    /// Adds the faults of `action` and of its companion, and plans the next injection of a chain.
+    fn inject(&mut self, scenario: &Scenario, now: Instant, point: Point, action: Action, length: Length) {
+        let mut from = now + if self.rng.chance(1, 5) { self.short_delay() } else { AT_ONCE };
+        let mut actions = vec![(action, length)];
+        if self.rng.chance(self.policy.pair_percent, 100) {
+            actions.extend(Some(self.policy.action(&mut self.rng)).filter(|(second, _)| *second != action));
+        }
+        let mut until = from;
+        for (action, length) in actions {
+            let node = match self.rng.below(10) {
+                0..3 => {
+                    self.targets(scenario, point, point.node).others.first().copied().unwrap_or(point.node)
+                }
+                _ => point.node,
+            };
+            let (targets, duration) = (self.targets(scenario, point, node), length.duration(&mut self.rng));
+            for (kind, duration) in action.faults(&targets, duration, &mut self.rng) {
+                until = until.max(from + duration);
+                self.add(scenario, from, duration, kind);
+            }
+            if action.is_outage() {
+                self.outages.push(until);
+            }
+            from = from + self.short_delay();
+        }
+        self.policy.budget -= 1;
+        self.injected_at = now;
+        self.chain = self.rng.chance(self.policy.chain_percent, 100).then(|| *self.rng.pick(&[now, until]));
+    }
+
+    /// A delay within which the next steps of an operation happen.
+    fn short_delay(&mut self) -> Duration {
+        Duration::from_micros(action::log_uniform(50, 100_000, &mut self.rng))
+    }
+
+    /// The targets of an action on `node`. The peer is usually the other end of the point's frame.
+    fn targets(&mut self, scenario: &Scenario, point: Point, node: NodeId) -> Targets {
+        let nodes = scenario.topology.nodes.iter().map(|spec| spec.node);
+        let mut others: Vec<NodeId> = nodes.filter(|other| *other != node).collect();
+        let end = [Some(point.node), point.peer].into_iter().flatten().find(|end| *end != node);
+        let end = end.filter(|_| self.rng.chance(4, 5));
+        others.sort_by_cached_key(|other| (Some(*other) != end, self.rng.next_u64()));
+        Targets { node, others, client: self.latest_client }
+    }
+
+    fn add(&mut self, scenario: &Scenario, from: Instant, duration: Duration, kind: FaultKind) {
+        let heal_at = scenario.phases.heal_at();
+        if from < heal_at {
+            let id = FaultId(self.first_id + self.faults.len() as u32);
+            self.faults.push(Fault { id, from, until: (from + duration).min(heal_at), kind });
+        }
+    }
+}

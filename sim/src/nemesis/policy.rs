@@ -1,0 +1,138 @@
+//! The random parameters of one run. Each run uses few actions and few buggify points (swarm testing),
+//! because an even mix of everything rarely reaches an extreme state.
+
+use super::action::{ACTIONS, Action, Length, Needs, log_uniform};
+use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
+use broker_core::RoutingPolicy;
+use broker_core::internal::markers::Marker;
+use broker_core::limits::GroupLimits;
+use sans_io_sim::Rng;
+
+pub(super) struct Policy {
+    /// The enabled actions, each with its usual length.
+    actions: Vec<(Action, Length)>,
+    /// Roughly the number of injections that do not follow from an earlier one.
+    pub(super) rate: u64,
+    /// The maximum number of further injections.
+    pub(super) budget: u64,
+    /// No independent outage starts while this many are active.
+    pub(super) outages_max: usize,
+    /// The markers at which this run injects whenever they occur after a pause.
+    pub(super) focus: Vec<Marker>,
+    /// The probability that an injection raises the rate for a while, during its fault or the recovery.
+    pub(super) chain_percent: u64,
+    /// The probability that an injection has a second action.
+    pub(super) pair_percent: u64,
+    /// The rate of additional power losses that follow a packet or a vote, while writes are unsynced.
+    pub(super) unsynced_rate: u64,
+    /// The probability that recovered state is put to use.
+    pub(super) recovery_percent: u64,
+    /// Whether injections begin only when a client is connected, so that there is state to lose.
+    pub(super) waits_for_client: bool,
+}
+
+impl Policy {
+    pub(super) fn draw(scenario: &Scenario, rng: &mut Rng) -> Self {
+        let is_met = |needs| match needs {
+            Needs::Node => true,
+            Needs::Links => scenario.nodes_have_links(),
+            Needs::Leaders => scenario.has_leaders() && scenario.nodes_have_links(),
+            Needs::Clients => !scenario.clients.is_empty(),
+        };
+        let allowed = ACTIONS.into_iter().filter(|(_, needs, _)| is_met(*needs));
+        let lots: Vec<Action> =
+            allowed.flat_map(|(action, _, weight)| (0..weight).map(move |_| action)).collect();
+        let actions = (0..log_uniform(2, 8, rng)).map(|_| (*rng.pick(&lots), Length::draw(rng))).collect();
+        let has_focus = rng.chance(2, 3);
+        Policy {
+            actions,
+            rate: log_uniform(1, 8, rng),
+            budget: log_uniform(6, 24, rng),
+            outages_max: *rng.pick(&[1, 1, 2]),
+            focus: Marker::ALL.iter().copied().filter(|_| has_focus && rng.chance(1, 12)).collect(),
+            chain_percent: *rng.pick(&[0, 40, 80]),
+            pair_percent: *rng.pick(&[0, 40]),
+            unsynced_rate: *rng.pick(&[0, 0, 0, 2]),
+            recovery_percent: *rng.pick(&[20, 50, 90]),
+            waits_for_client: rng.chance(15, 16),
+        }
+    }
+
+    /// One of the enabled actions, with a length.
+    pub(super) fn action(&self, rng: &mut Rng) -> (Action, Length) {
+        let (action, usual) = *rng.pick(&self.actions);
+        (action, if rng.chance(3, 5) { usual } else { Length::draw(rng) })
+    }
+}
+
+/// Adds the conditions that last for most of a run, and widen the windows that injections aim at: buggify
+/// points, slow disks, a slow link and small Raft messages.
+pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, rng: &mut Rng) {
+    let heal_ms = scenario.phases.safety_ms;
+    let nodes: Vec<_> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    if rng.chance(2, 3) {
+        let share = rng.between(2, 5);
+        for &point in BuggifyPoint::ALL {
+            if let Some((min, max)) = period(point, scenario).filter(|_| rng.chance(1, share)) {
+                let one_in = log_uniform(min, max, rng) as u32;
+                scenario.fault(0, heal_ms, FaultKind::Buggify { point, node: None, one_in });
+            }
+        }
+    }
+    if policy.unsynced_rate > 0 {
+        for &node in &nodes {
+            if rng.chance(1, 2) {
+                scenario.fault(0, heal_ms, FaultKind::SlowSync { node, extra_ms: log_uniform(4, 64, rng) });
+            }
+        }
+    }
+    if scenario.nodes_have_links() && rng.chance(1, 4) {
+        let from = *rng.pick(&nodes);
+        for &to in nodes.iter().filter(|to| **to != from) {
+            if rng.chance(2, 3) {
+                scenario.fault(
+                    0,
+                    heal_ms,
+                    FaultKind::PeerLatency { from, to, extra_ms: log_uniform(10, 160, rng) },
+                );
+            }
+        }
+    }
+    if scenario.has_leaders() && rng.chance(1, 2) {
+        let (piece_bytes, append_bytes) = (log_uniform(256, 4_096, rng), *rng.pick(&[256, 4_096, u64::MAX]));
+        for GroupLimits { piece_bytes_max, append_bytes_max, .. } in
+            scenario.topology.nodes.iter_mut().map(|spec| &mut spec.groups)
+        {
+            *piece_bytes_max = (*piece_bytes_max).min(piece_bytes as usize);
+            *append_bytes_max = (*append_bytes_max).min(append_bytes);
+        }
+    }
+}
+
+/// The range of `one_in` for a point that is enabled throughout a run. It is wider for points that the
+/// core passes often. `None` if the scenario's architecture lacks the point.
+fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
+    let migrates = matches!(scenario.architecture, Architecture::Federated(federation) if federation.policy == RoutingPolicy::Routes);
+    let (exists, range) = match point {
+        BuggifyPoint::EarlySnapshot => (true, (50, 800)),
+        BuggifyPoint::SlowSnapshotEncoding | BuggifyPoint::EarlyProgress => (true, (1, 4)),
+        BuggifyPoint::SmallMigrationChunks => (migrates, (1, 8)),
+        BuggifyPoint::EarlyLeadershipTransfer => (scenario.has_leaders(), (10, 80)),
+        BuggifyPoint::RefuseProposal => (scenario.has_leaders(), (16, 256)),
+        BuggifyPoint::ResendRequests
+        | BuggifyPoint::DeferredSync
+        | BuggifyPoint::AbortSnapshotTransfer
+        | BuggifyPoint::RefuseUnloggedPublish => (scenario.has_leaders(), (4, 32)),
+        BuggifyPoint::EarlyCompaction
+        | BuggifyPoint::EarlyOutboxRetransmit
+        | BuggifyPoint::SmallOutboxWindow
+        | BuggifyPoint::SmallPushFrames
+        | BuggifyPoint::SmallUnloggedBatches
+        | BuggifyPoint::EarlyConfirmationTimeout
+        | BuggifyPoint::EarlyUnloggedRetry
+        | BuggifyPoint::SkipUnloggedBackoff
+        | BuggifyPoint::DeclineDelegation
+        | BuggifyPoint::EarlyHubProgress => (scenario.has_leaders(), (1, 4)),
+    };
+    exists.then_some(range)
+}

@@ -1,0 +1,73 @@
+//! Puts recovered state to use. A replica that has restored wrong state does no visible harm while it
+//! only follows, so it must restart again, lead, or be needed for a majority.
+
+use super::action::{Length, SNAPSHOT_WINDOW, Targets};
+use super::site::Site;
+use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
+use broker_core::internal::markers::Marker;
+use broker_core::time::Duration;
+use sans_io_sim::Rng;
+
+/// A fault, with the delay before its start and its duration.
+pub(super) type Planned = (Duration, FaultKind, Duration);
+
+/// Whether a node at `site` has state that did not come from applying its own log in order.
+pub(super) fn is_recovery(site: Site) -> bool {
+    matches!(
+        site,
+        Site::Restarted
+            | Site::Marker(
+                Marker::SnapshotInstalled
+                    | Marker::ReplicaJoined
+                    | Marker::LogTruncated
+                    | Marker::DiskFreed
+                    | Marker::MigrationChunkWriting
+            )
+    )
+}
+
+/// The faults that make the cluster depend on the target's state.
+pub(super) fn plan(scenario: &Scenario, targets: &Targets, rng: &mut Rng) -> Vec<Planned> {
+    // Usually long enough for the node to catch up.
+    let delay = if rng.chance(1, 4) { Length::RoundTrips } else { Length::Ticks }.duration(rng);
+    match scenario.architecture {
+        Architecture::Ownership { replicas, .. } if !targets.others.is_empty() => match rng.below(8) {
+            0..2 => restart(targets, delay, rng),
+            2..6 => lead(targets, delay, rng),
+            _ => bare_majority(targets, replicas.into(), delay, rng),
+        },
+        _ => restart(targets, delay, rng),
+    }
+}
+
+/// Restarts the node, in half of the cases from a snapshot of the recovered state.
+fn restart(&Targets { node, .. }: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
+    let crash = rng.pick(&[FaultKind::Kill { node }, FaultKind::PowerLoss { node }]).clone();
+    let outage = Length::Ticks.duration(rng) / 2;
+    if rng.chance(1, 2) {
+        return vec![(delay, crash, outage)];
+    }
+    let snapshot = FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: Some(node), one_in: 1 };
+    vec![
+        (delay, snapshot, 4 * SNAPSHOT_WINDOW),
+        (delay + Duration::from_millis(rng.between(10, 400)), crash, outage),
+    ]
+}
+
+/// Makes all other nodes transfer their groups, until the leadership has reached the target.
+fn lead(targets: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
+    let duration = Length::Election.duration(rng);
+    let point = BuggifyPoint::EarlyLeadershipTransfer;
+    let transfer = |node| (delay, FaultKind::Buggify { point, node: Some(node), one_in: 1 }, duration);
+    targets.others.iter().copied().map(transfer).collect()
+}
+
+/// Takes as many other nodes down as a group tolerates.
+fn bare_majority(targets: &Targets, replicas: usize, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
+    let tolerated = (replicas.min(targets.others.len() + 1).saturating_sub(1) / 2).max(1);
+    let duration = Length::Election.duration(rng);
+    targets.others[..tolerated]
+        .iter()
+        .map(|node| (delay, FaultKind::Kill { node: *node }, duration))
+        .collect()
+}
