@@ -1,16 +1,19 @@
-//! Seeds that failed once. They are kept, and run first.
+//! The seeds that first found a defect. Campaigns run them before the requested seeds.
+//!
+//! A seed yields another run when its scenario family or the broker's timing changes. The lasting test
+//! of each defect is therefore a scenario file in the repository's `chaos-scenarios/regressions`.
 
 use serde::Deserialize;
 
-/// A seed that failed once.
+/// A seed that found a defect.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Regression {
-    /// The story.
+    /// The name of the scenario family.
     pub story: String,
     /// The seed.
     pub seed: u64,
-    /// What was wrong, and what was done about it.
+    /// The defect.
     pub why: String,
 }
 
@@ -24,7 +27,7 @@ struct File {
 /// The seeds in `regressions.toml`.
 ///
 /// # Panics
-/// If the file, which is part of the program, cannot be read.
+/// If the file, which is compiled into the program, is invalid.
 pub fn all() -> Vec<Regression> {
     let file: File =
         toml::from_str(include_str!("../regressions.toml")).expect("regressions.toml is well formed");
@@ -34,7 +37,7 @@ pub fn all() -> Vec<Regression> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn every_regression_is_of_a_known_story() {
+    fn every_regression_names_a_known_family() {
         for regression in super::all() {
             assert!(crate::families::find(&regression.story).is_some(), "{}", regression.story);
             assert!(!regression.why.is_empty());

@@ -10,6 +10,7 @@ mod documents;
 mod farm;
 mod full_disks;
 mod merge;
+mod regressions;
 mod scenario_files;
 mod turmoil;
 
