@@ -40,6 +40,12 @@ impl Summary {
         };
         Some(Summary { seeds: seeds.parse().ok()?, failure })
     }
+
+    /// The number of failed runs in the last line of `chaos run` without `--until-failure`.
+    pub(crate) fn count_failures(line: &str) -> Option<u64> {
+        let counts = line.split_once(" seeds, ")?.1.split(", ");
+        counts.map(|count| count.split_once(' ')?.0.parse::<u64>().ok()).sum()
+    }
 }
 
 /// A campaign that stops at the first failing seed.
@@ -80,6 +86,12 @@ mod tests {
             "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: tree/swarm 6: AckOwned, Order";
         let failure = Failure { scenario: "tree/swarm".into(), seed: 6, violated: "AckOwned, Order".into() };
         assert_eq!(Summary::parse(failed), Some(Summary { seeds: 7, failure: Some(failure) }));
+    }
+
+    #[test]
+    fn failures_of_all_kinds_are_counted() {
+        assert_eq!(Summary::count_failures("9 seeds, 1 violations, 2 liveness failures, 3 crashes"), Some(6));
+        assert_eq!(Summary::count_failures("13 s simulated, 2477 messages"), None);
     }
 
     #[test]

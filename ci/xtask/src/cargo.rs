@@ -18,6 +18,7 @@ pub(crate) struct Build {
     command: Command,
     /// Relative to the target directory.
     program: &'static str,
+    captures_errors: bool,
 }
 
 impl Build {
@@ -29,8 +30,28 @@ impl Build {
     /// Builds the program from the sources in `tree`, and returns its path. Cargo's output goes to standard error.
     pub(crate) fn run_in(mut self, tree: &Path, target_dir: &Path) -> Result<PathBuf> {
         let target_dir = crate::files::absolute(target_dir)?;
-        eprint!("{}", self.command.current_dir(tree).env("CARGO_TARGET_DIR", &target_dir).read()?);
+        let command = self.command.current_dir(tree).env("CARGO_TARGET_DIR", &target_dir);
+        eprint!(
+            "{}",
+            if self.captures_errors { command.capture()?.success()?.stdout } else { command.read()? }
+        );
         Ok(target_dir.join(self.program))
+    }
+
+    /// Puts the compiler's messages into the error of a failed build, instead of printing them.
+    pub(crate) fn capturing_errors(self) -> Self {
+        Build { captures_errors: true, ..self }
+    }
+
+    pub(crate) fn with_env<'a>(mut self, variables: impl IntoIterator<Item = (&'a str, &'a Path)>) -> Self {
+        self.command.envs(variables);
+        self
+    }
+
+    /// The command of this build, which prints its diagnostics as JSON.
+    pub(crate) fn into_json_command(mut self) -> Command {
+        self.command.args(["--message-format", "json"]);
+        self.command
     }
 
     pub(crate) fn without_debug_info(mut self) -> Self {
@@ -39,7 +60,8 @@ impl Build {
     }
 }
 
-fn target_dir() -> PathBuf {
+/// The repository's own target directory.
+pub(crate) fn target_dir() -> PathBuf {
     env::var_os("CARGO_TARGET_DIR").map_or_else(|| "target".into(), PathBuf::from)
 }
 
@@ -60,7 +82,7 @@ fn cargo(args: &str) -> Command {
 }
 
 fn build(args: &str, program: &'static str) -> Build {
-    Build { command: cargo(&format!("build --quiet --locked {args}")), program }
+    Build { command: cargo(&format!("build --quiet --locked {args}")), program, captures_errors: false }
 }
 
 fn without_debug_info(command: &mut Command) {
@@ -70,6 +92,17 @@ fn without_debug_info(command: &mut Command) {
 /// `chaos` as `cargo test` builds it. Naming a test target gives the dependencies the same features, so nothing is rebuilt.
 pub(crate) fn chaos_of_cargo_test() -> Build {
     build(&format!("--profile test --bin chaos --test {INTEGRATION}"), "debug/chaos")
+}
+
+/// `chaos` on the dependencies of `cargo test`, without compiling the tests. Naming a test target gives the dependencies
+/// the same features, and the target `madsim` is empty in this build.
+pub(crate) fn chaos_of_workspace() -> Build {
+    let mut build = build("--profile test --bin chaos --test madsim", "debug/chaos");
+    // These crates compile one after the other, so a single codegen unit would leave the other cores idle.
+    for package in ["broker-core", "sim", "chaos-scenarios"] {
+        build.command.arg("--config").arg(format!("profile.test.package.{package}.codegen-units=4"));
+    }
+    build
 }
 
 /// `chaos` with optimisation and assertions, without the dependencies of the tests.

@@ -6,13 +6,18 @@
 mod args;
 mod campaign;
 mod cargo;
+mod cpu_time;
 mod error;
 mod files;
 mod markdown;
 mod process;
+mod regression;
 mod released;
+mod sample;
 mod sandbox;
+mod search;
 mod seeded_bug;
+mod shared_build;
 mod tasks;
 
 use error::{Error, Result};

@@ -5,19 +5,24 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::process::CommandExt;
 use crate::seeded_bug::SeededBug;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::iter;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
 /// The environment variable that selects a switched change by its number.
 pub(crate) const CHANGE_VARIABLE: &str = "QUORATE_CHANGE";
 
-/// A directory below `target/` with a copy of the sources, its own build directory, and log files.
+/// A directory below `target/` with a copy of the sources, its own target directory, and log files.
+///
+/// Intermediate build files go to the repository's target directory, so that the dependencies are compiled only once. Cargo
+/// keeps the files of workspace members apart by the path of the workspace's rustc wrapper, which is in the sandbox.
 pub(crate) struct Sandbox {
     dir: PathBuf,
     tree: PathBuf,
+    build_dir: PathBuf,
+    rustc_wrapper: PathBuf,
 }
 
 /// How a seeded bug or a mutant can be built.
@@ -44,7 +49,15 @@ impl Sandbox {
         let dir = files::absolute(Path::new("target").join(name))?;
         let tree = dir.join("tree");
         files::create_dir(&tree)?;
-        Ok(Sandbox { dir, tree })
+        let (build_dir, rustc_wrapper) =
+            (files::absolute(cargo::target_dir())?, tree.join(".cargo/rustc-wrapper"));
+        Ok(Sandbox { dir, tree, build_dir, rustc_wrapper })
+    }
+
+    /// Compiles the workspace members through another wrapper, which must be in the sandbox.
+    pub(crate) fn with_rustc_wrapper(self, rustc_wrapper: PathBuf) -> Self {
+        assert!(rustc_wrapper.starts_with(&self.dir), "{} is outside the sandbox", rustc_wrapper.display());
+        Sandbox { rustc_wrapper, ..self }
     }
 
     /// The path of a file that is not part of the copied sources.
@@ -54,11 +67,9 @@ impl Sandbox {
 
     /// Makes the copy equal to the files that Git tracks. Equal files are not touched, so cargo rebuilds only what changed.
     pub(crate) fn reset(&self) -> Result<()> {
-        let listing = Command::new("git").args(["ls-files", "-z"]).read()?;
-        let tracked: BTreeSet<&Path> =
-            listing.split_terminator('\0').map(Path::new).filter(|path| path.is_file()).collect();
+        let tracked = tracked_files()?;
         self.remove_untracked(&self.tree, &tracked)?;
-        for path in tracked {
+        for path in &tracked {
             let (original, copy) = (fs::read(path).map_err(Error::file(path))?, self.tree.join(path));
             if !fs::read(&copy).is_ok_and(|copied| copied == original) {
                 files::copy(path, &copy)?;
@@ -67,7 +78,7 @@ impl Sandbox {
         Ok(())
     }
 
-    fn remove_untracked(&self, dir: &Path, tracked: &BTreeSet<&Path>) -> Result<()> {
+    fn remove_untracked(&self, dir: &Path, tracked: &BTreeSet<PathBuf>) -> Result<()> {
         for path in files::list(dir)? {
             if path.is_dir() && !path.is_symlink() {
                 self.remove_untracked(&path, tracked)?;
@@ -84,18 +95,35 @@ impl Sandbox {
         copy_patched_files(bug, &self.tree)
     }
 
-    /// Resets the copy and adds `bugs`, each behind a switch if possible.
-    pub(crate) fn plant_switched(&self, bugs: &[SeededBug]) -> Result<Vec<Change>> {
-        let patched = self.file("changed");
+    /// Applies each patch to copies of its files, for [`Sandbox::plant_switched`]. Returns the error messages of the patches
+    /// that do not apply, by name.
+    pub(crate) fn prepare_patches(&self, bugs: &[SeededBug]) -> Result<BTreeMap<String, String>> {
+        let (patched, mut rejected) = (self.file("changed"), BTreeMap::new());
         files::remove_dir(&patched)?;
         files::create_dir(&patched)?;
-        bugs.iter().try_for_each(|bug| copy_patched_files(bug, &patched.join(&bug.name)))?;
-        self.switches("seeded-bugs", &patched)
+        for bug in bugs {
+            let dir = patched.join(&bug.name);
+            files::remove_dir(&dir)?;
+            match copy_patched_files(bug, &dir) {
+                Err(Error::Format { problem, .. }) => {
+                    rejected.insert(bug.name.clone(), format!("does not apply: {problem}"));
+                    files::remove_dir(&dir)?;
+                }
+                result => result?,
+            }
+        }
+        Ok(rejected)
+    }
+
+    /// Resets the copy and adds the prepared patches, each behind a switch if possible. `check` compiles the core and prints
+    /// JSON diagnostics. Returns the input of [`Change::parse_all`].
+    pub(crate) fn plant_switched(&self, check: &Command) -> Result<String> {
+        self.switches("seeded-bugs", &self.file("changed"), check)
     }
 
     /// Resets the copy and adds the mutants in `list`, the JSON output of cargo-mutants, each behind a switch if possible.
     pub(crate) fn mutate_switched(&self, list: &Path) -> Result<Vec<Change>> {
-        self.switches("mutants", list)
+        Change::parse_all(&self.switches("mutants", list, &cargo::check_core_as_json())?)
     }
 
     /// Resets the copy and applies one of the mutants in `list`.
@@ -104,35 +132,37 @@ impl Sandbox {
         Command::new(cargo::switches()?).arg("mutant").args([&self.tree, list]).arg(&mutant.number).run()
     }
 
-    fn switches(&self, mode: &str, input: &Path) -> Result<Vec<Change>> {
+    fn switches(&self, mode: &str, input: &Path, check: &Command) -> Result<String> {
         self.reset()?;
-        let check = cargo::check_core_as_json();
         let mut switches = Command::new(cargo::switches()?);
         switches
             .arg(mode)
             .args([&self.tree, input])
             .args(iter::once(check.get_program()).chain(check.get_args()));
-        let output = self.enter(switches).read()?;
-        let parse = |line| {
-            Change::parse(line).ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))
-        };
-        output.lines().map(parse).collect()
+        self.enter(switches).read()
     }
 
     /// Builds a program from the copy, and returns its path.
     pub(crate) fn build(&self, build: Build) -> Result<PathBuf> {
-        self.build_into(build, "target")
+        self.build_into(build.with_env(self.shared_dependencies()), "target")
     }
 
-    /// Like [`Sandbox::build`], with another build directory: for builds with other compiler flags.
+    /// Like [`Sandbox::build`], with a target directory that shares nothing: for builds with other compiler flags.
     pub(crate) fn build_into(&self, build: Build, target_dir: &str) -> Result<PathBuf> {
         build.run_in(&self.tree, &self.file(target_dir))
     }
 
-    /// Makes `command` run in the copy, with the sandbox's build directory.
+    /// Makes `command` run in the copy, with the sandbox's target directory.
     pub(crate) fn enter(&self, mut command: Command) -> Command {
-        command.current_dir(&self.tree).env("CARGO_TARGET_DIR", self.file("target"));
         command
+            .current_dir(&self.tree)
+            .env("CARGO_TARGET_DIR", self.file("target"))
+            .envs(self.shared_dependencies());
+        command
+    }
+
+    fn shared_dependencies(&self) -> [(&str, &Path); 2] {
+        [("CARGO_BUILD_BUILD_DIR", &self.build_dir), ("RUSTC_WORKSPACE_WRAPPER", &self.rustc_wrapper)]
     }
 
     /// Runs the judge tests of the planted `bug`, if it has any, and returns the names of those that failed. `switch` is the
@@ -151,6 +181,14 @@ impl Sandbox {
 }
 
 impl Change {
+    /// Parses the output of `switches`.
+    pub(crate) fn parse_all(output: &str) -> Result<Vec<Self>> {
+        let parse = |line| {
+            Change::parse(line).ok_or_else(|| Error::format("switches", format!("unexpected line '{line}'")))
+        };
+        output.lines().map(parse).collect()
+    }
+
     fn parse(line: &str) -> Option<Self> {
         let (number, rest) = line.split_once('\t')?;
         let (fate, name) = rest.split_once('\t')?;
@@ -164,9 +202,20 @@ impl Change {
     }
 }
 
+/// The files that Git tracks.
+pub(crate) fn tracked_files() -> Result<BTreeSet<PathBuf>> {
+    let listing = Command::new("git").args(["ls-files", "-z"]).read()?;
+    Ok(listing.split_terminator('\0').map(PathBuf::from).filter(|path| path.is_file()).collect())
+}
+
 /// Copies the files that `bug` changes into `dir`, and patches them there.
 fn copy_patched_files(bug: &SeededBug, dir: &Path) -> Result<()> {
-    bug.files.iter().try_for_each(|file| files::copy(file, &dir.join(file)))?;
+    let is_inside = |file: &PathBuf| file.components().all(|part| matches!(part, Component::Normal(_)));
+    if bug.files.is_empty() || !bug.files.iter().all(is_inside) {
+        return Err(Error::format(&bug.name, "expected lines `+++ b/PATH` with paths inside the repository"));
+    }
+    files::create_dir(dir)?;
+    bug.files.iter().filter(|file| file.exists()).try_for_each(|file| files::copy(file, &dir.join(file)))?;
     bug.apply(dir)
 }
 

@@ -5,10 +5,11 @@ use crate::error::{Error, Result};
 use crate::files;
 use crate::markdown::Page;
 use crate::process::CommandExt;
+use crate::sample;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const DIR: &str = "chaos-scenarios/mistakes";
+pub(crate) const DIR: &str = "chaos-scenarios/mistakes";
 
 /// The part of the broker that a bug is in, given by the prefix of its name.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -42,6 +43,11 @@ impl Kind {
         }
     }
 
+    /// The default number of seeds in the campaign.
+    pub(crate) fn campaign_seeds(self) -> u64 {
+        if self == Kind::Cluster { 5000 } else { 2000 }
+    }
+
     /// The options of `chaos run` that select the campaign in which such a bug can show.
     pub(crate) fn campaign_options(self) -> Vec<&'static str> {
         match self {
@@ -53,15 +59,18 @@ impl Kind {
 }
 
 /// The tests that must fail with a bug if no seed does: the line `Judge: PACKAGE TESTS` of a patch.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Judge {
     pub(crate) package: String,
     /// The arguments of `cargo test` that select the tests: `--lib [FILTER]` or `--test TARGET MODULE::`.
     pub(crate) tests: String,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SeededBug {
+    path: PathBuf,
+    /// The hash of the patch file.
+    pub(crate) hash: u64,
     /// The name of the patch file, without its extension.
     pub(crate) name: String,
     pub(crate) kind: Kind,
@@ -74,12 +83,25 @@ pub(crate) struct SeededBug {
 
 impl SeededBug {
     pub(crate) fn load(name: &str) -> Result<Self> {
-        Ok(Self::parse(name, &files::read(patch_path(name))?))
+        Self::read(&Path::new(DIR).join(format!("{name}.patch")))
     }
 
-    fn parse(name: &str, patch: &str) -> Self {
+    /// Loads the patches in `dir`, sorted by name.
+    pub(crate) fn load_all(dir: &Path) -> Result<Vec<Self>> {
+        let is_patch = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "patch");
+        files::list(dir)?.iter().filter(is_patch).map(|path| Self::read(path)).collect()
+    }
+
+    fn read(path: &Path) -> Result<Self> {
+        Ok(Self::parse(path, &files::read(path)?))
+    }
+
+    pub(crate) fn parse(path: &Path, patch: &str) -> Self {
+        let name = &*path.file_stem().unwrap_or_default().to_string_lossy();
         let judge = patch.lines().find_map(|line| line.strip_prefix("Judge: ")?.split_once(' '));
         SeededBug {
+            path: path.to_owned(),
+            hash: sample::hash(patch.as_bytes()),
             name: name.to_owned(),
             kind: Kind::of(name),
             description: patch.lines().next().unwrap_or_default().to_owned(),
@@ -95,23 +117,26 @@ impl SeededBug {
 
     /// Applies the patch in `dir`. Fuzz is not allowed, because it could put the bug in the wrong place.
     pub(crate) fn apply(&self, dir: &Path) -> Result<()> {
-        Command::new("patch")
+        let output = Command::new("patch")
             .args(["--silent", "--force", "--fuzz=0", "--no-backup-if-mismatch", "--strip=1", "--input"])
-            .arg(files::absolute(patch_path(&self.name))?)
+            .arg(files::absolute(&self.path)?)
             .current_dir(dir)
-            .run()
+            .capture()?;
+        if output.status.success() {
+            return Ok(());
+        }
+        let message = format!("{}{}", output.stdout, output.stderr);
+        Err(Error::format(self.path.display(), message.lines().collect::<Vec<_>>().join("; ")))
     }
-}
-
-fn patch_path(name: &str) -> PathBuf {
-    Path::new(DIR).join(format!("{name}.patch"))
 }
 
 /// The command line that `ci/mistakes` and `ci/mistakes-runtime` share.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Options {
     pub(crate) seeds: Option<u64>,
-    table: Option<PathBuf>,
+    pub(crate) table: Option<PathBuf>,
+    /// The directory of the patches, if it is not [`DIR`].
+    pub(crate) patches: Option<PathBuf>,
     name_parts: Vec<String>,
 }
 
@@ -133,15 +158,12 @@ impl Options {
     /// Loads the bugs that the command line selects, sorted by name. Checks that the results page has their tables, so that
     /// a long run does not fail at its end.
     pub(crate) fn select(&self, has_kind: impl Fn(Kind) -> bool) -> Result<Vec<SeededBug>> {
-        let patches = files::list(DIR)?;
-        let names = patches.iter().filter_map(|path| path.file_name()?.to_str()?.strip_suffix(".patch"));
-        let selected = names.filter(|name| has_kind(Kind::of(name)) && self.selects(name));
-        let bugs = selected.map(SeededBug::load).collect::<Result<Vec<_>>>()?;
+        let dir = self.patches.as_deref().unwrap_or(Path::new(DIR));
+        let mut bugs = SeededBug::load_all(dir)?;
+        bugs.retain(|bug| has_kind(bug.kind) && self.selects(&bug.name));
         if bugs.is_empty() {
-            return Err(Error::Usage(format!(
-                "no seeded bug in {DIR} matches '{}'",
-                self.name_parts.join(" ")
-            )));
+            let (dir, name_parts) = (dir.display(), self.name_parts.join(" "));
+            return Err(Error::Usage(format!("no seeded bug in {dir} matches '{name_parts}'")));
         }
         if let Some(path) = &self.table {
             let page = Page::open(path).map_err(|error| Error::Usage(error.to_string()))?;
@@ -193,7 +215,7 @@ mod tests {
     #[test]
     fn a_patch_is_parsed() {
         let patch = "Acks early.\nJudge: real-runtime --lib links\n\n--- a/x.rs\n+++ b/x.rs\n@@\n--- a/y.rs\n+++ b/y.rs\t2020\n";
-        let bug = SeededBug::parse("tree-01-acks", patch);
+        let bug = SeededBug::parse(Path::new("bugs/tree-01-acks.patch"), patch);
         assert_eq!((bug.kind, bug.description.as_str()), (Kind::Federated("tree"), "Acks early."));
         assert_eq!(bug.judge, Some(Judge { package: "real-runtime".into(), tests: "--lib links".into() }));
         assert_eq!(bug.files, ["x.rs", "y.rs"].map(PathBuf::from));

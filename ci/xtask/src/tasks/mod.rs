@@ -2,6 +2,7 @@
 
 mod api;
 mod count;
+mod coverage;
 mod determinism;
 mod fixtures;
 mod fuzz;
@@ -11,6 +12,7 @@ mod mistakes;
 mod mistakes_runtime;
 mod misuse;
 mod mutants;
+mod regressions;
 mod torture;
 mod upgrade;
 
@@ -28,6 +30,7 @@ pub(crate) struct Task {
 pub(crate) const ALL: &[Task] = &[
     api::TASK,
     count::TASK,
+    coverage::TASK,
     determinism::TASK,
     fixtures::TASK,
     fuzz::TASK,
@@ -37,6 +40,7 @@ pub(crate) const ALL: &[Task] = &[
     mistakes_runtime::TASK,
     misuse::TASK,
     mutants::TASK,
+    regressions::TASK,
     torture::TASK,
     upgrade::TASK,
 ];

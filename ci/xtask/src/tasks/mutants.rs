@@ -5,11 +5,12 @@ use crate::error::{Error, Result};
 use crate::markdown::{self, Page};
 use crate::process::{self, CommandExt};
 use crate::sandbox::{CHANGE_VARIABLE, Change, Fate, Sandbox};
-use crate::{args, campaign, cargo, files};
+use crate::{args, campaign, cargo, files, sample};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -19,25 +20,28 @@ pub(super) const TASK: Task = Task { name: "mutants", help: HELP, run };
 const HELP: &str = "\
 Runs mutation tests on the core and records the surviving mutants.
 
-Usage: ci/mutants
+Usage: ci/mutants [--sample N [--sample-key KEY]]
 
 Needs cargo-mutants (cargo install cargo-mutants --locked), which lists the mutants. They share
 one build, each behind a run-time switch. Each runs against the tests of the core and the
-simulator, and then against short campaigns. That takes about an hour on two cores. The results
+simulator, and then against short campaigns. A full run takes hours on two cores. The results
 go to docs/reference/seeded-bugs.md.
 
-Detected mutants are not tested again until target/mutants is removed.";
+A full run does not test detected mutants again until target/mutants is removed.
+
+  --sample N         test N random mutants, and report the score with its confidence interval
+  --sample-key KEY   selects the sample (default: the current commit)";
 
 const PAGE: &str = "docs/reference/seeded-bugs.md";
 const SECTION: &str = "mutants";
+const SAMPLE_SECTION: &str = "mutants-sample";
 
 const MUTATED: &[&str] = &[
     "broker-core/src/gateway/outbound/window.rs",
     "broker-core/src/raft/**",
     "broker-core/src/replication/**",
-    "broker-core/src/shard/queue.rs",
-    "broker-core/src/shard/state/**",
-    "broker-core/src/wal/engine/mod.rs",
+    "broker-core/src/shard/**",
+    "broker-core/src/wal/engine/**",
     "broker-core/src/wal/recovery.rs",
 ];
 /// The self-checks of a shard are tests, although they are compiled into the broker.
@@ -47,15 +51,33 @@ const CAMPAIGN_SECONDS_MAX: u64 = 120;
 /// The time limit of a test executable without a mutant.
 const BASELINE_SECONDS_MAX: u64 = 1800;
 
+/// The options `--sample` and `--sample-key`.
+struct Sample {
+    size: usize,
+    key: String,
+}
+
 fn run(args: &[String]) -> Result<()> {
-    let [] = args::positional(args)?;
-    Page::open(PAGE)?.section(SECTION)?;
-    let sandbox = Sandbox::open("mutants")?;
+    let sample = Sample::parse(args)?;
+    Page::open(PAGE)?.section(if sample.is_some() { SAMPLE_SECTION } else { SECTION })?;
+    let (sandbox, commit) = (Sandbox::open("mutants")?, sample::commit()?);
+    let listing = cargo::list_mutants(MUTATED, NOT_MUTATED).read()?;
+    let mut listed: Vec<Value> =
+        serde_json::from_str(&listing).map_err(|error| Error::format("cargo mutants", error.to_string()))?;
+    let population = listed.len();
+    let mut journals = sandbox.file("");
+    if let Some(Sample { size, key }) = &sample {
+        listed = sample::choose(listed, *size, key, |mutant| mutant["name"].as_str().unwrap_or_default());
+        // A sample measures the current code, so it uses no earlier results.
+        journals.push("sample");
+        files::remove_dir(&journals)?;
+        files::create_dir(&journals)?;
+    }
     let list = sandbox.file("changes.json");
-    files::write(&list, cargo::list_mutants(MUTATED, NOT_MUTATED).read()?)?;
+    files::write(&list, Value::from(listed).to_string())?;
     let mutants = sandbox.mutate_switched(&list)?;
 
-    let (detected, unviable) = (Journal(sandbox.file("noticed")), Journal(sandbox.file("refused")));
+    let (detected, unviable) = (Journal(journals.join("noticed")), Journal(journals.join("refused")));
     let known = &detected.names()? | &unviable.names()?;
     let untested = |fate| -> Vec<&Change> {
         mutants.iter().filter(|mutant| mutant.fate == fate && !known.contains(&mutant.name)).collect()
@@ -103,9 +125,48 @@ fn run(args: &[String]) -> Result<()> {
         .collect();
     let survivors: Vec<&str> = viable.iter().copied().filter(|name| !detected.contains(*name)).collect();
     let mut page = Page::open(PAGE)?;
-    let text = results(mutants.len(), viable.len(), &survivors, page.section(SECTION)?);
-    page.replace_section(SECTION, &text)?;
+    let explanations = format!("{}{}", page.section(SAMPLE_SECTION)?, page.section(SECTION)?);
+    let (section, score) = match &sample {
+        None => (SECTION, score(mutants.len(), viable.len(), survivors.len())),
+        Some(sample) => (SAMPLE_SECTION, sample.score(population, viable.len(), survivors.len())),
+    };
+    let text = format!("At commit `{commit}`: {score}{}", survivor_table(&survivors, &explanations));
+    print!("{text}");
+    page.replace_section(section, &text)?;
     page.save()
+}
+
+impl Sample {
+    fn parse(args: &[String]) -> Result<Option<Self>> {
+        let (mut size, mut key) = (None, None);
+        let mut args = args.iter();
+        while let Some(arg) = args.next() {
+            match arg.as_str() {
+                "--sample" => {
+                    size = Some(args::number::<NonZeroUsize>(arg, args::value(arg, &mut args)?)?.get())
+                }
+                "--sample-key" => key = Some(args::value(arg, &mut args)?.to_owned()),
+                _ => return Err(args::unexpected(arg)),
+            }
+        }
+        match (size, key) {
+            (Some(size), key) => Ok(Some(Sample { size, key: key.map_or_else(sample::commit, Ok)? })),
+            (None, Some(_)) => Err(Error::Usage("--sample-key needs --sample".to_owned())),
+            (None, None) => Ok(None),
+        }
+    }
+
+    fn score(&self, population: usize, viable: usize, survivors: usize) -> String {
+        let Sample { size, key } = self;
+        let (low, high) = sample::confidence_interval(viable - survivors, viable);
+        format!(
+            "a sample of the {population} mutants (`--sample {size} --sample-key {key}`).\n{}\
+             The 95 % confidence interval of the score is {:.0} % to {:.0} %.\n",
+            score(population.min(*size), viable, survivors),
+            low.floor(),
+            high.ceil()
+        )
+    }
 }
 
 /// A file of mutant names, one on each line, that lets a later run continue where this one stopped.
@@ -190,15 +251,20 @@ fn limited(program: &Path, seconds: u64, switch: Option<&Change>) -> Command {
     command
 }
 
-/// The generated section of the page. The explanations in the `previous` section are written by hand, and are kept.
-fn results(all: usize, viable: usize, survivors: &[&str], previous: &str) -> String {
-    let detected = viable - survivors.len();
+fn score(all: usize, viable: usize, survivors: usize) -> String {
+    let detected = viable - survivors;
     let percent = 100 * detected / viable.max(1);
-    let mut text = format!(
-        "{all} mutants, of which {viable} compile. {detected} of these are detected, or {percent} %; {} survive:\n\n",
-        survivors.len()
-    );
-    text += "| surviving mutant | explanation |\n|---|---|\n";
+    format!(
+        "{all} mutants, of which {viable} compile. {detected} of these are detected, or {percent} %; {survivors} survive.\n"
+    )
+}
+
+/// The explanations in the `previous` tables are not generated, and are kept.
+fn survivor_table(survivors: &[&str], previous: &str) -> String {
+    if survivors.is_empty() {
+        return String::new();
+    }
+    let mut text = "\n| surviving mutant | explanation |\n|---|---|\n".to_owned();
     for mutant in
         survivors.iter().map(|name| format!("`{}`", without_position(name))).collect::<BTreeSet<_>>()
     {
@@ -227,7 +293,17 @@ mod tests {
         for glob in MUTATED.iter().chain([&NOT_MUTATED]) {
             assert!(files::in_repository(glob.trim_end_matches("/**")).exists(), "{glob}");
         }
-        Page::open(files::in_repository(PAGE)).unwrap().section(SECTION).unwrap();
+        for section in [SECTION, SAMPLE_SECTION] {
+            Page::open(files::in_repository(PAGE)).unwrap().section(section).unwrap();
+        }
+    }
+
+    #[test]
+    fn the_score_of_a_sample_has_a_confidence_interval() {
+        let expected = "a sample of the 900 mutants (`--sample 120 --sample-key k`).\n\
+                        120 mutants, of which 100 compile. 95 of these are detected, or 95 %; 5 survive.\n\
+                        The 95 % confidence interval of the score is 88 % to 98 %.\n";
+        assert_eq!(Sample { size: 120, key: "k".into() }.score(900, 100, 5), expected);
     }
 
     #[test]
@@ -239,11 +315,11 @@ mod tests {
             "a.rs:9:5: replace && with || in A::f",
             "a.rs:12:5: replace && with || in A::f",
         ];
-        let expected = "12 mutants, of which 10 compile. 7 of these are detected, or 70 %; 3 survive:\n\n\
+        let expected = "12 mutants, of which 10 compile. 7 of these are detected, or 70 %; 3 survive.\n\n\
                         | surviving mutant | explanation |\n|---|---|\n\
                         | `a.rs: replace && with \\|\\| in A::f` | Equivalent. |\n\
                         | `b.rs: delete -` | **not known yet** |\n";
-        assert_eq!(results(12, 10, &survivors, previous), expected);
+        assert_eq!(score(12, 10, survivors.len()) + &survivor_table(&survivors, previous), expected);
     }
 
     #[test]

@@ -28,7 +28,12 @@ pub(crate) fn refused(compiler: &Compiler<'_>, tree: &Path) -> Result<Vec<(usize
             message.pointer("/message/spans").and_then(Value::as_array).ok_or("a diagnostic has no spans")?;
         let mut number = None;
         for span in spans {
-            let file = fs::read_to_string(tree.join(text(span, "/file_name")?))?;
+            let name = text(span, "/file_name")?;
+            // Other spans point into dependencies or the standard library, whose sources may be absent.
+            if !name.starts_with("broker-core/src") {
+                continue;
+            }
+            let file = fs::read_to_string(tree.join(name))?;
             let start = span.pointer("/byte_start").and_then(Value::as_u64).ok_or("a span has no start")?;
             number = number.or(change_at(&file, usize::try_from(start)?));
         }

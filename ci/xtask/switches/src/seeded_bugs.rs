@@ -39,11 +39,13 @@ pub(crate) fn add_switched(
         let mut bodies = Some(Vec::new());
         for changed in files(&one)? {
             let file = changed.strip_prefix(&one)?.to_owned();
+            if !file.starts_with("broker-core/src") || !tree.join(&file).exists() {
+                bodies = None;
+                continue;
+            }
             let source = fs::read_to_string(tree.join(&file))?;
-            let found = match file.starts_with("broker-core/src") {
-                true => changed_bodies(&source, &fs::read_to_string(&changed)?)?,
-                false => None,
-            };
+            // The bug's own build reports a syntax error.
+            let found = changed_bodies(&source, &fs::read_to_string(&changed)?).unwrap_or(None);
             match (&mut bodies, found) {
                 (Some(all), Some(found)) => {
                     all.extend(found.into_iter().map(|body| (file.clone(), body)));

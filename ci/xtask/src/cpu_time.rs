@@ -1,0 +1,90 @@
+//! Runs a program with a budget of CPU time.
+
+use crate::error::{Error, Result};
+use crate::files;
+use crate::process::CommandExt;
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The CPU time that a program may use between the interrupt and its exit. It is killed after that.
+const GRACE: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The unit of the times in `/proc/PID/stat` (`USER_HZ`).
+const TICK: Duration = Duration::from_millis(10);
+
+/// A program that has ended.
+pub(crate) struct Finished {
+    pub(crate) status: ExitStatus,
+    pub(crate) stdout: String,
+    /// User and system time of all threads. On a system without `/proc`, the elapsed time.
+    pub(crate) cpu: Duration,
+}
+
+/// Runs `command`, and stores its output in `LOG.out` and `LOG.err`. Sends SIGINT when `budget` is used up, so that the
+/// program can report its results so far.
+pub(crate) fn run(command: &mut Command, budget: Option<Duration>, log: &Path) -> Result<Finished> {
+    let [out, err] = ["out", "err"].map(|extension| log.with_added_extension(extension));
+    let create = |path: &Path| File::create(path).map_err(Error::file(path));
+    let program = command.get_program().to_string_lossy().into_owned();
+    let failed = |source| Error::Spawn { command: program.clone(), source };
+    let started = Instant::now();
+    let mut child =
+        command.stdin(Stdio::null()).stdout(create(&out)?).stderr(create(&err)?).spawn().map_err(failed)?;
+    let mut is_interrupted = false;
+    let cpu = loop {
+        // The child is not reaped before the last reading, so its process ID stays valid.
+        let (cpu, has_ended) = match read_stat(&child) {
+            Some(stat) => stat,
+            None => (started.elapsed(), child.try_wait().map_err(failed)?.is_some()),
+        };
+        match budget {
+            _ if has_ended => break cpu,
+            Some(budget) if cpu >= budget + GRACE => child.kill().map_err(failed)?,
+            Some(budget) if cpu >= budget && !is_interrupted => {
+                is_interrupted = true;
+                Command::new("sh").args(["-c", "kill -INT $0", &child.id().to_string()]).run()?;
+            }
+            _ => {}
+        }
+        thread::sleep(POLL_INTERVAL);
+    };
+    Ok(Finished { status: child.wait().map_err(failed)?, stdout: files::read(&out)?, cpu })
+}
+
+fn read_stat(child: &Child) -> Option<(Duration, bool)> {
+    parse_stat(&fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?)
+}
+
+/// The CPU time of a process, and whether the process has ended. See proc_pid_stat(5).
+fn parse_stat(stat: &str) -> Option<(Duration, bool)> {
+    let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+    let ticks = |index: usize| fields.get(index)?.parse::<u32>().ok();
+    Some((TICK * (ticks(11)? + ticks(12)?), *fields.first()? == "Z"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn user_and_system_time_are_added() {
+        let stat = "7 (a) b) Z 1 7 7 0 -1 4194304 90 0 0 0 120 30 5 5 20 0 1 0";
+        assert_eq!(parse_stat(stat), Some((Duration::from_millis(1500), true)));
+        assert_eq!(parse_stat("7 (a) R 1"), None);
+    }
+
+    #[test]
+    fn output_and_exit_status_are_returned() {
+        let dir = std::env::temp_dir().join(format!("xtask-cpu-time-{}", std::process::id()));
+        files::create_dir(&dir).unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo out; echo err >&2; exit 3"]);
+        let finished = run(&mut command, None, &dir.join("log")).unwrap();
+        assert_eq!((finished.stdout.as_str(), finished.status.code()), ("out\n", Some(3)));
+        assert_eq!(files::read(dir.join("log.err")).unwrap(), "err\n");
+        files::remove_dir(&dir).unwrap();
+    }
+}

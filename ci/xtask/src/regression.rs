@@ -1,0 +1,81 @@
+//! The regression scenarios: scenario files that each expose a seeded bug.
+
+use crate::error::Result;
+use crate::files;
+use crate::search::Stage;
+use crate::seeded_bug::SeededBug;
+use std::path::{Path, PathBuf};
+
+pub(crate) const DIR: &str = "chaos-scenarios/regressions";
+const BUG_PREFIX: &str = "# Seeded bug: ";
+
+/// The seeds of a file that the check tries. At the recorded failure rate of 1 % or more, all of them hold with a
+/// probability below 10^-13.
+pub(crate) const CHECK_SEEDS: u64 = 3_000;
+
+#[derive(Debug, PartialEq)]
+pub(crate) struct Regression {
+    pub(crate) path: PathBuf,
+    pub(crate) bug: String,
+    pub(crate) seed: u64,
+    /// The family that the scenario was reduced from.
+    pub(crate) family: Option<String>,
+}
+
+impl Regression {
+    pub(crate) fn path_of(bug: &str) -> PathBuf {
+        Path::new(DIR).join(format!("{bug}.toml"))
+    }
+
+    /// The regression scenario of a seeded bug, if it has one.
+    pub(crate) fn of(bug: &SeededBug) -> Result<Option<Self>> {
+        let path = Regression::path_of(&bug.name);
+        Ok(if path.exists() { Regression::parse(&path, &files::read(&path)?) } else { None })
+    }
+
+    /// The comment at the top of a file.
+    pub(crate) fn header(bug: &SeededBug) -> String {
+        format!("# {}\n{BUG_PREFIX}{}\n", bug.description, bug.name)
+    }
+
+    /// Returns `None` if the file names no seeded bug.
+    pub(crate) fn parse(path: &Path, text: &str) -> Option<Self> {
+        let top_level = |key: &str| {
+            text.lines().take_while(|line| !line.starts_with('[')).find_map(|line| line.strip_prefix(key))
+        };
+        Some(Regression {
+            path: path.to_owned(),
+            bug: top_level(BUG_PREFIX)?.trim().to_owned(),
+            seed: top_level("seed = ").and_then(|seed| seed.parse().ok()).unwrap_or(0),
+            family: top_level("name = ").map(|name| name.trim_matches('"').to_owned()),
+        })
+    }
+
+    pub(crate) fn name(&self) -> String {
+        self.path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    /// The seeds of which one must fail with the bug.
+    pub(crate) fn stage(&self) -> Stage {
+        Stage::new(&[&self.path.to_string_lossy()], self.seed..self.seed + CHECK_SEEDS)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_header_and_the_top_level_keys_are_read() {
+        let text =
+            "# Acks early.\n# Seeded bug: 01-a\nname = \"swarm\"\nseed = 7\n\n[[client]]\nname = \"b\"\n";
+        let expected =
+            Regression { path: "a".into(), bug: "01-a".into(), seed: 7, family: Some("swarm".into()) };
+        assert_eq!(Regression::parse(Path::new("a"), text), Some(expected));
+
+        let unnamed =
+            Regression::parse(Path::new("a"), "# Seeded bug: 01-a\n[[client]]\nname = \"b\"\n").unwrap();
+        assert_eq!((unnamed.seed, unnamed.family), (0, None));
+        assert_eq!(Regression::parse(Path::new("a"), "seed = 7\n"), None);
+    }
+}

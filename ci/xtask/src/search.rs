@@ -1,0 +1,180 @@
+//! Searches for the first seed that fails because of a seeded bug.
+
+use crate::campaign::{Failure, Summary};
+use crate::cpu_time;
+use crate::error::Result;
+use crate::process::CommandExt;
+use crate::sandbox::CHANGE_VARIABLE;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// A `chaos` program that contains a seeded bug.
+pub(crate) struct Subject {
+    pub(crate) chaos: PathBuf,
+    /// The number of the bug's switch. `None` if the bug has a build of its own.
+    pub(crate) switch: Option<String>,
+    /// A `chaos` program without the bug.
+    pub(crate) baseline: PathBuf,
+}
+
+/// A range of seeds of one campaign, scenario family or scenario file.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Stage {
+    /// The arguments of `chaos run` that select the scenarios.
+    pub(crate) selection: Vec<String>,
+    pub(crate) seeds: Range<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SearchResult {
+    /// The number of seeds that ran, including the failing seed.
+    pub(crate) seeds: u64,
+    pub(crate) cpu: Duration,
+    pub(crate) failure: Option<Failure>,
+    /// The first line of the failure's report.
+    pub(crate) report: String,
+    /// Seeds that also fail without the bug, and campaigns that ended abnormally.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Stage {
+    pub(crate) fn new(selection: &[&str], seeds: Range<u64>) -> Self {
+        Stage { selection: selection.iter().map(|&argument| argument.to_owned()).collect(), seeds }
+    }
+
+    pub(crate) fn of_family(family: &str, seeds: Range<u64>) -> Self {
+        Stage::new(&["--scenario", family], seeds)
+    }
+
+    /// The arguments of `chaos` that run this stage on one thread.
+    pub(crate) fn arguments(&self) -> Vec<String> {
+        let Range { start, end } = self.seeds;
+        let options = ["--jobs=1".to_owned(), format!("--from={start}"), format!("--seeds={}", end - start)];
+        ["run".to_owned()].into_iter().chain(self.selection.iter().cloned()).chain(options).collect()
+    }
+}
+
+impl Subject {
+    /// `chaos` with the bug enabled.
+    pub(crate) fn command(&self) -> Command {
+        let mut command = Command::new(&self.chaos);
+        command.env_remove(CHANGE_VARIABLE).envs(self.switch.iter().map(|number| (CHANGE_VARIABLE, number)));
+        command
+    }
+
+    /// `chaos` without the bug.
+    pub(crate) fn baseline_command(&self) -> Command {
+        let mut command = Command::new(&self.baseline);
+        command.env_remove(CHANGE_VARIABLE);
+        command
+    }
+
+    /// [`Subject::command`], for a shell.
+    pub(crate) fn command_line(&self) -> String {
+        let switch = self.switch.as_ref().map(|number| format!("{CHANGE_VARIABLE}={number} "));
+        format!("{}{}", switch.unwrap_or_default(), self.chaos.display())
+    }
+
+    /// Runs `stages` in order until a seed fails or `budget` is used up. A seed that also fails without the bug does not
+    /// count. The output of the last campaign is in `LOG.out` and `LOG.err`.
+    pub(crate) fn search(
+        &self,
+        stages: Vec<Stage>,
+        budget: Option<Duration>,
+        log: &Path,
+    ) -> Result<SearchResult> {
+        let mut result = SearchResult::default();
+        for mut stage in stages {
+            while !stage.seeds.is_empty() && budget.is_none_or(|budget| result.cpu < budget) {
+                let left = budget.map(|budget| budget - result.cpu);
+                let run =
+                    cpu_time::run(self.command().args(stage.arguments()).arg("--until-failure"), left, log)?;
+                result.cpu += run.cpu;
+                let Some(summary) = run.stdout.lines().next_back().and_then(Summary::parse) else {
+                    let log = log.with_added_extension("err");
+                    result.warnings.push(format!("no summary ({}); see {}", run.status, log.display()));
+                    break;
+                };
+                result.seeds += summary.seeds;
+                let Some(failure) = summary.failure else {
+                    if !run.status.success() {
+                        result
+                            .warnings
+                            .push(format!("no seed failed, but the campaign did ({})", run.status));
+                    }
+                    break;
+                };
+                if self.holds_without_bug(&failure)? {
+                    let report = report_line(&run.stdout, &failure).to_owned();
+                    return Ok(SearchResult { failure: Some(failure), report, ..result });
+                }
+                result
+                    .warnings
+                    .push(format!("{} {} also fails without the bug", failure.scenario, failure.seed));
+                stage.seeds.start = failure.seed + 1;
+            }
+        }
+        Ok(result)
+    }
+
+    fn holds_without_bug(&self, failure: &Failure) -> Result<bool> {
+        let mut replay = self.baseline_command();
+        replay.args(["replay", &failure.scenario, &failure.seed.to_string()]);
+        Ok(replay.capture()?.status.success())
+    }
+}
+
+/// The description of `failure` in the output of `chaos run`.
+fn report_line<'a>(output: &'a str, failure: &Failure) -> &'a str {
+    let replay = format!("replay {} {}: ", failure.scenario, failure.seed);
+    output.lines().find_map(|line| Some(line.split_once(&replay)?.1)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::files;
+    use std::fs::{self, Permissions};
+    use std::os::unix::fs::PermissionsExt;
+
+    /// Stands in for `chaos`. Seed 3 fails in any case, and seed 7 fails only with switch 1.
+    const CHAOS: &str = r#"#!/bin/sh
+case "$QUORATE_CHANGE $*" in
+" replay swarm 3") exit 1 ;;
+" replay"*) exit 0 ;;
+*--from=0*) echo "4 seeds, 1 violations; first: swarm 3: Order"; exit 1 ;;
+1*--from=4*) echo "chaos replay swarm 7: AckOwned: lost"; echo "4 seeds, 1 violations; first: swarm 7: AckOwned"; exit 1 ;;
+2*) echo "6 seeds, 0 violations" ;;
+*) exit 134 ;;
+esac
+"#;
+
+    #[test]
+    fn only_a_failure_that_the_bug_causes_counts() {
+        let dir = std::env::temp_dir().join(format!("xtask-search-{}", std::process::id()));
+        let chaos = dir.join("chaos");
+        // A child process writes the script, so that no other test's fork inherits a descriptor that keeps it busy.
+        files::create_dir(&dir).unwrap();
+        Command::new("sh").args(["-c", "printf %s \"$0\" >\"$1\"", CHAOS]).arg(&chaos).run().unwrap();
+        fs::set_permissions(&chaos, Permissions::from_mode(0o755)).unwrap();
+        let search = |switch: &str| {
+            let subject =
+                Subject { chaos: chaos.clone(), switch: Some(switch.into()), baseline: chaos.clone() };
+            subject.search(vec![Stage::new(&[], 0..10)], None, &dir.join("log")).unwrap()
+        };
+
+        let caught = search("1");
+        assert_eq!((caught.seeds, caught.failure.map(|failure| failure.seed)), (8, Some(7)));
+        assert_eq!(caught.report, "AckOwned: lost");
+        assert_eq!(caught.warnings, ["swarm 3 also fails without the bug"]);
+
+        let missed = search("2");
+        assert_eq!((missed.seeds, missed.failure), (10, None));
+
+        let aborted = search("3");
+        assert!(aborted.failure.is_none() && aborted.warnings[1].starts_with("no summary"), "{aborted:?}");
+        files::remove_dir(&dir).unwrap();
+    }
+}

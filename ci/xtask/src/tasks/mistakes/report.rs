@@ -1,0 +1,120 @@
+//! Formats the results of `ci/mistakes`.
+
+use super::Measurement;
+use super::plan::{Recorded, is_general};
+use crate::markdown;
+use std::collections::BTreeMap;
+
+/// The seeds, the scenario family and the violated invariants.
+pub(super) fn recorded_cells(measurement: &Measurement<'_>) -> [String; 3] {
+    match &measurement.search {
+        Err(error) => [error.clone(), String::new(), String::new()],
+        Ok((_, result)) => match &result.failure {
+            Some(failure) => [result.seeds.to_string(), failure.scenario.clone(), failure.violated.clone()],
+            None => [format!("not in {}", result.seeds), String::new(), String::new()],
+        },
+    }
+}
+
+pub(super) fn progress_line(measurement: &Measurement<'_>) -> String {
+    let (name, [seeds, _, violated]) = (&measurement.bug.name, recorded_cells(measurement));
+    match &measurement.search {
+        Err(error) => format!("{name:<45} {error}"),
+        Ok((_, result)) => {
+            let warnings: String =
+                result.warnings.iter().map(|text| format!("\n  warning: {text}")).collect();
+            format!("{name:<45} {seeds} seeds: {violated}{warnings}")
+        }
+    }
+}
+
+/// A table of all results, followed by the warnings and the commands that explain the failures.
+pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
+    let mut table = "| seeded bug | seeds | CPU seconds | failing run | first line of the report |\n\
+                     |---|---:|---:|---|---|\n"
+        .to_owned();
+    let (mut warnings, mut commands) = (String::new(), String::new());
+    for measurement in measurements {
+        let (name, [seeds, ..]) = (&measurement.bug.name, recorded_cells(measurement));
+        let row = match &measurement.search {
+            Err(error) => markdown::row(&[name, "", "", "", &format!("**{error}**")]),
+            Ok((subject, result)) => {
+                warnings.extend(result.warnings.iter().map(|warning| format!("- {name}: {warning}\n")));
+                let run =
+                    result.failure.as_ref().map(|failure| format!("{} {}", failure.scenario, failure.seed));
+                commands.extend(
+                    run.iter().map(|run| format!("    {} shrink {run}  # {name}\n", subject.command_line())),
+                );
+                let cpu = format!("{:.1}", result.cpu.as_secs_f64());
+                markdown::row(&[name, &seeds, &cpu, &run.unwrap_or_default(), &result.report])
+            }
+        };
+        table += &(row + "\n");
+    }
+    let caught = measurements.iter().filter(|measurement| measurement.is_caught_by_a_seed()).count();
+    let invalid = measurements.iter().filter(|measurement| measurement.search.is_err()).count();
+    let missed = measurements.len() - caught - invalid;
+    let total = format!("{caught} caught, {missed} not caught, {invalid} do not apply or compile.\n");
+    let parts = [table, total, warnings, commands];
+    parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+}
+
+/// For each named family that is recorded as catching one of these bugs: the bugs that the general families missed.
+pub(super) fn named_families(measurements: &[Measurement<'_>], recorded: &Recorded) -> String {
+    let mut families: BTreeMap<&str, Vec<&Measurement<'_>>> = BTreeMap::new();
+    for measurement in measurements {
+        if let Some(family) = recorded.family(&measurement.bug.name).filter(|family| !is_general(family)) {
+            families.entry(family).or_default().push(measurement);
+        }
+    }
+    if families.is_empty() {
+        return String::new();
+    }
+    let mut table =
+        "\n| named family | seeded bugs that it caught first | missed by the general families |\n|---|---:|---|\n"
+            .to_owned();
+    for (family, bugs) in families {
+        let missed = bugs.iter().filter(|measurement| !measurement.is_caught_by_a_seed());
+        let missed: Vec<&str> = missed.map(|measurement| measurement.bug.name.as_str()).collect();
+        let missed = if missed.is_empty() { "none".to_owned() } else { missed.join(", ") };
+        table += &(markdown::row(&[family, &bugs.len().to_string(), &missed]) + "\n");
+    }
+    table
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::campaign::Failure;
+    use crate::search::{SearchResult, Subject};
+    use crate::seeded_bug::SeededBug;
+    use std::path::Path;
+    use std::time::Duration;
+
+    #[test]
+    fn caught_missed_and_invalid_patches_are_reported() {
+        let bugs = ["a", "b", "c"].map(|name| SeededBug::parse(Path::new(name), ""));
+        let searched = |failure: Option<Failure>| {
+            let subject =
+                Subject { chaos: "chaos".into(), switch: Some("4".into()), baseline: "chaos".into() };
+            let report = failure.iter().map(|_| "Order: 2 before 1").collect();
+            let cpu = Duration::from_millis(1_500);
+            Ok((subject, SearchResult { seeds: 7, cpu, failure, report, warnings: Vec::new() }))
+        };
+        let failure = Failure { scenario: "swarm".into(), seed: 6, violated: "Order".into() };
+        let searches = [searched(Some(failure)), searched(None), Err("does not apply".to_owned())];
+        let measurements: Vec<_> = (bugs.iter().zip(searches))
+            .map(|(bug, search)| Measurement { bug, search, judged: String::new() })
+            .collect();
+
+        let expected = "| a | 7 | 1.5 | swarm 6 | Order: 2 before 1 |\n\
+                        | b | not in 7 | 1.5 |  |  |\n\
+                        | c |  |  |  | **does not apply** |\n\n\
+                        1 caught, 1 not caught, 1 do not apply or compile.\n\n    \
+                        QUORATE_CHANGE=4 chaos shrink swarm 6  # a\n";
+        assert!(table(&measurements).ends_with(expected), "{}", table(&measurements));
+
+        let recorded = Recorded::parse("| a | | 1 | x |\n| b | | 1 | y |\n| c | | 1 | swarm |\n");
+        assert!(named_families(&measurements, &recorded).ends_with("|\n| x | 1 | none |\n| y | 1 | b |\n"));
+    }
+}
