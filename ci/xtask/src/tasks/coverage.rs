@@ -6,7 +6,7 @@ use crate::error::{Error, Result};
 use crate::process::{self, CommandExt};
 use crate::sandbox::Sandbox;
 use crate::search::Stage;
-use crate::{args, cargo, files, markdown};
+use crate::{args, cargo, files, markdown, sample};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
@@ -32,11 +32,12 @@ const CORE: &str = "broker-core/src/";
 const OTHER_ARCHITECTURES: [&str; 6] =
     ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"];
 
-/// Instruments the core, and the simulator, which instantiates the core's generic and inline functions. The dependencies
-/// stay as they are, so that their build is reused. Full optimisation would take longer than the campaigns.
+/// Instruments the core, the simulator, which instantiates the core's generic and inline functions, and the program, which
+/// writes the profile. The dependencies stay as they are, so that their build is reused. Full optimisation would take longer
+/// than the campaigns.
 const RUSTC_WRAPPER: &str = r#"#!/bin/sh
 case "$CARGO_CRATE_NAME" in
-broker_core | sim) exec "$@" -C instrument-coverage -C opt-level=1 ;;
+broker_core | sim | chaos) exec "$@" -C instrument-coverage -C opt-level=1 ;;
 chaos_scenarios) exec "$@" -C opt-level=1 ;;
 esac
 exec "$@"
@@ -56,7 +57,8 @@ fn run(args: &[String]) -> Result<()> {
     let (profdata, cov) = (llvm_tool("llvm-profdata")?, llvm_tool("llvm-cov")?);
     let sandbox = Sandbox::open("coverage")?;
     sandbox.reset()?;
-    let wrapper = sandbox.file("rustc-wrapper");
+    // Cargo rebuilds if the path of the wrapper changes, but not if its text does.
+    let wrapper = sandbox.file(&format!("rustc-wrapper-{:x}", sample::hash(RUSTC_WRAPPER.as_bytes())));
     files::write(&wrapper, RUSTC_WRAPPER)?;
     fs::set_permissions(&wrapper, Permissions::from_mode(0o755)).map_err(Error::file(&wrapper))?;
     let sandbox = sandbox.with_rustc_wrapper(wrapper);

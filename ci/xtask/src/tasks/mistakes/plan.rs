@@ -19,7 +19,7 @@ const FAMILY_SEEDS: u64 = 500;
 /// More seeds than any campaign runs in a second of CPU time.
 const SEEDS_PER_SECOND_MAX: u64 = 1_000;
 /// Several general families take turns, with this many seeds each.
-const ROUND_SEEDS: u64 = 50;
+const ROUND_SEEDS: u64 = 10;
 
 /// The seeds and the scenario family that caught each bug, from the tables of the results page.
 pub(super) struct Recorded(BTreeMap<String, (u64, String)>);
@@ -137,8 +137,8 @@ mod tests {
     #[test]
     fn general_families_take_turns() {
         assert_eq!(stages("--general", "tree-01"), [Stage::of_family("tree/swarm", 0..2_000)]);
-        let expected = [("cluster-swarm", 0..50), ("cluster-swarm-b", 50..100), ("cluster-swarm", 100..120)];
+        let expected = [("cluster-swarm", 0..10), ("cluster-swarm-b", 10..20), ("cluster-swarm", 20..24)];
         let expected = expected.map(|(family, seeds)| Stage::of_family(family, seeds));
-        assert_eq!(stages("--general --seeds 120", "cluster-01"), expected);
+        assert_eq!(stages("--general --seeds 24", "cluster-01"), expected);
     }
 }
