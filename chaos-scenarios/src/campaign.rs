@@ -170,8 +170,9 @@ fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
         summary.situations.insert(shortcoming.what, 0);
     }
     // Only the simulator reports markers.
-    let reports_markers =
-        |trial: &Trial| trial.situations.keys().any(|name| situations::markers::contains(name));
+    let reports_markers = |trial: &Trial| {
+        trial.situations.keys().any(|name| situations::markers::minimum_per_mille(name).is_some())
+    };
     if let Some((&place, trial)) = trials.iter().find(|(_, trial)| reports_markers(trial)) {
         let architecture = tasks[place].story.architecture(trial.seed);
         summary.situations.extend(situations::markers::names(architecture).map(|name| (name, 0)));

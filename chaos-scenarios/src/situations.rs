@@ -1,7 +1,8 @@
-//! Situations that a campaign must reach sometimes. Otherwise its success says little.
+//! `sometimes` assertions: situations that a campaign must reach, because its success says nothing about
+//! a path that no run takes.
 //!
-//! The standard campaign fails if none of its runs reaches a situation. In that case the faults or
-//! the clients do not do what they were meant to do.
+//! The full campaigns in CI fail if fewer runs than [`minimum_runs`] reach a situation. Situations are
+//! either derived from the history, or are markers and buggify points of the core.
 
 mod cluster;
 pub(crate) mod markers;
@@ -122,6 +123,15 @@ pub fn names() -> impl Iterator<Item = &'static str> {
 /// The names of the situations that only a cluster can reach.
 pub fn names_of_cluster() -> impl Iterator<Item = &'static str> {
     cluster::ALL.iter().map(|situation| situation.name)
+}
+
+/// The number of runs that must reach the situation `name` in a general campaign of `runs` runs. It is at
+/// least 1.
+pub fn minimum_runs(name: &str, runs: u64) -> u64 {
+    // A single scenario family has about five turns in a thousand.
+    let of_history = || names().chain(names_of_cluster()).any(|known| known == name).then_some(1);
+    let per_mille = markers::minimum_per_mille(name).or_else(of_history).unwrap_or(0);
+    (runs * per_mille / 1_000).max(1)
 }
 
 /// The situations that a run reached, and how often.

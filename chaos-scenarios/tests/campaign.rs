@@ -2,7 +2,8 @@
 //! of a cluster, and in every other architecture.
 //!
 //! By default the campaigns run 3,000 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets,
-//! they run 13,000, and also check that every fault and every situation has occurred.
+//! they run 13,000, and also check that every fault has occurred, and that every situation, marker and
+//! buggify point has its minimum reach.
 
 use chaos_scenarios::architectures;
 use chaos_scenarios::campaign::{self, Summary, Task};
@@ -25,7 +26,7 @@ fn is_full() -> bool {
 fn single_node() {
     let summary = run("single node", &campaign::tasks(0, if is_full() { 2_000 } else { 1_000 }, None));
     if is_full() {
-        assert!(summary.never().is_empty(), "no seed reached {:?}", summary.never());
+        assert_reach(&summary, |_| true);
     }
 }
 
@@ -33,7 +34,7 @@ fn single_node() {
 fn cluster() {
     let summary = run("cluster", &campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 }));
     if is_full() {
-        assert!(summary.never().is_empty(), "no seed reached {:?}", summary.never());
+        assert_reach(&summary, |_| true);
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
         let never: Vec<&str> = FaultKind::ALL_NAMES.iter().copied().filter(|name| !injected(name)).collect();
         assert!(never.is_empty(), "no seed had {never:?}");
@@ -48,12 +49,23 @@ fn other_architectures() {
         let seeds = if is_full() { 1_000 } else { 150 };
         let summary = run(architecture, &campaign::tasks_of_architecture(architecture, 0, seeds));
         if is_full() {
+            // The other two campaigns cover the markers that all architectures share.
+            assert_reach(&summary, |name| architecture == "routes" && name.contains("migration-"));
             // A known shortcoming that no seed shows has been fixed, or is no longer tested.
             for shortcoming in architectures::find(architecture).expect("the name is listed").shortcomings {
                 assert!(summary.situations[shortcoming.what] > 0, "{architecture}: {}", shortcoming.what);
             }
         }
     }
+}
+
+/// Asserts that enough runs have reached each situation that `applies` selects.
+fn assert_reach(summary: &Summary, applies: impl Fn(&str) -> bool) {
+    let rare = summary.below_minimum().into_iter().filter(|(name, _)| applies(name));
+    let rare: Vec<String> = rare
+        .map(|(name, minimum)| format!("{name}: {} runs, expected {minimum}", summary.situations[name]))
+        .collect();
+    assert!(rare.is_empty(), "too few of {} runs reached:\n{}", summary.seeds, rare.join("\n"));
 }
 
 /// Runs `tasks` on all cores, reports progress, and asserts that every invariant holds.

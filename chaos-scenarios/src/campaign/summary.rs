@@ -1,6 +1,7 @@
 //! The results of a campaign.
 
 use crate::coverage::Coverage;
+use crate::situations;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -101,6 +102,13 @@ impl Summary {
         self.situations.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
     }
 
+    /// The situations that too few runs reached, each with its minimum. The minimums are meant for a
+    /// campaign of all families and a thousand seeds or more.
+    pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
+        let minimums = self.situations.keys().map(|name| (*name, situations::minimum_runs(name, self.seeds)));
+        minimums.filter(|(name, minimum)| self.situations[name] < *minimum).collect()
+    }
+
     /// The line that ends a campaign.
     pub fn line(&self) -> String {
         format!(
@@ -195,6 +203,27 @@ mod tests {
         summary.failures[0].crash = Some("it fell".to_owned());
         summary.failures[0].broken.truncate(1);
         assert!(summary.line_until_failure().ends_with("first: cluster-swarm 6: crash, AckOwned"));
+    }
+
+    #[test]
+    fn a_situation_needs_its_minimum_share_of_the_runs() {
+        let reached =
+            [("marker: will-sent", 19), ("marker: session-ended", 20), ("will sent", 1), ("other", 0)];
+        let summary = Summary { seeds: 2_000, situations: reached.into(), ..Summary::default() };
+        assert_eq!(
+            summary.below_minimum(),
+            [("marker: will-sent", 20), ("will sent", 2), ("other", 1)].into()
+        );
+    }
+
+    #[test]
+    fn a_summary_lists_the_unreached_markers_of_its_architecture() {
+        let tasks = campaign::unknown(campaign::tasks(0, 1, families::find("lost-pubrel")));
+        let listed = campaign::run(&tasks, 1, |_| {}).situations;
+        let runs = |name| listed.get(name).copied();
+        assert_eq!(runs("marker: qos2-publish-answered"), Some(1));
+        assert_eq!(runs("buggify: early-snapshot"), Some(0));
+        assert_eq!(runs("marker: vote-granted"), None);
     }
 
     #[test]

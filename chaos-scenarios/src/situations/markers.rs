@@ -39,6 +39,21 @@ enum Source {
 }
 
 impl Source {
+    /// The share of a general campaign's runs that must reach it, in thousandths.
+    fn minimum_per_mille(self) -> u64 {
+        match self {
+            // These need a rare workload and a rare fault together.
+            Source::Marker(
+                Marker::CompactedPastFollower
+                | Marker::Qos2RefusalChecking
+                | Marker::UnloggedDelegationDeclined
+                | Marker::UnloggedRetryDeduplicated,
+            )
+            | Source::Buggify(BuggifyPoint::DeclineDelegation) => 3,
+            Source::Marker(_) | Source::Buggify(_) => 10,
+        }
+    }
+
     fn scope(self) -> Scope {
         match self {
             Source::Marker(
@@ -85,9 +100,10 @@ static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
     markers.chain(points).collect()
 });
 
-/// Whether the situation with this name is a marker or a buggify point.
-pub(crate) fn contains(name: &str) -> bool {
-    ALL.iter().any(|(known, _)| known == name)
+/// The share of the runs that must reach the situation `name`, in thousandths. `None` unless it is a marker
+/// or a buggify point.
+pub(crate) fn minimum_per_mille(name: &str) -> Option<u64> {
+    ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
 }
 
 /// The situations that a campaign of `architecture` must reach.

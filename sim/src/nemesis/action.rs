@@ -27,6 +27,9 @@ pub(super) enum Action {
     /// The target and its peer are cut off from the other nodes.
     IsolatePair,
     Clog,
+    /// The target is paused, and after that receives nothing from its peers for a while. It thus serves its
+    /// clients from an outdated view.
+    ResumeOutdated,
     CutLink,
     BlockOutbound,
     BlockInbound,
@@ -55,7 +58,7 @@ pub(super) enum Needs {
 }
 
 /// All actions, with their requirements and relative frequencies.
-pub(super) const ACTIONS: [(Action, Needs, u64); 27] = [
+pub(super) const ACTIONS: [(Action, Needs, u64); 28] = [
     (Action::Kill, Needs::Node, 8),
     (Action::PowerLoss, Needs::Node, 6),
     (Action::PowerLossOfMajority, Needs::Links, 3),
@@ -71,6 +74,7 @@ pub(super) const ACTIONS: [(Action, Needs, u64); 27] = [
     (Action::Isolate, Needs::Links, 4),
     (Action::IsolatePair, Needs::Links, 2),
     (Action::Clog, Needs::Links, 4),
+    (Action::ResumeOutdated, Needs::Links, 4),
     (Action::CutLink, Needs::Links, 3),
     (Action::BlockOutbound, Needs::Links, 3),
     (Action::BlockInbound, Needs::Links, 2),
@@ -183,7 +187,10 @@ impl Action {
             }
             Action::DiskError if rng.chance(1, 2) => lasting(FaultKind::FailSync { node }),
             Action::DiskError => lasting(FaultKind::FailWrite { node }),
-            Action::DiskFull => lasting(FaultKind::DiskFull { node }),
+            // A WAL notices a full disk only when it needs a new file.
+            Action::DiskFull => {
+                vec![(FaultKind::DiskFull { node }, duration.max(Length::Election.duration(rng)))]
+            }
             Action::SlowSync => lasting(FaultKind::SlowSync { node, extra_ms: log_uniform(10, 400, rng) }),
             Action::Pause => lasting(FaultKind::Pause { node }),
             Action::Snapshot => vec![(buggify(BuggifyPoint::EarlySnapshot, Some(node)), SNAPSHOT_WINDOW)],
@@ -192,6 +199,13 @@ impl Action {
                 lasting(FaultKind::Partition { groups: vec![vec![node, peer], others[1..].to_vec()] })
             }
             Action::Clog => lasting(FaultKind::Clog { node }),
+            Action::ResumeOutdated => {
+                let pause = duration.max(Length::Election.duration(rng) + Duration::from_secs(1));
+                vec![
+                    (FaultKind::Pause { node }, pause),
+                    (FaultKind::Clog { node }, pause + Length::Ticks.duration(rng)),
+                ]
+            }
             Action::CutLink => vec![
                 (FaultKind::PeerBlock { from: node, to: peer }, duration),
                 (FaultKind::PeerBlock { from: peer, to: node }, duration),

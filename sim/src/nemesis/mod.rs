@@ -36,6 +36,8 @@ const CONNACK: u8 = 0x20;
 pub(crate) struct Nemesis {
     policy: Policy,
     rng: Rng,
+    /// No fault starts from this time on.
+    until: Instant,
     shares: Shares,
     /// The injected faults. Their ids are consecutive from `first_id`.
     faults: Vec<Fault>,
@@ -61,10 +63,12 @@ impl Nemesis {
     pub(crate) fn new(scenario: &mut Scenario) -> Self {
         let mut rng = Rng::from_seed(scenario.seed).fork("nemesis");
         let policy = Policy::draw(scenario, &mut rng);
-        policy::add_conditions(scenario, &policy, &mut rng);
+        let until = fault_period_end(scenario);
+        policy::add_conditions(scenario, &policy, until, &mut rng);
         Nemesis {
             policy,
             rng,
+            until,
             shares: Shares::default(),
             faults: Vec::new(),
             first_id: scenario.faults.iter().map(|fault| fault.id.0 + 1).max().unwrap_or(0),
@@ -104,7 +108,7 @@ impl Nemesis {
     /// Returns the faults to inject at `point`. All of them start after `now`.
     pub(crate) fn at_point(&mut self, scenario: &Scenario, now: Instant, point: Point) -> &[Fault] {
         let known = self.faults.len();
-        if now < scenario.phases.heal_at() && self.policy.budget > 0 {
+        if now < self.until && self.policy.budget > 0 {
             self.decide(scenario, now, point);
         }
         &self.faults[known..]
@@ -216,10 +220,22 @@ impl Nemesis {
     }
 
     fn add(&mut self, scenario: &Scenario, from: Instant, duration: Duration, kind: FaultKind) {
-        let heal_at = scenario.phases.heal_at();
-        if from < heal_at {
+        if from < self.until {
             let id = FaultId(self.first_id + self.faults.len() as u32);
-            self.faults.push(Fault { id, from, until: (from + duration).min(heal_at), kind });
+            self.faults.push(Fault {
+                id,
+                from,
+                until: (from + duration).min(scenario.phases.heal_at()),
+                kind,
+            });
         }
     }
+}
+
+/// The end of the first random workload, with a margin for its last operations. The rest of a scenario is
+/// left alone, because some invariants need an idle or fault-free period.
+fn fault_period_end(scenario: &Scenario) -> Instant {
+    let heal_at = scenario.phases.heal_at();
+    let workload = scenario.clients.iter().find_map(|client| client.workload.as_ref());
+    workload.map_or(heal_at, |workload| (workload.until + Duration::from_secs(1)).min(heal_at))
 }

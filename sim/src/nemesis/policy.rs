@@ -6,6 +6,7 @@ use crate::scenario::{Architecture, BuggifyPoint, FaultKind, Scenario};
 use broker_core::RoutingPolicy;
 use broker_core::internal::markers::Marker;
 use broker_core::limits::GroupLimits;
+use broker_core::time::Instant;
 use sans_io_sim::Rng;
 
 pub(super) struct Policy {
@@ -67,22 +68,23 @@ impl Policy {
 
 /// Adds the conditions that last for most of a run, and widen the windows that injections aim at: buggify
 /// points, slow disks, a slow link and small Raft messages.
-pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, rng: &mut Rng) {
-    let heal_ms = scenario.phases.safety_ms;
+pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: Instant, rng: &mut Rng) {
+    let until_ms = until.as_millis();
     let nodes: Vec<_> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
     if rng.chance(2, 3) {
         let share = rng.between(2, 5);
         for &point in BuggifyPoint::ALL {
+            let share = if is_seldom_passed(point) { 2 } else { share };
             if let Some((min, max)) = period(point, scenario).filter(|_| rng.chance(1, share)) {
                 let one_in = log_uniform(min, max, rng) as u32;
-                scenario.fault(0, heal_ms, FaultKind::Buggify { point, node: None, one_in });
+                scenario.fault(0, until_ms, FaultKind::Buggify { point, node: None, one_in });
             }
         }
     }
     if policy.unsynced_rate > 0 {
         for &node in &nodes {
             if rng.chance(1, 2) {
-                scenario.fault(0, heal_ms, FaultKind::SlowSync { node, extra_ms: log_uniform(4, 64, rng) });
+                scenario.fault(0, until_ms, FaultKind::SlowSync { node, extra_ms: log_uniform(4, 64, rng) });
             }
         }
     }
@@ -92,7 +94,7 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, rng: &mut
             if rng.chance(2, 3) {
                 scenario.fault(
                     0,
-                    heal_ms,
+                    until_ms,
                     FaultKind::PeerLatency { from, to, extra_ms: log_uniform(10, 160, rng) },
                 );
             }
@@ -119,10 +121,10 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         BuggifyPoint::SmallMigrationChunks => (migrates, (1, 8)),
         BuggifyPoint::EarlyLeadershipTransfer => (scenario.has_leaders(), (10, 80)),
         BuggifyPoint::RefuseProposal => (scenario.has_leaders(), (16, 256)),
-        BuggifyPoint::ResendRequests
-        | BuggifyPoint::DeferredSync
-        | BuggifyPoint::AbortSnapshotTransfer
-        | BuggifyPoint::RefuseUnloggedPublish => (scenario.has_leaders(), (4, 32)),
+        BuggifyPoint::ResendRequests | BuggifyPoint::DeferredSync | BuggifyPoint::RefuseUnloggedPublish => {
+            (scenario.has_leaders(), (4, 32))
+        }
+        BuggifyPoint::AbortSnapshotTransfer => (scenario.has_leaders(), (2, 8)),
         BuggifyPoint::EarlyCompaction
         | BuggifyPoint::EarlyOutboxRetransmit
         | BuggifyPoint::SmallOutboxWindow
@@ -135,4 +137,19 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         | BuggifyPoint::EarlyHubProgress => (scenario.has_leaders(), (1, 4)),
     };
     exists.then_some(range)
+}
+
+/// Whether most workloads never pass the point, so that it must be enabled in more runs.
+fn is_seldom_passed(point: BuggifyPoint) -> bool {
+    matches!(
+        point,
+        BuggifyPoint::AbortSnapshotTransfer
+            | BuggifyPoint::DeclineDelegation
+            | BuggifyPoint::EarlyHubProgress
+            | BuggifyPoint::EarlyUnloggedRetry
+            | BuggifyPoint::RefuseUnloggedPublish
+            | BuggifyPoint::SkipUnloggedBackoff
+            | BuggifyPoint::SmallMigrationChunks
+            | BuggifyPoint::SmallUnloggedBatches
+    )
 }

@@ -191,8 +191,15 @@ fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         let _ = writeln!(text, "{name:<26}{seeds:>8}{failed:>8}");
     }
     let _ = writeln!(text, "\n{:<60}{:>8}", "situation", "seeds");
+    let has_minimums = engine == Engine::Des && summary.stories.len() > 1 && summary.seeds >= 1_000;
+    let rare = if has_minimums { summary.below_minimum() } else { Default::default() };
     for (name, count) in &summary.situations {
-        let _ = writeln!(text, "{name:<60}{count:>8}{}", if *count == 0 { "  never reached" } else { "" });
+        let note = match rare.get(name) {
+            _ if *count == 0 => "  never reached".to_owned(),
+            Some(minimum) => format!("  below the minimum of {minimum}"),
+            None => String::new(),
+        };
+        let _ = writeln!(text, "{name:<60}{count:>8}{note}");
     }
     if !summary.failures.is_empty() {
         let _ = writeln!(text, "\n{:<26}{:>8}  the one with the fewest messages", "broken promise", "seeds");
