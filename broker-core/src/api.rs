@@ -16,6 +16,7 @@ pub use crate::wal::{DiskSpace, Record, Recovered, Snapshot};
 use bytes::Bytes;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -446,6 +447,12 @@ pub trait Broker {
     }
     /// Returns this node's copy of the cluster directory, or `None` for a standalone node.
     fn directory(&self) -> Option<&Directory> {
+        None
+    }
+    /// Returns the [`Node`](crate::broker::Node) behind this interface, so that the simulator can
+    /// check its internal state. With `None`, a run is judged from the outside only.
+    #[doc(hidden)]
+    fn inspect(&self) -> Option<&dyn Any> {
         None
     }
 }

@@ -5,6 +5,7 @@
 //! *intents*. The *routing layer* is the node's architecture (centralized, ownership or federated):
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
+mod inspect;
 mod open_error;
 
 pub use open_error::OpenError;
@@ -36,6 +37,7 @@ use crate::view::{
     TraceBatch, TraceFilter, View,
 };
 use bytestring::ByteString;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -415,6 +417,10 @@ impl Broker for Node {
 
     fn directory(&self) -> Option<&Directory> {
         self.routing.directory()
+    }
+
+    fn inspect(&self) -> Option<&dyn Any> {
+        Some(self)
     }
 
     fn announce(&mut self, now: Instant, topic: &str, text: String) {

@@ -12,6 +12,17 @@ pub mod gateway {
     pub use crate::gateway::*;
 }
 
+/// Read-only access to the internals of a node, for the simulator's state monitor.
+pub mod inspect {
+    pub use crate::architecture::inspect::{Inspect, ReplicaView, StateView};
+    pub use crate::architecture::ownership::inspect::{apply_meta_entry, raft_claim, restore_meta};
+    pub use crate::raft::{RaftClaim, RaftView};
+    pub use crate::replication::node_log::inspect::{
+        MemberMetadata, MemberRecord, MemberSnapshot, MetadataChange,
+    };
+    pub use crate::shard::state::inspect::StateDifference;
+}
+
 #[cfg(feature = "simulation")]
 pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};

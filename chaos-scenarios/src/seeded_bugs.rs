@@ -79,7 +79,8 @@ impl SeededBug {
     }
 }
 
-/// A core that does not wait for its disk.
+/// A core that does not wait for its disk. It hides its internal state from the simulator, so that
+/// the report shows the loss as clients see it.
 struct EarlyAckBroker {
     core: Box<dyn Broker>,
     now: Instant,

@@ -3,7 +3,7 @@
 #[doc(hidden)]
 pub use crate::compat::trial::*;
 
-use crate::checkers::{self, CONVERGES, Verdict, Violation};
+use crate::checkers::{self, CONVERGES, Verdict, Violation, state};
 use crate::coverage::Coverage;
 use crate::families::ScenarioFamily;
 use crate::model::Model;
@@ -95,32 +95,58 @@ impl Trial {
         }
     }
 
-    /// Everything by which the run fails, the gravest first.
+    /// Every cause of the failure, the most likely root cause first:
+    ///
+    /// 1. a violation in the broker's internal state, which precedes its consequences;
+    /// 2. a crash;
+    /// 3. other violations, in the order in which the history proves them;
+    /// 4. lost messages, which many faults cause, and which only the end of the run proves;
+    /// 5. a run that did not converge.
     pub fn causes(&self) -> Vec<Cause> {
-        let crash = self.crash.iter().map(|words| {
-            // Two panics are the same if they come from the same place.
-            let place = words.rsplit_once(", at ").map(|(_, place)| place.to_owned());
-            Cause { promise: None, reason: place.unwrap_or_else(|| general(words)) }
-        });
-        let broken = |converges: bool| {
-            let broken = self.broken.iter().filter(move |broken| (broken.number == CONVERGES) == converges);
-            broken.map(|broken| Cause { promise: Some(broken.number), reason: general(&broken.because.what) })
+        let cause = |violated: Option<&ViolatedInvariant>| match violated {
+            Some(ViolatedInvariant { number, because, .. }) => {
+                // The state monitor appends the values of this run after a semicolon.
+                let is_internal = state::is_safety(*number) || state::is_liveness(*number);
+                let summary =
+                    because.what.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
+                Cause { promise: Some(*number), reason: general(summary.unwrap_or(&because.what)) }
+            }
+            None => {
+                // Two panics are the same if they come from the same source location.
+                let message = self.crash.as_deref().unwrap_or_default();
+                let location = message.rsplit_once(", at ").map(|(_, location)| location.to_owned());
+                Cause { promise: None, reason: location.unwrap_or_else(|| general(message)) }
+            }
         };
-        crash.chain(broken(false)).chain(broken(true)).collect()
+        self.ranked().into_iter().map(cause).collect()
     }
 
-    /// The gravest cause.
+    /// The violated invariants in the order of [`Trial::causes`]. `None` stands for the crash.
+    pub(crate) fn ranked(&self) -> Vec<Option<&ViolatedInvariant>> {
+        let crash = self.crash.iter().map(|_| None);
+        let mut ranked: Vec<_> = self.broken.iter().map(Some).chain(crash).collect();
+        ranked.sort_by_key(|violated| match violated {
+            Some(violated) if state::is_safety(violated.number) => (1, 0),
+            None => (2, 0),
+            Some(violated) if violated.number == CONVERGES => (5, 0),
+            Some(violated) if checkers::REPORT_LOSS.contains(&violated.number) => (4, 0),
+            // An invariant that the history could not decide cites no record.
+            Some(violated) => violated.because.causes.last().map_or((4, 1), |proof| (3, *proof)),
+        });
+        ranked
+    }
+
+    /// The most likely root cause.
     pub fn cause(&self) -> Option<Cause> {
         self.causes().into_iter().next()
     }
 
-    /// The broken promise that belongs to the gravest cause. `None` for a crash.
+    /// The violated invariant that is the most likely root cause. `None` if that cause is a crash.
     pub fn finding(&self) -> Option<&ViolatedInvariant> {
-        let promise = self.cause()?.promise?;
-        self.broken.iter().find(|broken| broken.number == promise)
+        self.ranked().into_iter().next()?
     }
 
-    /// When the gravest cause could be seen. For a crash that is the end of the run.
+    /// When the root cause could be seen. For a crash that is the end of the run.
     pub fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
         self.finding().map_or(end, |broken| broken.because.at)
@@ -130,7 +156,11 @@ impl Trial {
     pub fn ending(&self) -> Ending {
         if self.crash.is_some() {
             Ending::Crash
-        } else if self.broken.iter().any(|broken| broken.number != CONVERGES) {
+        } else if self
+            .broken
+            .iter()
+            .any(|broken| broken.number != CONVERGES && !state::is_liveness(broken.number))
+        {
             Ending::Violation
         } else if !self.broken.is_empty() {
             Ending::Liveness

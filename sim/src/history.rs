@@ -11,12 +11,14 @@
 mod display;
 mod index;
 mod packet;
+mod state_violation;
 
 pub use index::{Connection, Index, Session};
 pub use packet::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Tag,
     Unsubscribe, Version, Will,
 };
+pub use state_violation::{StateInvariant, StateViolation};
 
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
@@ -224,6 +226,8 @@ pub enum What {
     /// The health that a node of a cluster reports from now on. The simulator samples it every
     /// [`HEALTH_SAMPLE_PERIOD`], and records changes.
     Health(Box<Health>),
+    /// The simulator saw a violation in the internal state of the nodes. A run has at most one.
+    StateViolation(Box<StateViolation>),
 }
 
 /// The party that closed a connection.

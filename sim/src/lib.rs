@@ -34,6 +34,7 @@ mod context;
 pub mod disk;
 pub mod history;
 mod markers;
+mod monitor;
 mod nemesis;
 mod node;
 mod opener;

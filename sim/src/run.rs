@@ -188,6 +188,7 @@ fn simulate(
         }
         _ => None,
     };
+    system.finish(&mut world.context);
     world.context.record(What::End { restless: system.unfinished_clients() });
     let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
     (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);

@@ -7,6 +7,7 @@ use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer, What};
 use crate::markers::CoreHooks;
+use crate::monitor::{Monitor, RunningNode};
 use crate::nemesis::Nemesis;
 use crate::node::{NodeContext, Process};
 use crate::opener::Opener;
@@ -31,6 +32,7 @@ pub(crate) struct BrokerSystem<'a> {
     is_member: Vec<bool>,
     clients: Clients,
     view: ClusterView,
+    monitor: Monitor,
     operator: Operator,
     pub(crate) hooks: Rc<CoreHooks>,
     /// Present in a guided run.
@@ -55,7 +57,7 @@ impl<'a> System for BrokerSystem<'a> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
         self.hooks.enter(self.id(node));
         let process = Process::open(
-            &mut node_context(world, self.scenario, &mut self.view, node),
+            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitor, node),
             self.opener,
             program,
         )?;
@@ -71,6 +73,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn on_stopped(&mut self, node: Node) {
         self.processes[node.0] = None;
         self.observe_stop(node);
+        self.monitor.on_topology_change();
         self.view.directories.remove(&self.id(node));
     }
 
@@ -93,6 +96,8 @@ impl<'a> System for BrokerSystem<'a> {
                 }
             }
             SimEvent::QuiescenceCheck => {
+                let running = running_nodes(self.scenario, &self.processes);
+                self.monitor.check_progress(&mut world.context, self.scenario, &running);
                 if self.clients.check_quiescence(&mut world.context, self.scenario, &self.view) {
                     world.end_run();
                 }
@@ -117,6 +122,9 @@ impl<'a> System for BrokerSystem<'a> {
 
     fn on_peer_event(&mut self, world: &mut World<Self>, node: Node, peer: Node, event: PeerEvent<Bytes>) {
         let peer = self.id(peer);
+        if !matches!(event, PeerEvent::Message(_)) {
+            self.monitor.on_topology_change();
+        }
         let input = match event {
             PeerEvent::Up => Input::PeerUp { peer },
             PeerEvent::Down => Input::PeerDown { peer },
@@ -169,6 +177,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
         let kind = &self.fault_kind(id).clone();
         self.hooks.on_fault(id, kind, phase, self.scenario.seed, world.context.core_now());
+        self.monitor.on_fault(kind);
         self.clients.on_fault(&mut Streams(world, self.scenario), id, kind, phase);
         if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
             && phase == FaultPhase::Started
@@ -200,6 +209,7 @@ impl<'a> BrokerSystem<'a> {
             is_member: vec![false; nodes.len()],
             clients: Clients::new(scenario, context),
             view: ClusterView::default(),
+            monitor: Monitor::new(),
             operator: Operator::default(),
             hooks: Rc::default(),
             nemesis: None,
@@ -212,6 +222,11 @@ impl<'a> BrokerSystem<'a> {
     /// The clients that have unfinished work.
     pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
         self.clients.unfinished().collect()
+    }
+
+    /// Runs the state monitor's final checks.
+    pub(crate) fn finish(&mut self, context: &mut SimContext) {
+        self.monitor.finish(context, &running_nodes(self.scenario, &self.processes));
     }
 
     /// A description of each shard on each node. A node that is down has none.
@@ -240,7 +255,10 @@ impl<'a> BrokerSystem<'a> {
         action: impl FnOnce(&mut Process, &mut NodeContext<'_>) -> T,
     ) -> Option<T> {
         let process = self.processes[node.0].as_deref_mut()?;
-        Some(action(process, &mut node_context(world, self.scenario, &mut self.view, node)))
+        Some(action(
+            process,
+            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitor, node),
+        ))
     }
 
     fn input(&mut self, world: &mut World<Self>, node: Node, input: Input) {
@@ -325,15 +343,21 @@ impl<'a> BrokerSystem<'a> {
     }
 }
 
+fn running_nodes<'a>(scenario: &'a Scenario, processes: &'a [Option<Box<Process>>]) -> Vec<RunningNode<'a>> {
+    let nodes = scenario.topology.nodes.iter().zip(processes);
+    nodes.filter_map(|(spec, process)| Some(process.as_deref()?.for_monitor(spec))).collect()
+}
+
 fn node_context<'a>(
     world: &'a mut World<BrokerSystem<'_>>,
     scenario: &'a Scenario,
     view: &'a mut ClusterView,
+    monitor: &'a mut Monitor,
     node: Node,
 ) -> NodeContext<'a> {
     let process = world.process(node);
     let (host, context) = world.host_mut(node);
-    NodeContext { process, scenario, spec: &scenario.topology.nodes[node.0], host, context, view }
+    NodeContext { process, scenario, spec: &scenario.topology.nodes[node.0], host, context, view, monitor }
 }
 
 /// Carries the clients' connections over the engine's streams.

@@ -10,6 +10,7 @@ pub mod centralized;
 mod disk_quota;
 mod effects;
 pub mod federated;
+pub(crate) mod inspect;
 pub mod ownership;
 mod snapshot_encoder;
 mod snapshot_policy;
@@ -45,6 +46,12 @@ pub trait Architecture {
 
     /// The cluster's directory, if there is one.
     fn directory(&self) -> Option<&Directory> {
+        None
+    }
+
+    /// Returns the internals that the simulator checks.
+    #[doc(hidden)]
+    fn inspect(&self) -> Option<&dyn inspect::Inspect> {
         None
     }
 

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hasher as _};
 
 /// Maps names to numeric IDs. Only a 64-bit hash of each name is stored, so the caller must verify
 /// each candidate ID. It is infeasible to craft many names with the same hash.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameIndex(BTreeSet<(u64, u64)>);
 
 impl NameIndex {

@@ -18,6 +18,7 @@ mod disk_demand;
 mod divergence;
 mod elections;
 mod group;
+mod inspect;
 mod log_compaction;
 mod log_storage;
 mod members;
@@ -34,6 +35,8 @@ mod wire;
 
 pub(crate) use disk_demand::DiskDemand;
 pub use group::RaftGroup;
+pub(crate) use inspect::claim_of;
+pub use inspect::{RaftClaim, RaftView};
 pub use setup::{Commit, GroupSetup, ProposeError, Reader, Role, TICK};
 pub use validate::StepError;
 pub(crate) use wire::{describe_message, may_wait};

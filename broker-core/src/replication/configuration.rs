@@ -107,7 +107,11 @@ impl Reconfigure {
     }
 
     /// Decodes a configuration change. Trailing bytes are an error.
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+    ///
+    /// # Errors
+    /// If the bytes are malformed or have an unsupported version.
+    #[doc(hidden)]
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
         let (version, value) = format::split_marked(bytes)?;
         if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
             return Err(FormatError::Version(version));

@@ -30,7 +30,7 @@ pub(super) enum Timeout {
 }
 
 /// The pending timeouts of a shard, ordered by deadline. Rebuilt when a snapshot is restored.
-#[derive(Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Deadlines(BTreeSet<(WallTime, Timeout)>);
 
 impl Deadlines {

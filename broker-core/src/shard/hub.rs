@@ -116,7 +116,7 @@ impl HubQueue {
 pub(super) type UnloggedIds = SharedMap<(GatewayId, Position), UnloggedPublishId>;
 
 /// The hub queues of all gateways that subscribe to a shard's topics.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct HubQueues {
     by_gateway: BTreeMap<GatewayId, HubQueue>,
     /// Marks the queued messages that may already have been delivered without a log entry.

@@ -71,6 +71,11 @@ impl Outboxes {
         })
     }
 
+    /// The last sequence number that shard `to` has confirmed.
+    pub(super) fn confirmed(&self, to: ShardId) -> u64 {
+        self.outboxes.get(&to).map_or(0, |outbox| outbox.confirmed)
+    }
+
     /// The highest unconfirmed sequence number for shard `to`; `None` if all are confirmed.
     pub(super) fn last_unconfirmed(&self, to: ShardId) -> Option<u64> {
         let outbox = self.outboxes.get(&to).filter(|outbox| !outbox.ops.is_empty())?;

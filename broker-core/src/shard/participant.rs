@@ -146,7 +146,7 @@ impl Recipient {
 
 /// The per-session state for a shard's topics, with an index of the sessions' non-shared
 /// subscriptions.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Participants {
     by_session: BySession<Participant>,
     /// Ended sessions whose home is another shard, each with the time until which late requests for

@@ -15,14 +15,14 @@ use serde::{Deserialize, Serialize};
 /// connection, and one for the previous. If the older publishes were applied last, the client's
 /// messages would be reordered, or a retained message that it has replaced would reappear.
 /// \[MQTT-4.6.0-6, MQTT-3.3.1-5\]
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct PublisherFencing {
     last: SharedMap<ByteString, LatestPublish>,
     /// The time at which to check each client's entry for expiry.
     expiry_queue: SharedQueue<(WallTime, ByteString)>,
 }
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct LatestPublish {
     session: Attachment,
     at: WallTime,

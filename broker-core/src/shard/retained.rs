@@ -14,7 +14,7 @@ use crate::topic::{RetainedTopics, TopicFilter, TopicName};
 use std::rc::Rc;
 
 /// The retained message of each topic, as a reference into the shard's [`MessageStore`].
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct RetainedMessages {
     by_topic: RetainedTopics<Offset>,
     /// The total size of the retained messages.

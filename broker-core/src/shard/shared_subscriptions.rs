@@ -38,7 +38,7 @@ pub(super) struct Groups {
 /// A session's home shard keeps the member's [`ReadRules`], and copies them to every shard from
 /// which the session consumes. A copy can be out of date. The gateway then declines the message,
 /// and the message goes to another member.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct SharedSubscriptions {
     groups: Groups,
     /// The rules of the members that may not read every topic.

@@ -119,9 +119,40 @@ impl<T: Default> LevelTree<T> {
     }
 }
 
+/// Trees are equal if they have the same paths and values, whatever the indices of their nodes.
+impl<T: PartialEq> PartialEq for LevelTree<T> {
+    fn eq(&self, other: &Self) -> bool {
+        let (mut next, mut pending) = (Some((ROOT, ROOT)), Vec::new());
+        while let Some((left, right)) = next {
+            let (left, right) = (&self.nodes[left.0 as usize], &other.nodes[right.0 as usize]);
+            if left.content != right.content || !left.children.keys().eq(right.children.keys()) {
+                return false;
+            }
+            pending.extend(left.children.values().copied().zip(right.children.values().copied()));
+            next = pending.pop();
+        }
+        true
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::LevelTree;
+
+    #[test]
+    fn equality_ignores_the_order_of_insertion() {
+        let tree = |paths: [(&str, u8); 2]| {
+            let mut tree = LevelTree::<u8>::new();
+            for (path, value) in paths {
+                let node = tree.make(path.split('/'));
+                *tree.content_mut(node) = value;
+            }
+            tree
+        };
+        assert_eq!(tree([("a/b", 1), ("c", 2)]), tree([("c", 2), ("a/b", 1)]));
+        assert_ne!(tree([("a/b", 1), ("c", 2)]), tree([("a/b", 3), ("c", 2)]));
+        assert_ne!(tree([("a/b", 1), ("c", 2)]), tree([("a/x", 1), ("c", 2)]));
+    }
 
     #[test]
     fn prune_removes_only_unused_nodes() {

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 ///
 /// Topics are sorted level by level, so each subtree is a contiguous range. A search costs one step
 /// per match, plus one seek for each run of non-matching topics, however long the run is.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct RetainedTopics<V> {
     topics: SharedMap<ByLevels, V>,
 }

@@ -15,7 +15,7 @@ use std::mem;
 /// options.
 ///
 /// Share names are ignored: the caller tracks shared subscriptions separately, keyed by group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SubscriptionTrie<K, V> {
     exact: BTreeMap<Box<str>, Subscribers<K, V>>,
     wildcard: LevelTree<NodeSubscribers<K, V>>,
@@ -24,7 +24,7 @@ pub struct SubscriptionTrie<K, V> {
 
 /// The subscriptions whose filter ends at a trie node. `+` is stored as an ordinary level, which is
 /// unambiguous because topic names cannot contain it.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 struct NodeSubscribers<K, V> {
     /// Subscribers whose filter ends at this level.
     here: Subscribers<K, V>,
@@ -179,6 +179,20 @@ impl<K: Ord, V> NodeSubscribers<K, V> {
 
     fn is_empty(&self) -> bool {
         self.here.is_empty() && self.below.is_empty()
+    }
+}
+
+/// Equal subscribers may be stored in different variants.
+impl<K: PartialEq, V: PartialEq> PartialEq for Subscribers<K, V> {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Subscribers::Inline(one), Subscribers::Inline(other)) => one == other,
+            (Subscribers::Many(many), Subscribers::Many(other)) => many == other,
+            (Subscribers::Inline(one), Subscribers::Many(many))
+            | (Subscribers::Many(many), Subscribers::Inline(one)) => {
+                many.iter().eq(one.iter().map(|(key, value)| (key, value)))
+            }
+        }
     }
 }
 

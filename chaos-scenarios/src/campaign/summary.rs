@@ -118,13 +118,11 @@ impl Summary {
     }
 
     /// The last line of a campaign that ends at the first failure. It also names the failed run and
-    /// the promises that this run broke.
+    /// the invariants that this run violated, the root cause first.
     pub fn line_until_failure(&self) -> String {
         let Some(first) = self.failures.first() else { return self.line() };
-        let mut broken: Vec<&str> = first.broken.iter().map(|broken| broken.name).collect();
-        if first.crash.is_some() {
-            broken.insert(0, "crash");
-        }
+        let broken: Vec<&str> =
+            first.ranked().iter().map(|cause| cause.map_or("crash", |cause| cause.name)).collect();
         format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))
     }
 

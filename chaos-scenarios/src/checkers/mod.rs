@@ -23,6 +23,7 @@ mod reports;
 mod resend;
 mod retained;
 mod shared;
+pub(crate) mod state;
 mod waiting;
 
 #[cfg(test)]
@@ -85,6 +86,20 @@ pub struct Violation {
 /// something is stuck, not that a client saw something false.
 pub const CONVERGES: u8 = 38;
 
+/// The checkers that report a message that never arrived.
+pub(crate) const REPORT_LOSS: [u8; 10] = [
+    delivery::ACK_OWNED.number,
+    delivery::NO_SILENT_DROP.number,
+    delivery::QOS2_NEW_AFTER_COMP.number,
+    delivery::QOS1_NEW_AFTER_ACK.number,
+    delivery::RESUMED_ROUTABLE.number,
+    client::sessions::KEEP_UNTIL_EXPIRY.number,
+    delivery::SUBACK_EFFECTIVE.number,
+    delivery::RESUBSCRIBE_NO_LOSS.number,
+    delivery::PACKETS_IN_TURN.number,
+    delivery::HEARD_OUT.number,
+];
+
 /// All checkers, in the order of their numbers.
 pub const ALL: &[Checker] = &[
     delivery::ACK_OWNED,
@@ -136,6 +151,17 @@ pub const ALL: &[Checker] = &[
     delivery::HEARD_OUT,
     health::TRUE_HEALTH,
     divergence::SINGLE_HISTORY,
+    state::REPLICAS_AGREE,
+    state::SNAPSHOT_RESTORES,
+    state::STATE_CONSISTENT,
+    state::ELECTION_SAFETY,
+    state::DURABLE_BEFORE_SEND,
+    state::LOG_MATCHING,
+    state::DURABLE_COMMIT,
+    state::RECOVERY_COMPLETE,
+    state::MEMBERSHIP_AGREES,
+    state::REPLICAS_CATCH_UP,
+    state::NO_LEAK,
 ];
 
 /// Judges a run by all checkers, in the order of their numbers.

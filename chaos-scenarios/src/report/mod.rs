@@ -57,7 +57,10 @@ impl Report<'_> {
             text.push('\n');
             text.push_str(&self.account());
         }
-        let others = trial.broken.iter().filter(|broken| Some(*broken) != trial.finding());
+        if let Some(crash) = trial.crash.as_ref().filter(|_| trial.finding().is_some()) {
+            let _ = writeln!(text, "\nthe broker crashed afterwards: {crash}");
+        }
+        let others = trial.ranked().into_iter().skip(1).flatten();
         let (same, other): (Vec<_>, Vec<_>) =
             others.partition(|broken| broken.because.what == self.because());
         if !same.is_empty() {
@@ -115,8 +118,8 @@ impl Report<'_> {
     /// What is wrong, in a few words.
     fn verdict(&self) -> String {
         match (&self.trial.crash, self.trial.finding()) {
-            (Some(_), _) => "the broker crashed".to_owned(),
-            (None, Some(broken)) => format!("{} {} is broken", broken.number, broken.name),
+            (Some(_), None) => "the broker crashed".to_owned(),
+            (_, Some(broken)) => format!("{} {} is broken", broken.number, broken.name),
             (None, None) => "all promises hold".to_owned(),
         }
     }
@@ -124,7 +127,7 @@ impl Report<'_> {
     /// The reason for the failure, in a sentence.
     fn because(&self) -> String {
         let broken = self.trial.finding().map(|broken| broken.because.what.clone());
-        self.trial.crash.clone().or(broken).unwrap_or_default()
+        broken.or_else(|| self.trial.crash.clone()).unwrap_or_default()
     }
 }
 

@@ -84,6 +84,10 @@ impl fmt::Display for What {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
                 write!(f, "node {node} knows a cluster of level {level}, of nodes {}", members.join(", "))
             }
+            What::StateViolation(violation) => {
+                write!(f, "the state monitor finds {:?} violated", violation.invariant)?;
+                if f.alternate() { write!(f, ": {}", violation.message) } else { Ok(()) }
+            }
             What::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());
                 write!(f, "node {} reports its health: {ready}", health.node)?;

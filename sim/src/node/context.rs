@@ -2,6 +2,7 @@
 
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
+use crate::monitor::Monitor;
 use crate::scenario::{NodeSpec, Scenario};
 use crate::time;
 use broker_core::time::{Duration, Instant, WallTime};
@@ -14,6 +15,7 @@ pub(crate) struct NodeContext<'a> {
     pub(crate) host: &'a mut SimHost,
     pub(crate) context: &'a mut SimContext,
     pub(crate) view: &'a mut ClusterView,
+    pub(crate) monitor: &'a mut Monitor,
 }
 
 impl NodeContext<'_> {

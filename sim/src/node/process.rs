@@ -7,8 +7,9 @@ use super::permissions::Permissions;
 use crate::context::{NodeEvent, SimContext};
 use crate::disk::SimDisk;
 use crate::history::What;
+use crate::monitor::RunningNode;
 use crate::opener::Opener;
-use crate::scenario::Architecture;
+use crate::scenario::{Architecture, NodeSpec};
 use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
@@ -61,8 +62,10 @@ impl Process {
         let spec = cx.spec;
         let data_id = DataId(cx.host.rng.next_u64());
         let options = WalOptions { node: spec.node, data_id, segment_bytes: spec.segment_bytes };
-        let (found, recovered) =
-            Wal::read(SimDisk::from(cx.host.disk.clone()), options).map_err(recovery_error)?;
+        let read = Wal::read(SimDisk::from(cx.host.disk.clone()), options);
+        cx.monitor.on_recovery(cx.context, spec.node, read.as_ref().map(|(_, recovered)| recovered));
+        let (found, recovered) = read.map_err(recovery_error)?;
+        let monitored = recovered.clone();
         // A start that a disk fault interrupts must not advance the host's random stream.
         let mut rng = cx.host.rng.clone();
         let setup = Setup {
@@ -83,6 +86,8 @@ impl Process {
         let broker = broker?.map_err(Exit::Refused)?;
         let wal = found.repair().map_err(recovery_error)?;
         cx.host.rng = rng;
+        cx.monitor.on_start(cx.context, spec, &monitored, &*broker);
+        cx.monitor.on_synced(cx.context, spec, &cx.host.disk, wal.durable_lsn(), None);
         let report = wal.report();
         cx.context.record(What::LogRead {
             node: spec.node,
@@ -164,6 +169,12 @@ impl Process {
         self.broker.states()
     }
 
+    /// The process of the node `spec`, for the state monitor.
+    pub(crate) fn for_monitor<'a>(&'a self, spec: &'a NodeSpec) -> RunningNode<'a> {
+        let is_low_on_space = self.wal.is_low_on_space();
+        RunningNode { spec, broker: &*self.broker, is_low_on_space }
+    }
+
     /// Whether the process may exit: all writes are durable, no work is pending, and it has handed over
     /// its leadership.
     pub(crate) fn is_idle(&self) -> bool {
@@ -198,6 +209,7 @@ impl Process {
             self.broker.set_wall(now, wall);
             self.broker.drain(&mut self.outputs);
         })?;
+        cx.monitor.on_turn(cx.context, cx.spec.node, &*self.broker, &self.outputs, self.wal.durable_lsn());
         let mut outputs = std::mem::take(&mut self.outputs);
         for output in outputs.drain(..) {
             self.handle_output(cx, output, network)?;
@@ -318,6 +330,7 @@ impl Process {
     /// Syncs the disk at the end of the sync's duration, so that an earlier crash finds nothing synced.
     fn sync_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
         self.wal.sync().map_err(wal_error)?;
+        cx.monitor.on_synced(cx.context, cx.spec, &cx.host.disk, self.wal.durable_lsn(), None);
         self.inbox.push_back(Input::Persisted { write: self.commit.done() });
         self.append_backlog(cx)?;
         // The real disk thread does this maintenance when it is idle.
@@ -340,7 +353,11 @@ impl Process {
         };
         match stored {
             Some(Err(error)) if !error.is_refusal() => return Err(wal_error(error)),
-            Some(Ok(())) => self.inbox.push_back(Input::SnapshotStored { upto }),
+            Some(Ok(())) => {
+                let durable = self.wal.durable_lsn();
+                cx.monitor.on_synced(cx.context, cx.spec, &cx.host.disk, durable, Some(&snapshot));
+                self.inbox.push_back(Input::SnapshotStored { upto });
+            }
             _ => guarded(|| self.broker.snapshot_given_up(now, upto))?,
         }
         Ok(())

@@ -3,7 +3,8 @@
 use super::Centralized;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
-use crate::base::ids::{Lsn, WriteId};
+use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
+use crate::base::ids::{Index, Lsn, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
@@ -12,6 +13,10 @@ use crate::shard::ShardState;
 impl Architecture for Centralized {
     fn machines(&self) -> Vec<&ShardState> {
         vec![self.shard_state()]
+    }
+
+    fn inspect(&self) -> Option<&dyn Inspect> {
+        Some(self)
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {
@@ -57,6 +62,17 @@ impl Architecture for Centralized {
 
     fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
         Centralized::report(self, messages, gateway);
+    }
+}
+
+impl Inspect for Centralized {
+    fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>)) {
+        let (group, applied) = (self.state.shard(), Index(self.group.applied().0));
+        visit(ReplicaView { group, applied, state: StateView::Shard(&self.state), raft: None });
+    }
+
+    fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
+        overdue_deadline(&self.state, gateway.wall()).into_iter().collect()
     }
 }
 

@@ -5,6 +5,7 @@ use super::peer_link::LinkStage;
 use super::{Federated, is_internal};
 use crate::api::{Availability, DiskSpace, Forward, Output};
 use crate::architecture::Architecture;
+use crate::architecture::inspect::Inspect;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
@@ -20,6 +21,10 @@ impl Architecture for Federated {
 
     fn life(&self) -> u64 {
         self.boot_epoch
+    }
+
+    fn inspect(&self) -> Option<&dyn Inspect> {
+        Some(&self.local)
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {

@@ -3,6 +3,7 @@
 use super::Ownership;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
+use crate::architecture::inspect::Inspect;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
@@ -24,6 +25,10 @@ impl Architecture for Ownership {
 
     fn directory(&self) -> Option<&Directory> {
         Some(Ownership::directory(self))
+    }
+
+    fn inspect(&self) -> Option<&dyn Inspect> {
+        Some(self)
     }
 
     fn on_intent(&mut self, intent: Intent, gateway: &mut Gateway) {

@@ -19,6 +19,7 @@ mod cluster;
 mod dirty;
 mod disk_space;
 mod health;
+pub(crate) mod inspect;
 mod leader;
 mod leadership_transfer;
 mod local_replicas;

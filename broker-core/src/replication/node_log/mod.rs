@@ -4,6 +4,7 @@
 //! A record holds either an update of one group or node-wide metadata. Its meaning does not depend
 //! on the records of other groups. The format is specified in `docs/reference/wal-format.md`.
 
+pub(crate) mod inspect;
 mod legacy;
 mod record;
 mod recovery;

@@ -9,7 +9,7 @@ use crate::shard::shard_set::ShardSet;
 use crate::topic::TopicFilter;
 
 /// The state that a shard's sessions and topics share.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct ShardContext {
     pub(super) shard: ShardId,
     pub(super) placement: Placement,

@@ -11,6 +11,7 @@
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
 mod context;
+pub(crate) mod inspect;
 mod invariants;
 mod persistence;
 pub mod read;
@@ -41,7 +42,7 @@ use session_table::SessionTable;
 use topics::Topics;
 
 /// The deterministic state machine of one shard.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ShardState {
     context: ShardContext,
     /// The feature level at which entries are applied.

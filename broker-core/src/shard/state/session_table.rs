@@ -14,7 +14,7 @@ use bytestring::ByteString;
 use std::collections::BTreeSet;
 
 /// Session records by session ID and by client identifier.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct SessionTable {
     next_incarnation: Incarnation,
     records: BySession<SessionRecord>,

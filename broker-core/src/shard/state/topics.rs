@@ -26,7 +26,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The state that a shard holds for its topics.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Topics {
     pub(super) messages: MessageStore,
     pub(super) participants: Participants,

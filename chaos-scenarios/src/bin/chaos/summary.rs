@@ -74,7 +74,7 @@ fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
                 for trial in failures {
                     let violated =
                         trial.finding().map(|violated| format!("{}: {}", violated.name, violated.because));
-                    let message = trial.crash.clone().or(violated).unwrap_or_default();
+                    let message = violated.or_else(|| trial.crash.clone()).unwrap_or_default();
                     let failure = writer.create_element("failure").with_attribute(("message", &*message));
                     failure.write_text_content(BytesText::new(&engine.replay(trial)))?;
                 }
@@ -177,8 +177,8 @@ pub(crate) fn seeded_bug_option(options: &ArgMatches) -> String {
 /// Formats a failed run as its replay command and the cause of the failure.
 pub(crate) fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String {
     let crash = trial.crash.as_ref().map(|message| format!("the broker crashed: {message}"));
-    let first = trial.broken.first().map(|violated| format!("{}: {}", violated.name, violated.because));
-    let why = crash.or(first).unwrap_or_default();
+    let first = trial.finding().map(|violated| format!("{}: {}", violated.name, violated.because));
+    let why = first.or(crash).unwrap_or_default();
     format!("{}{bug_option}: {why}", engine.replay(trial))
 }
 

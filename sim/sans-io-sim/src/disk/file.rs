@@ -62,6 +62,11 @@ impl SimFile {
         self.cache.len()
     }
 
+    /// Whether the medium has the file's length and all its contents.
+    pub(super) fn is_synced(&self) -> bool {
+        self.unsynced.is_empty() && self.synced_len == self.cache.len()
+    }
+
     pub(super) fn read(&self, offset: usize, len: usize) -> Vec<u8> {
         let begin = offset.min(self.cache.len());
         let end = offset.saturating_add(len).min(self.cache.len());

@@ -208,6 +208,13 @@ impl Disk {
         self.state.borrow_mut().crashed = true;
     }
 
+    /// Whether a power loss would change nothing.
+    #[doc(hidden)]
+    pub fn is_synced(&self) -> bool {
+        let state = self.state.borrow();
+        state.names.is_synced() && state.files.values().all(file::SimFile::is_synced)
+    }
+
     /// The sum of all files' lengths.
     pub fn used_bytes(&self) -> u64 {
         self.state.borrow().used_bytes()

@@ -80,6 +80,11 @@ pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Rea
     }
 }
 
+/// Decodes the operation in an entry of the meta group.
+pub(in crate::architecture::ownership) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
+    MetaEntry::decode(FeatureLevel::NEWEST, data).map(|entry| entry.op)
+}
+
 /// Checks that `directory` is valid, and that a binary of feature level `max_level` supports it.
 fn check_directory(max_level: FeatureLevel, directory: &Directory) -> Result<(), FormatError> {
     if !is_valid_directory(directory) {
@@ -103,6 +108,11 @@ impl MetaReplica {
     /// Encodes `directory` as the chunks of a Raft snapshot.
     pub(in crate::architecture::ownership) fn chunks(directory: &Directory) -> Vec<Bytes> {
         vec![directory.encode()]
+    }
+
+    /// The directory as of the last applied entry.
+    pub(in crate::architecture::ownership) fn directory(&self) -> &Directory {
+        &self.directory
     }
 
     /// This replica's applied state, as the chunks of a Raft snapshot.

@@ -153,6 +153,11 @@ pub(super) struct Gathers {
 }
 
 impl Gathers {
+    /// The IDs of the open gathers.
+    pub(super) fn ids(&self) -> impl Iterator<Item = u64> {
+        self.open.keys().copied()
+    }
+
     pub(super) fn open(&mut self, gather: Gather) -> u64 {
         self.next += 1;
         self.open.insert(self.next, gather);

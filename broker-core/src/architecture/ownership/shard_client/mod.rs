@@ -9,6 +9,7 @@ mod attach;
 mod client;
 mod gather;
 mod hub_subscriptions;
+mod inspect;
 mod leases;
 mod publish;
 mod requests;

@@ -1,0 +1,75 @@
+//! Shows the internals of a cluster member to the simulator's state monitor.
+
+use super::Ownership;
+use super::cluster::meta_group;
+use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
+use crate::base::format::FormatError;
+use crate::base::ids::{ShardId, Term};
+use crate::gateway::Gateway;
+use crate::membership::{Directory, META};
+use crate::raft::{self, RaftClaim, RaftGroup, RaftView};
+use crate::shard::GatewayId;
+use crate::topic::TopicFilter;
+
+/// The variant index of `Frame::Raft`, which postcard writes first.
+const RAFT_FRAME: u8 = 0;
+
+impl Inspect for Ownership {
+    fn visit_replicas<'a>(&'a self, visit: &mut dyn FnMut(ReplicaView<'a>)) {
+        let view = |group, raft: &'a RaftGroup, state| ReplicaView {
+            group,
+            applied: raft.applied(),
+            state,
+            raft: Some(RaftView(raft)),
+        };
+        for (shard, replica) in self.replicas.iter() {
+            visit(view(shard, replica.group(), StateView::Shard(&replica.state)));
+        }
+        if let Some(meta) = &self.meta {
+            visit(view(META, &meta.group, StateView::Meta(meta.directory())));
+        }
+    }
+
+    fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
+        let mut work = self.shard_client.outstanding_work(gateway);
+        for (shard, replica) in self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some())
+        {
+            let state = &replica.state;
+            work.extend(overdue_deadline(state, replica.time(gateway.now(), gateway.wall())));
+            for to in state.outbox_shards() {
+                let oldest = state.outbox(to, 0).next().map(|(sequence, _)| sequence);
+                work.extend(oldest.map(|number| {
+                    format!("operation {number} in the outbox of shard {shard} for shard {to}")
+                }));
+            }
+        }
+        work
+    }
+
+    fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
+        self.shard_client.gateway_at(shard)
+    }
+}
+
+/// The group, the term and the claim of the Raft message in an encoded frame, if it has one.
+pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, RaftClaim)> {
+    let [_version, RAFT_FRAME, fields @ ..] = frame else { return None };
+    let (group, message): (ShardId, &[u8]) = postcard::from_bytes(fields).ok()?;
+    raft::claim_of(message).map(|(term, claim)| (group, term, claim))
+}
+
+/// Applies an encoded entry of the meta group, and returns whether the directory accepted it.
+///
+/// # Errors
+/// If the entry is malformed.
+pub fn apply_meta_entry(directory: &mut Directory, data: &[u8]) -> Result<bool, FormatError> {
+    Ok(directory.apply(&meta_group::decode_op(data)?).is_ok())
+}
+
+/// Decodes a snapshot of the meta group.
+///
+/// # Errors
+/// If the snapshot is malformed.
+pub fn restore_meta(snapshot: &[u8]) -> Result<Directory, FormatError> {
+    Directory::decode(snapshot)
+}

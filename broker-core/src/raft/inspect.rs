@@ -1,0 +1,109 @@
+//! Read-only access to a replica's Raft state and messages, for the simulator's state monitor.
+
+use super::convert::{members_of, node_of};
+use super::group::RaftGroup;
+use super::wire::Wire;
+use crate::base::ids::{Index, NodeId, Term};
+use crate::replication::configuration::Configuration;
+
+/// The variant index of [`Wire::Append`], which postcard writes first.
+const APPEND: u8 = 0;
+
+/// The Raft state of one replica.
+#[derive(Clone, Copy, Debug)]
+pub struct RaftView<'a>(pub(crate) &'a RaftGroup);
+
+impl<'a> RaftView<'a> {
+    /// The current term, and the candidate that the replica voted for in it.
+    pub fn term_and_vote(self) -> (Term, Option<NodeId>) {
+        (self.0.term(), node_of(self.0.raw.raft.vote))
+    }
+
+    /// The current term, if the replica is the leader.
+    #[inline]
+    pub fn leader_term(self) -> Option<Term> {
+        self.0.is_leader().then(|| self.0.term())
+    }
+
+    /// The commit index.
+    #[inline]
+    pub fn commit(self) -> Index {
+        Index(self.0.raw.raft.raft_log.committed)
+    }
+
+    /// The last index of the log.
+    pub fn last(self) -> Index {
+        self.0.last()
+    }
+
+    /// The term of the entry at `index`. `None` if the entry is compacted or beyond the log.
+    pub fn term_at(self, index: Index) -> Option<Term> {
+        self.0.raw.raft.raft_log.term(index.0).ok().filter(|term| *term != 0).map(Term)
+    }
+
+    /// Whether a snapshot or a committed entry waits to be applied. The state and the membership
+    /// then need not correspond to the applied index.
+    pub fn is_applying(self) -> bool {
+        !self.0.commits.is_empty() || self.0.is_installing()
+    }
+
+    /// The membership that the replica writes into snapshots.
+    pub fn members(self) -> &'a Configuration {
+        self.0.members()
+    }
+
+    /// The membership with which raft-rs counts quorums.
+    pub fn quorum_members(self) -> Configuration {
+        members_of(&self.0.raw.raft.prs().conf().to_conf_state(), self.0.members().epoch)
+    }
+}
+
+/// The claim that a Raft message makes about its sender's state in the message's term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RaftClaim {
+    /// The sender has reached the term.
+    Term,
+    /// The sender has voted for itself.
+    VoteRequest,
+    /// The sender has voted for the receiver.
+    Vote,
+    /// The sender has stored the leader's log up to this index.
+    Stored(Index),
+}
+
+/// The term and the claim of an encoded message. `None` if the message claims nothing that must be
+/// durable, like a pre-vote.
+pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, RaftClaim)> {
+    // Only the term of an append is read, because decoding would copy its entries.
+    if let [_version, APPEND, fields @ ..] = message {
+        return postcard::from_bytes(fields).ok().map(|term| (term, RaftClaim::Term));
+    }
+    match Wire::decode(message).ok()? {
+        Wire::Campaign { pre: false, term, .. } => Some((term, RaftClaim::VoteRequest)),
+        Wire::Vote { pre: false, granted: true, term, .. } => Some((term, RaftClaim::Vote)),
+        Wire::Appended { term, index, refused: None, .. } => Some((term, RaftClaim::Stored(index))),
+        Wire::Append { term, .. }
+        | Wire::Appended { term, .. }
+        | Wire::Heartbeat { term, .. }
+        | Wire::HeartbeatResponse { term, .. }
+        | Wire::TakeOver { term }
+        | Wire::Piece { term, .. } => Some((term, RaftClaim::Term)),
+        Wire::Campaign { .. } | Wire::Vote { .. } | Wire::PieceAck { .. } | Wire::Declined { .. } => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Index, RaftClaim, Term, Wire, claim_of};
+    use crate::raft::wire::LogPosition;
+
+    #[test]
+    fn claims_are_read_from_encoded_messages() {
+        let (term, position) = (Term(300), LogPosition::default());
+        let append = Wire::Append { term, previous: position, commit: Index(1), entries: Vec::new() };
+        assert_eq!(claim_of(&append.encode()), Some((term, RaftClaim::Term)));
+        let vote = |pre| Wire::Vote { pre, term, granted: true, committed: position }.encode();
+        assert_eq!(claim_of(&vote(false)), Some((term, RaftClaim::Vote)));
+        assert_eq!(claim_of(&vote(true)), None);
+    }
+}

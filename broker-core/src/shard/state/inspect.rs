@@ -1,0 +1,92 @@
+//! Compares shard states, for the simulator's state monitor.
+
+use super::ShardState;
+use super::context::ShardContext;
+use super::topics::Topics;
+use crate::shard::request_id::Producer;
+use std::fmt::Debug;
+
+/// The name of a part of the state, and its values in two states.
+pub type StateDifference<'a> = (&'static str, &'a dyn Debug, &'a dyn Debug);
+
+impl ShardState {
+    /// The first part in which two states differ. Every field is compared, including the derived
+    /// indexes that snapshots omit. Derived parts come last.
+    pub fn first_difference<'a>(&'a self, other: &'a ShardState) -> Option<StateDifference<'a>> {
+        fn differ<'a, T: Debug + PartialEq>(
+            name: &'static str,
+            a: &'a T,
+            b: &'a T,
+        ) -> Option<StateDifference<'a>> {
+            (a != b).then_some((name, a, b))
+        }
+        // The patterns are exhaustive, so that a new field cannot be left out.
+        let ShardState { context, level, clock, streams, sessions, topics, outboxes, dirty_outboxes } = self;
+        let ShardContext { shard, placement, limits, time, deadlines } = context;
+        let Topics { messages, participants, publishers, shared, hubs, retained } = topics;
+        differ("shard", shard, &other.context.shard)
+            .or_else(|| differ("placement", placement, &other.context.placement))
+            .or_else(|| differ("time", time, &other.context.time))
+            .or_else(|| differ("limits", limits, &other.context.limits))
+            .or_else(|| differ("level", level, &other.level))
+            .or_else(|| differ("clock", clock, &other.clock))
+            .or_else(|| differ("sessions", sessions, &other.sessions))
+            .or_else(|| differ("retained", retained, &other.topics.retained))
+            .or_else(|| differ("participants", participants, &other.topics.participants))
+            .or_else(|| differ("shared", shared, &other.topics.shared))
+            .or_else(|| differ("hubs", hubs, &other.topics.hubs))
+            .or_else(|| differ("messages", messages, &other.topics.messages))
+            .or_else(|| differ("publishers", publishers, &other.topics.publishers))
+            .or_else(|| differ("streams", streams, &other.streams))
+            .or_else(|| differ("outboxes", outboxes, &other.outboxes))
+            .or_else(|| differ("deadlines", deadlines, &other.context.deadlines))
+            .or_else(|| differ("dirty_outboxes", dirty_outboxes, &other.dirty_outboxes))
+    }
+
+    /// Checks this shard's copy of the sessions of the shard `home`. Both states must include all
+    /// entries that any replica has applied.
+    ///
+    /// # Errors
+    /// A description of the first disagreement.
+    pub fn check_against_home(&self, home: &ShardState) -> Result<(), String> {
+        let (own, from) = (self.context.shard, home.context.shard);
+        let applied = self.streams.last_sequence(Producer::Shard(from));
+        let confirmed = home.outboxes.confirmed(own);
+        let sent = home.outboxes.last_unconfirmed(own).unwrap_or(confirmed);
+        if !(confirmed..=sent).contains(&applied) {
+            return Err(format!(
+                "shard {own} has applied {applied} operations of shard {from}, whose outbox counts {confirmed} \
+                 as confirmed and {sent} as sent"
+            ));
+        }
+        if applied < sent {
+            return Ok(());
+        }
+        for (session, participant) in self.participants().filter(|(session, _)| session.shard() == from) {
+            if !home.session(session).is_some_and(|record| record.involved_shards().contains(own)) {
+                let client = &participant.client_id;
+                return Err(format!(
+                    "shard {own} keeps state for a session of '{client}' that its home shard {from} has ended \
+                     or does not track there"
+                ));
+            }
+        }
+        for record in home.sessions().filter(|record| record.consuming.contains(own)) {
+            let is_local = |(filter, _): &(_, _)| self.context.shards_of(*filter).contains(own);
+            let part = match self.participant(record.incarnation) {
+                None => "existence",
+                Some(copy) if copy.bound.map(|bound| bound.gateway) != record.gateway => "connection",
+                Some(copy) if !record.subscriptions.iter().filter(is_local).eq(&copy.routes) => {
+                    "subscriptions"
+                }
+                Some(_) => continue,
+            };
+            return Err(format!(
+                "shard {own} and the home shard {from} disagree on the {part} of the session of '{}', although \
+                 no operation is in transit",
+                record.client_id
+            ));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! The invariants of the broker's internal state. The simulator's state monitor checks them while a run
+//! proceeds, and these checkers report its finding. They hold on the histories of other engines.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Checker, Verdict, Violation};
+use crate::model::Model;
+use broker_core::event::Event;
+use sim::history::{StateInvariant, What};
+
+/// The number of the first checker in this module.
+const FIRST: u8 = 70;
+
+/// The number of earlier crashes, elections and snapshot transfers that a violation cites.
+const CONTEXT_RECORDS: usize = 5;
+
+/// Exemptions:
+/// - Indexes between comparisons. A replica is compared after a restart, after an installed snapshot,
+///   at the end of the run, and every 64 entries plus 4 for each of its sessions and messages.
+pub(super) const REPLICAS_AGREE: Checker = Checker {
+    number: FIRST,
+    name: "ReplicasAgree",
+    statement: "every field of a replica's state equals a replay of the committed log at the same index, also after a restart or an installed snapshot",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::ReplicasAgree),
+};
+
+/// Exemptions:
+/// - None.
+pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
+    number: FIRST + 1,
+    name: "SnapshotRestores",
+    statement: "every snapshot restores the state, the Raft membership, the votes and the log entries that it replaces",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::SnapshotRestores),
+};
+
+/// Exemptions:
+/// - An inconsistency that ends before the next comparison. Shards are compared every 2 s.
+/// - Copies of sessions while their home shard has operations in transit.
+pub(super) const STATE_CONSISTENT: Checker = Checker {
+    number: FIRST + 2,
+    name: "StateConsistent",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, and each shard's copy of a session matches its home shard",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::StateConsistent),
+};
+
+/// Exemptions:
+/// - Pre-votes.
+pub(super) const ELECTION_SAFETY: Checker = Checker {
+    number: FIRST + 3,
+    name: "ElectionSafety",
+    statement: "a term has at most one leader, which has all committed entries, and a node votes at most once in a term, across restarts",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::ElectionSafety),
+};
+
+/// Exemptions:
+/// - The entries in a leader's appends, pre-votes, and acknowledgements of snapshot pieces.
+/// - A message whose sender has synced a later term.
+pub(super) const DURABLE_BEFORE_SEND: Checker = Checker {
+    number: FIRST + 4,
+    name: "DurableBeforeSend",
+    statement: "a Raft message leaves only after the term, the vote and the entries that it claims are synced",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::DurableBeforeSend),
+};
+
+/// Exemptions:
+/// - Entries that were never synced.
+pub(super) const LOG_MATCHING: Checker = Checker {
+    number: FIRST + 5,
+    name: "LogMatching",
+    statement: "an index and a term identify one entry, a committed entry never changes, and entries are applied in order",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::LogMatching),
+};
+
+/// Exemptions:
+/// - On a single node: `async` durability, disconnects, and connects without an expiry or a will.
+pub(super) const DURABLE_COMMIT: Checker = Checker {
+    number: FIRST + 6,
+    name: "DurableCommit",
+    statement: "a committed entry is synced on a quorum of the configuration in force, and on each node that applies it",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::DurableCommit),
+};
+
+/// Exemptions:
+/// - Syncs between trial recoveries. A copy of the disk loses power and is recovered at the 1st, 2nd,
+///   4th, 8th ... occasion: a stored snapshot, or a sync that leaves unsynced data.
+pub(super) const RECOVERY_COMPLETE: Checker = Checker {
+    number: FIRST + 7,
+    name: "RecoveryComplete",
+    statement: "recovery returns every synced record and stored snapshot and nothing that was not written, and the node continues from them",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::RecoveryComplete),
+};
+
+/// Exemptions:
+/// - A replica that is installing a snapshot.
+pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
+    number: FIRST + 8,
+    name: "MembershipAgrees",
+    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, and a version of the directory is the same on all nodes",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::MembershipAgrees),
+};
+
+/// Exemptions:
+/// - The time before the last start or stop of a node or a link.
+/// - Runs in which a disk stays low on space, or a group has no quorum of running members.
+pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
+    number: FIRST + 9,
+    name: "ReplicasCatchUp",
+    statement: "after the heal, no replica stays behind its group without progress for 4 s",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::ReplicasCatchUp),
+};
+
+/// Exemptions:
+/// - Those of `ReplicasCatchUp`.
+/// - The state of a former gateway may stay 11 s longer, for its lease.
+/// - In federated architectures, all but deadlines and compaction.
+pub(super) const NO_LEAK: Checker = Checker {
+    number: FIRST + 10,
+    name: "NoLeak",
+    statement: "after the heal, no request, outbox operation, passed deadline or overdue compaction, and no state of a closed connection or former gateway, stays for 4 s (1 s on a single node)",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::NoLeak),
+};
+
+/// Whether the checker with this number reports a corrupted internal state.
+pub(crate) fn is_safety(number: u8) -> bool {
+    (REPLICAS_AGREE.number..=MEMBERSHIP_AGREES.number).contains(&number)
+}
+
+/// Whether the checker with this number reports stuck internal work.
+pub(crate) fn is_liveness(number: u8) -> bool {
+    [REPLICAS_CATCH_UP.number, NO_LEAK.number].contains(&number)
+}
+
+fn finding(model: &Model<'_>, invariant: StateInvariant) -> Verdict {
+    let records = &model.history.records;
+    Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.what {
+        What::StateViolation(violation) if violation.invariant == invariant => {
+            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].what));
+            Some(Violation::at(model, index, violation.message.clone()).after(context.take(CONTEXT_RECORDS)))
+        }
+        _ => None,
+    }))
+}
+
+fn is_context(what: &What) -> bool {
+    matches!(
+        what,
+        What::NodeDown { .. }
+            | What::LogRead { .. }
+            | What::Broker { event: Event::Leading { .. } | Event::StateTaken { .. }, .. }
+    )
+}

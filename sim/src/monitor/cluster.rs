@@ -1,0 +1,429 @@
+//! Checks the members of a cluster against Raft's invariants and against each other.
+
+use super::difference::Difference;
+use super::group::{Commit, GroupHistory, describe, group_name};
+use super::image::{Image, ReplicaImage, describe_vote};
+use super::journal::position;
+use super::reference::State;
+use super::replica::{Origin, ReplicaTracker};
+use super::snapshots::SnapshotCheck;
+use crate::history::StateInvariant::{
+    DurableBeforeSend, DurableCommit, ElectionSafety, LogMatching, MembershipAgrees, RecoveryComplete,
+    StateConsistent,
+};
+use crate::history::StateViolation;
+use broker_core::Output;
+use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
+use broker_core::internal::inspect::{self, MemberRecord, MemberSnapshot, RaftClaim, RaftView, ReplicaView};
+use broker_core::internal::replication::replica::SnapshotMeta;
+use broker_core::membership::{Directory, META, Placement};
+use broker_core::wal::{Record, Snapshot};
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The index at which a group is bootstrapped.
+const BOOTSTRAP: Index = Index(1);
+
+type Checked = Result<(), StateViolation>;
+
+#[derive(Debug)]
+pub(super) struct Cluster {
+    placement: Placement,
+    pub(super) groups: BTreeMap<ShardId, GroupHistory>,
+    members: BTreeMap<NodeId, Member>,
+    /// Each version of the directory, with the first node that had it.
+    directories: BTreeMap<u64, (NodeId, Directory)>,
+}
+
+#[derive(Debug, Default)]
+struct Member {
+    /// The decoded WAL.
+    records: Vec<MemberRecord>,
+    /// The state that the synced records describe.
+    durable: Image,
+    /// The state that the latest snapshot must hold.
+    snapshotted: Image,
+    /// The pieces of the snapshot that is being appended to the WAL.
+    pieces: Vec<Bytes>,
+    trackers: BTreeMap<ShardId, ReplicaTracker>,
+    directory_version: u64,
+}
+
+impl Cluster {
+    pub(super) fn new(placement: Placement) -> Self {
+        Cluster { placement, groups: BTreeMap::new(), members: BTreeMap::new(), directories: BTreeMap::new() }
+    }
+
+    /// The newest directory that any node has had.
+    pub(super) fn directory(&self) -> Option<&Directory> {
+        self.directories.last_key_value().map(|(_, (_, directory))| directory)
+    }
+
+    /// Notes that the WAL of `node` is synced up to `durable`.
+    pub(super) fn on_synced(&mut self, node: NodeId, durable: Lsn) -> Checked {
+        let Member { records, durable: image, .. } = self.members.entry(node).or_default();
+        for record in records.iter().take(position(durable)).skip(image.records) {
+            let result = image.apply(record);
+            let MemberRecord::Update { group, first, entries, .. } = record else { continue };
+            result.map_err(|problem| {
+                let invariant = if problem.starts_with("forgets") { ElectionSafety } else { LogMatching };
+                StateViolation::new(
+                    invariant,
+                    format!("a WAL record of node {node} for {} {problem}", group_name(*group)),
+                )
+            })?;
+            let Some(history) = self.groups.get_mut(group) else { continue };
+            for (index, entry) in (first.0..).zip(entries) {
+                history.on_stored(node, Index(index), entry)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that a new process, which has recovered the records up to `last`, continues from them.
+    pub(super) fn on_start(
+        &mut self,
+        node: NodeId,
+        last: Lsn,
+        boot_epoch: u64,
+        directory: &Directory,
+        replicas: &[ReplicaView<'_>],
+    ) -> Checked {
+        self.on_synced(node, last)?;
+        let member = self.members.entry(node).or_default();
+        member.records.truncate(position(last));
+        if member.snapshotted.records > member.records.len() {
+            member.snapshotted = Image::default();
+        }
+        member.trackers.clear();
+        member.directory_version = 0;
+        let violation = |problem| {
+            StateViolation::new(RecoveryComplete, format!("after its restart, node {node} {problem}"))
+        };
+        let metadata = &member.durable.metadata;
+        if boot_epoch <= metadata.boot_epoch {
+            return Err(violation(format!(
+                "reuses a boot epoch; it has {boot_epoch}, and recorded {}",
+                metadata.boot_epoch
+            )));
+        }
+        if let Some(recorded) = metadata.directory.as_ref().filter(|recorded| *recorded != directory) {
+            let Difference { field, values } = Difference::between("directory", recorded, directory);
+            return Err(violation(format!("differs from its WAL in `{field}`; {values}")));
+        }
+        for replica in replicas {
+            let (Some(raft), Some(image)) = (replica.raft, member.durable.replicas.get(&replica.group))
+            else {
+                continue;
+            };
+            let (term, vote) = raft.term_and_vote();
+            let same_log = || {
+                if image.exists {
+                    image.check_same_log(raft.last(), |index| raft.term_at(index))
+                } else {
+                    Ok(())
+                }
+            };
+            let result = image.check_successor(term, vote).and_then(|()| same_log());
+            result.map_err(|problem| violation(format!("in {} {problem}", group_name(replica.group))))?;
+            let snapshot = if replica.applied > BOOTSTRAP { replica.applied } else { Index(0) };
+            let tracker = ReplicaTracker::new(Origin::Restart(snapshot), replica.applied, raft.last());
+            member.trackers.insert(replica.group, tracker);
+        }
+        Ok(())
+    }
+
+    /// Notes a record that `node` is about to write.
+    pub(super) fn on_record(&mut self, node: NodeId, record: &Record) -> Checked {
+        let decoded = MemberRecord::decode(record).map_err(|error| {
+            StateViolation::new(RecoveryComplete, format!("node {node} writes an unreadable record; {error}"))
+        })?;
+        let member = self.members.entry(node).or_default();
+        match &decoded {
+            MemberRecord::Piece { piece, .. } => member.pieces.push(piece.clone()),
+            MemberRecord::Base { group, base, pieces } => {
+                let mut chunks = std::mem::take(&mut member.pieces);
+                chunks.drain(..chunks.len().saturating_sub(*pieces as usize));
+                self.on_base(node, *group, base, &chunks)?;
+            }
+            MemberRecord::Removed { group } => self.on_removed(node, *group)?,
+            MemberRecord::Update { .. } | MemberRecord::Metadata(_) => {}
+        }
+        self.members.entry(node).or_default().records.push(decoded);
+        Ok(())
+    }
+
+    /// Checks one replica after a turn.
+    pub(super) fn on_replica(&mut self, node: NodeId, replica: ReplicaView<'_>) -> Checked {
+        let (Some(raft), Some(member)) = (replica.raft, self.members.get_mut(&node)) else { return Ok(()) };
+        let tracker = member.trackers.entry(replica.group).or_default();
+        let (before, status) = (tracker.applied, (raft.commit(), raft.leader_term()));
+        if replica.applied == before && status == tracker.raft {
+            return Ok(());
+        }
+        let (_, led_before) = std::mem::replace(&mut tracker.raft, status);
+        let Some(history) = self.groups.get_mut(&replica.group) else { return Ok(()) };
+        if let Some(term) = raft.leader_term().filter(|term| led_before != Some(*term)) {
+            history.on_leader(node, term, raft)?;
+        }
+        if replica.applied != before {
+            check_applied(
+                node,
+                before,
+                replica.applied,
+                raft,
+                member.durable.replicas.get(&replica.group),
+                history,
+            )?;
+            tracker.advance(replica.applied);
+        }
+        let is_due = tracker.is_due();
+        if raft.commit() > history.commit.index {
+            self.check_commit(node, before, replica, raft)?;
+        }
+        self.compare(node, replica, is_due)
+    }
+
+    /// Compares the membership of a replica with the committed log, and also its state if
+    /// `with_state` is set.
+    pub(super) fn compare(&mut self, node: NodeId, replica: ReplicaView<'_>, with_state: bool) -> Checked {
+        let raft = replica.raft.filter(|raft| !raft.is_applying() && replica.applied >= BOOTSTRAP);
+        let (Some(raft), Some(history)) = (raft, self.groups.get_mut(&replica.group)) else { return Ok(()) };
+        let (name, index) = (&history.reference.name, replica.applied);
+        if index > history.reference.last() {
+            let last = history.reference.last();
+            let message = format!(
+                "node {node} is at index {index} of {name}, but no replica has applied beyond {last}"
+            );
+            return Err(StateViolation::new(LogMatching, message));
+        }
+        let expected = history.configuration_at(index);
+        let counted = with_state.then(|| raft.quorum_members());
+        if let Some(found) = counted.iter().chain([raft.members()]).find(|found| *found != expected) {
+            let (expected, found) = (describe(expected), describe(found));
+            let message = format!(
+                "the Raft membership of {name} on node {node} differs from the committed log; at index {index}, \
+                 expected {expected}, found {found}"
+            );
+            return Err(StateViolation::new(MembershipAgrees, message));
+        }
+        if !with_state {
+            return Ok(());
+        }
+        let tracker = self.members.entry(node).or_default().trackers.entry(replica.group).or_default();
+        tracker.compare(node, replica, &mut history.reference)
+    }
+
+    /// Checks a frame or a snapshot that `node` emits.
+    pub(super) fn on_output(&mut self, node: NodeId, output: &Output) -> Checked {
+        match output {
+            Output::SendPeer { peer, frame } => match inspect::raft_claim(frame) {
+                Some((group, term, claim)) => self.check_claim(node, *peer, group, term, claim),
+                None => Ok(()),
+            },
+            Output::Snapshot(snapshot) => self.check_snapshot(node, snapshot),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that all nodes have the same directory at a version, and that it never goes back.
+    pub(super) fn on_directory(&mut self, node: NodeId, directory: &Directory) -> Checked {
+        let version = directory.version();
+        let before = std::mem::replace(&mut self.members.entry(node).or_default().directory_version, version);
+        if version == before {
+            return Ok(());
+        }
+        if version < before {
+            let message =
+                format!("node {node} goes back from version {before} of the directory to version {version}");
+            return Err(StateViolation::new(MembershipAgrees, message));
+        }
+        let (other, known) = self.directories.entry(version).or_insert_with(|| (node, directory.clone()));
+        if known != directory {
+            let Difference { field, values } = Difference::between("directory", known, directory);
+            let message =
+                format!("node {other} and node {node} disagree on `{field}` at version {version}; {values}");
+            return Err(StateViolation::new(MembershipAgrees, message));
+        }
+        Ok(())
+    }
+
+    /// Checks that each shard's copy of a session agrees with the session's home shard.
+    pub(super) fn check_across_shards(&mut self) -> Checked {
+        let mut shards = Vec::new();
+        for (_, history) in self.groups.iter_mut().filter(|(group, _)| **group != META) {
+            if let State::Shard(state) = history.reference.state_at(history.reference.last())? {
+                shards.push(state);
+            }
+        }
+        for shard in &shards {
+            for home in shards.iter().filter(|home| home.shard() != shard.shard()) {
+                shard
+                    .check_against_home(home)
+                    .map_err(|message| StateViolation::new(StateConsistent, message))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Handles a record that creates a replica or replaces its state.
+    fn on_base(&mut self, node: NodeId, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Checked {
+        let trackers = &mut self.members.entry(node).or_default().trackers;
+        match trackers.get_mut(&group) {
+            Some(tracker) if base.index > Index(0) => tracker.installing = Some(base.index),
+            _ => drop(
+                trackers.insert(group, ReplicaTracker::new(Origin::Log, base.index.min(BOOTSTRAP), Index(0))),
+            ),
+        }
+        if base.index == Index(0) {
+            return Ok(());
+        }
+        let verb = if base.index == BOOTSTRAP { "bootstraps from" } else { "installs from a leader" };
+        let check = SnapshotCheck {
+            subject: format!("the snapshot that node {node} {verb}"),
+            placement: self.placement,
+        };
+        if let Some(history) = self.groups.get_mut(&group) {
+            return check.raft(group, base, chunks, history);
+        }
+        let initial = State::restore(group, self.placement, chunks).ok().filter(|_| base.index == BOOTSTRAP);
+        let initial = initial
+            .ok_or_else(|| check.violation(format!("is no initial state of {}", group_name(group))))?;
+        self.groups.insert(group, GroupHistory::new(group, base, initial));
+        Ok(())
+    }
+
+    /// Checks that a replica is deleted only after a committed change has taken its vote away.
+    fn on_removed(&mut self, node: NodeId, group: ShardId) -> Checked {
+        let tracker = self.members.entry(node).or_default().trackers.remove(&group);
+        let (Some(tracker), Some(history)) = (tracker, self.groups.get(&group)) else { return Ok(()) };
+        let mut configurations = history.configurations_from(tracker.applied).iter();
+        if configurations.all(|(_, members)| members.voting().any(|voter| voter == node)) {
+            let (name, members) = (&history.reference.name, describe(history.configuration()));
+            let message = format!(
+                "node {node} deletes its replica of {name} while it is a voter; the group has {members}"
+            );
+            return Err(StateViolation::new(MembershipAgrees, message));
+        }
+        Ok(())
+    }
+
+    /// Checks a commit index that no replica has reached before. The replica counted the quorum with a
+    /// configuration that it had during the turn, which began at the applied index `before`.
+    fn check_commit(
+        &mut self,
+        node: NodeId,
+        before: Index,
+        replica: ReplicaView<'_>,
+        raft: RaftView<'_>,
+    ) -> Checked {
+        let Some(history) = self.groups.get_mut(&replica.group) else { return Ok(()) };
+        let (index, term) = (raft.commit(), raft.term_at(raft.commit()).unwrap_or_default());
+        let holds = |node: NodeId| {
+            let image =
+                self.members.get(&node).and_then(|member| member.durable.replicas.get(&replica.group));
+            image.is_some_and(|image| image.holds(index, term))
+        };
+        let mut used =
+            history.configurations_from(before).iter().filter(|(from, _)| *from <= replica.applied);
+        if !used.any(|(_, members)| members.is_majority(holds)) {
+            let holders: Vec<u32> =
+                self.members.keys().filter(|node| holds(**node)).map(|node| node.0).collect();
+            let (name, members) = (&history.reference.name, describe(history.configuration_at(before)));
+            let message = format!(
+                "node {node} commits an entry of {name} that is not durable on a quorum; entry {index} of term {term} is \
+                 synced on the nodes {holders:?}, and the group has {members}"
+            );
+            return Err(StateViolation::new(DurableCommit, message));
+        }
+        history.commit = Commit { index, term, in_term: raft.term_and_vote().0 };
+        Ok(())
+    }
+
+    /// Checks that the claim of a Raft message is durable when the message leaves.
+    fn check_claim(
+        &mut self,
+        node: NodeId,
+        peer: NodeId,
+        group: ShardId,
+        term: Term,
+        claim: RaftClaim,
+    ) -> Checked {
+        let empty = ReplicaImage::default();
+        let image =
+            self.members.get(&node).and_then(|member| member.durable.replicas.get(&group)).unwrap_or(&empty);
+        let (message, is_durable) = match claim {
+            RaftClaim::Term => ("a Raft message", true),
+            RaftClaim::VoteRequest => ("a vote request", image.vote == Some(node)),
+            RaftClaim::Vote => ("a vote", image.vote == Some(peer)),
+            RaftClaim::Stored(index) => ("an acknowledgement of entries", index <= image.last()),
+        };
+        // A later term supersedes the vote, and its leader may have replaced the entries.
+        if image.term < term || (image.term == term && !is_durable) {
+            let message = format!(
+                "node {node} sends {message} in {} before its state is durable; the message to node {peer} claims \
+                 {claim:?} in term {term}, but the disk has {} and entries up to {}",
+                group_name(group),
+                describe_vote(image.term, image.vote),
+                image.last()
+            );
+            return Err(StateViolation::new(DurableBeforeSend, message));
+        }
+        let candidate = match claim {
+            RaftClaim::VoteRequest => node,
+            RaftClaim::Vote => peer,
+            RaftClaim::Term | RaftClaim::Stored(_) => return Ok(()),
+        };
+        self.groups.get_mut(&group).map_or(Ok(()), |history| history.on_vote(node, term, candidate))
+    }
+
+    fn check_snapshot(&mut self, node: NodeId, snapshot: &Snapshot) -> Checked {
+        let check = SnapshotCheck {
+            subject: format!("the snapshot that node {node} writes"),
+            placement: self.placement,
+        };
+        let decoded = MemberSnapshot::decode(snapshot)
+            .map_err(|error| check.violation(format!("is unreadable; {error}")))?;
+        let Member { records, snapshotted, .. } = self.members.entry(node).or_default();
+        for record in records.iter().take(position(snapshot.upto)).skip(snapshotted.records) {
+            snapshotted
+                .apply(record)
+                .map_err(|problem| check.violation(format!("covers a record that {problem}")))?;
+        }
+        check.member(&decoded, snapshotted, &mut self.groups)
+    }
+}
+
+/// Checks the entries that a replica has applied since the index `before`, and adds them to `history`.
+fn check_applied(
+    node: NodeId,
+    before: Index,
+    applied: Index,
+    raft: RaftView<'_>,
+    durable: Option<&ReplicaImage>,
+    history: &mut GroupHistory,
+) -> Checked {
+    let (name, commit) = (&history.reference.name, raft.commit());
+    if !(before..=commit).contains(&applied) {
+        let message = format!(
+            "node {node} applies entries of {name} out of order; it went from index {before} to {applied}, and its commit \
+             index is {commit}"
+        );
+        return Err(StateViolation::new(LogMatching, message));
+    }
+    let is_durable = |image: &&ReplicaImage| match raft.term_at(applied) {
+        Some(term) => image.holds(applied, term),
+        None => applied <= image.last(),
+    };
+    let Some(image) = durable.filter(is_durable) else {
+        let message = format!(
+            "node {node} applies an entry of {name} that is not on its disk; it applied index {applied}, and its synced log \
+             ends at {}",
+            durable.map_or(Index(0), ReplicaImage::last)
+        );
+        return Err(StateViolation::new(DurableCommit, message));
+    };
+    let indexes = (before.max(image.base).0 + 1..=applied.0).map(Index);
+    let mut entries = indexes.filter_map(|index| Some((index, image.term_at(index)?)));
+    entries.try_for_each(|(index, term)| history.on_applied(node, index, term))
+}

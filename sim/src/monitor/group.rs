@@ -1,0 +1,211 @@
+//! The history of one Raft group over all nodes: its leaders, votes, entries and configurations.
+
+use super::reference::{Reference, State};
+use crate::history::StateInvariant::{ElectionSafety, LogMatching, MembershipAgrees};
+use crate::history::StateViolation;
+use broker_core::ids::{Index, NodeId, ShardId, Term};
+use broker_core::internal::inspect::RaftView;
+use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
+use broker_core::membership::META;
+use std::collections::BTreeMap;
+
+/// The highest commit index that any replica has reached.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Commit {
+    pub(super) index: Index,
+    /// The term of the entry at `index`.
+    pub(super) term: Term,
+    /// The term in which the entry was committed.
+    pub(super) in_term: Term,
+}
+
+#[derive(Debug)]
+pub(super) struct GroupHistory {
+    /// The entries that any replica has applied.
+    pub(super) reference: Reference,
+    pub(super) commit: Commit,
+    /// The term of each applied index, from index 1 on.
+    terms: Vec<Term>,
+    /// Each configuration, with the index from which it is in force.
+    configurations: Vec<(Index, Configuration)>,
+    /// All entries that were ever durable, each with the first node that stored it.
+    entries: BTreeMap<(Index, Term), (NodeId, LogEntry)>,
+    leaders: BTreeMap<Term, NodeId>,
+    /// The candidate that each node voted for in each term.
+    votes: BTreeMap<(Term, NodeId), NodeId>,
+}
+
+impl GroupHistory {
+    /// Begins the history of a group that was bootstrapped at `base`, which is at index 1.
+    pub(super) fn new(group: ShardId, base: &SnapshotMeta, state: State) -> Self {
+        GroupHistory {
+            reference: Reference::new(group_name(group), base.index, state),
+            commit: Commit { index: base.index, term: base.term, in_term: base.term },
+            terms: vec![base.term],
+            configurations: vec![(base.index, base.members.clone())],
+            entries: BTreeMap::new(),
+            leaders: BTreeMap::new(),
+            votes: BTreeMap::new(),
+        }
+    }
+
+    /// The term of the applied entry at `index`.
+    pub(super) fn term_at(&self, index: Index) -> Option<Term> {
+        self.terms.get(usize::try_from(index.0.checked_sub(1)?).ok()?).copied()
+    }
+
+    /// The entry with this position, if it was ever durable.
+    pub(super) fn entry(&self, index: Index, term: Term) -> Option<&LogEntry> {
+        self.entries.get(&(index, term)).map(|(_, entry)| entry)
+    }
+
+    /// The configuration in force at `index`, and all later ones.
+    pub(super) fn configurations_from(&self, index: Index) -> &[(Index, Configuration)] {
+        let current = self.configurations.partition_point(|(from, _)| *from <= index).saturating_sub(1);
+        &self.configurations[current..]
+    }
+
+    pub(super) fn configuration_at(&self, index: Index) -> &Configuration {
+        &self.configurations_from(index)[0].1
+    }
+
+    /// The configuration after the last applied entry.
+    pub(super) fn configuration(&self) -> &Configuration {
+        self.configuration_at(self.reference.last())
+    }
+
+    pub(super) fn on_leader(
+        &mut self,
+        node: NodeId,
+        term: Term,
+        raft: RaftView<'_>,
+    ) -> Result<(), StateViolation> {
+        let name = &self.reference.name;
+        let first = *self.leaders.entry(term).or_insert(node);
+        if first != node {
+            let message = format!("{name} has two leaders in term {term}: node {first} and node {node}");
+            return Err(StateViolation::new(ElectionSafety, message));
+        }
+        let Commit { index, term: entry_term, in_term } = self.commit;
+        let lacks_entry = raft.last() < index || raft.term_at(index).is_some_and(|found| found != entry_term);
+        if term > in_term && lacks_entry {
+            let message = format!(
+                "node {node} leads {name} in term {term} without entry {index}, which was committed in term {in_term}"
+            );
+            return Err(StateViolation::new(ElectionSafety, message));
+        }
+        Ok(())
+    }
+
+    pub(super) fn on_vote(
+        &mut self,
+        voter: NodeId,
+        term: Term,
+        candidate: NodeId,
+    ) -> Result<(), StateViolation> {
+        let first = *self.votes.entry((term, voter)).or_insert(candidate);
+        if first != candidate {
+            let name = &self.reference.name;
+            let message = format!(
+                "node {voter} voted twice in term {term} of {name}: for node {first} and node {candidate}"
+            );
+            return Err(StateViolation::new(ElectionSafety, message));
+        }
+        Ok(())
+    }
+
+    /// Notes that `entry` is durable on `node`.
+    pub(super) fn on_stored(
+        &mut self,
+        node: NodeId,
+        index: Index,
+        entry: &LogEntry,
+    ) -> Result<(), StateViolation> {
+        let (other, known) = self.entries.entry((index, entry.term)).or_insert_with(|| (node, entry.clone()));
+        if known != entry {
+            let (name, term) = (&self.reference.name, entry.term);
+            let message = format!(
+                "node {other} and node {node} stored different entries at index {index} and term {term} of {name}"
+            );
+            return Err(StateViolation::new(LogMatching, message));
+        }
+        Ok(())
+    }
+
+    /// Notes that `node` has applied a durable entry. All earlier entries must be applied somewhere.
+    pub(super) fn on_applied(
+        &mut self,
+        node: NodeId,
+        index: Index,
+        term: Term,
+    ) -> Result<(), StateViolation> {
+        let name = &self.reference.name;
+        match self.term_at(index) {
+            Some(committed) if committed == term => return Ok(()),
+            Some(committed) => {
+                let message = format!(
+                    "a committed entry of {name} has changed; node {node} applied an entry of term {term} at index \
+                     {index}, where an entry of term {committed} was applied before"
+                );
+                return Err(StateViolation::new(LogMatching, message));
+            }
+            None if index != self.reference.last().next() => {
+                let last = self.reference.last();
+                let message = format!(
+                    "node {node} applied entry {index} of {name}, but no replica has applied beyond {last}"
+                );
+                return Err(StateViolation::new(LogMatching, message));
+            }
+            None => {}
+        }
+        let LogEntry { kind, data, .. } = self.entry(index, term).expect("the entry is durable").clone();
+        if kind == EntryKind::Members {
+            let change = Reconfigure::decode(&data).map_err(|error| {
+                let message =
+                    format!("the configuration change at index {index} of {name} is unreadable; {error}");
+                StateViolation::new(MembershipAgrees, message)
+            })?;
+            let next = reconfigured(self.configuration(), &change);
+            self.configurations.extend(next.map(|next| (index, next)));
+        }
+        self.terms.push(term);
+        self.reference.push((kind == EntryKind::Machine && !data.is_empty()).then_some(data));
+        Ok(())
+    }
+}
+
+/// The configuration after `change`, or `None` if Raft ignores the change. A change has one step or
+/// passes through joint consensus, so the quorums of successive configurations overlap.
+pub(super) fn reconfigured(current: &Configuration, change: &Reconfigure) -> Option<Configuration> {
+    if current.is_joint() != change.steps.is_empty() {
+        return None;
+    }
+    let outgoing = if change.steps.len() > 1 { current.voters.clone() } else { Vec::new() };
+    let mut next = Configuration { outgoing, epoch: current.epoch.max(change.epoch), ..current.clone() };
+    for step in &change.steps {
+        let (MemberStep::Learner(node) | MemberStep::Voter(node) | MemberStep::Remove(node)) = *step;
+        next.voters.retain(|voter| *voter != node);
+        next.learners.retain(|learner| *learner != node);
+        match step {
+            MemberStep::Learner(_) => next.learners.push(node),
+            MemberStep::Voter(_) => next.voters.push(node),
+            MemberStep::Remove(_) => {}
+        }
+    }
+    next.voters.sort_unstable();
+    next.learners.sort_unstable();
+    (!next.voters.is_empty()).then_some(next)
+}
+
+pub(super) fn group_name(group: ShardId) -> String {
+    if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
+}
+
+/// Describes a configuration on one line.
+pub(super) fn describe(configuration: &Configuration) -> String {
+    let Configuration { voters, outgoing, learners, epoch } = configuration;
+    let [voters, outgoing, learners] =
+        [voters, outgoing, learners].map(|nodes| nodes.iter().map(|node| node.0).collect::<Vec<u32>>());
+    format!("voters {voters:?}, outgoing voters {outgoing:?} and learners {learners:?} in epoch {epoch}")
+}

@@ -1,0 +1,127 @@
+//! The state that a prefix of a member's WAL describes. It is computed independently of the broker's
+//! recovery, and is never compacted.
+
+use broker_core::ids::{Index, NodeId, ShardId, Term};
+use broker_core::internal::inspect::{MemberMetadata, MemberRecord};
+use std::collections::BTreeMap;
+
+/// The result of the first `records` WAL records of a member.
+#[derive(Debug, Default)]
+pub(super) struct Image {
+    pub(super) records: usize,
+    pub(super) metadata: MemberMetadata,
+    pub(super) replicas: BTreeMap<ShardId, ReplicaImage>,
+}
+
+/// The Raft state of one replica.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaImage {
+    pub(super) term: Term,
+    pub(super) vote: Option<NodeId>,
+    /// False once the replica is removed. Its term and vote remain.
+    pub(super) exists: bool,
+    /// The index of the snapshot with which the log begins.
+    pub(super) base: Index,
+    /// The term of each entry after `base`.
+    terms: Vec<Term>,
+}
+
+impl Image {
+    /// Applies the next record. The error describes a record that cannot follow the earlier ones.
+    pub(super) fn apply(&mut self, record: &MemberRecord) -> Result<(), String> {
+        self.records += 1;
+        match record {
+            MemberRecord::Metadata(change) => self.metadata.apply(change),
+            MemberRecord::Piece { .. } => {}
+            MemberRecord::Base { group, base, .. } => {
+                let replica = self.replicas.entry(*group).or_default();
+                (replica.exists, replica.base) = (true, base.index);
+                replica.terms.clear();
+                if base.term > replica.term {
+                    (replica.term, replica.vote) = (base.term, None);
+                }
+            }
+            MemberRecord::Removed { group } => {
+                let replica = self.replicas.entry(*group).or_default();
+                (replica.exists, replica.base) = (false, Index(0));
+                replica.terms.clear();
+            }
+            MemberRecord::Update { group, hard, first, entries } => {
+                let replica = self.replicas.entry(*group).or_default();
+                if let Some(hard) = hard {
+                    replica.check_successor(hard.term, hard.vote)?;
+                    (replica.term, replica.vote) = (hard.term, hard.vote);
+                }
+                if !entries.is_empty() {
+                    let kept = replica.offset(*first).filter(|kept| *kept <= replica.terms.len());
+                    let (base, last) = (replica.base, replica.last());
+                    replica.terms.truncate(kept.ok_or_else(|| {
+                        format!("does not continue the log; entry {first} cannot follow the range {base} to {last}")
+                    })?);
+                    replica.terms.extend(entries.iter().map(|entry| entry.term));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ReplicaImage {
+    pub(super) fn last(&self) -> Index {
+        Index(self.base.0 + self.terms.len() as u64)
+    }
+
+    /// The term of the entry at `index`, if it is in the log.
+    pub(super) fn term_at(&self, index: Index) -> Option<Term> {
+        self.terms.get(self.offset(index)?).copied()
+    }
+
+    /// Whether the replica has this entry, or a snapshot that covers its index.
+    pub(super) fn holds(&self, index: Index, term: Term) -> bool {
+        index <= self.base || self.term_at(index) == Some(term)
+    }
+
+    /// Checks that `term` and `vote` keep the recorded term and vote, or supersede them.
+    pub(super) fn check_successor(&self, term: Term, vote: Option<NodeId>) -> Result<(), String> {
+        if term > self.term || (term == self.term && (self.vote.is_none() || vote == self.vote)) {
+            return Ok(());
+        }
+        let [expected, found] =
+            [(self.term, self.vote), (term, vote)].map(|(term, vote)| describe_vote(term, vote));
+        Err(format!("forgets a term or a vote; expected {expected}, found {found}"))
+    }
+
+    /// Checks that a log which ends at `last` equals this one. `term_at` may return `None` for
+    /// compacted entries.
+    pub(super) fn check_same_log(
+        &self,
+        last: Index,
+        term_at: impl Fn(Index) -> Option<Term>,
+    ) -> Result<(), String> {
+        if last != self.last() {
+            return Err(format!(
+                "has a Raft log of the wrong length; expected last index {}, found {last}",
+                self.last()
+            ));
+        }
+        for (index, expected) in (self.base.0 + 1..).zip(&self.terms) {
+            if let Some(found) = term_at(Index(index)).filter(|found| found != expected) {
+                return Err(format!(
+                    "has a wrong Raft entry; expected term {expected} at index {index}, found {found}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn offset(&self, index: Index) -> Option<usize> {
+        usize::try_from(index.0.checked_sub(self.base.0 + 1)?).ok()
+    }
+}
+
+pub(super) fn describe_vote(term: Term, vote: Option<NodeId>) -> String {
+    match vote {
+        Some(node) => format!("term {term} with a vote for node {node}"),
+        None => format!("term {term} without a vote"),
+    }
+}

@@ -1,0 +1,163 @@
+//! A copy of everything that a node has written to its WAL, against which recovery is checked.
+
+use crate::disk::SimDisk;
+use crate::history::{StateInvariant, StateViolation};
+use broker_core::ids::{Lsn, NodeId};
+use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
+use bytes::Bytes;
+use sans_io_sim::disk::Disk;
+use sans_io_sim::panics;
+use sans_io_sim::rng::Rng;
+use std::collections::BTreeMap;
+
+/// The records and snapshots of one node, over all its restarts.
+#[derive(Debug, Default)]
+pub(super) struct Journal {
+    /// The body of each record, from LSN 1 on.
+    bodies: Vec<Bytes>,
+    /// The last record that the WAL has reported as synced.
+    pub(super) durable: Lsn,
+    /// The chunks of each snapshot that may be on the disk, by its last record.
+    snapshots: BTreeMap<Lsn, Vec<Bytes>>,
+    /// The last record of the latest snapshot that the WAL has reported as stored.
+    stored: Lsn,
+    /// The end of the log when the node emitted its latest snapshot, and the size of that snapshot.
+    emitted: (Lsn, u64),
+    /// The number of occasions for a trial recovery so far.
+    occasions: u64,
+}
+
+impl Journal {
+    pub(super) fn last(&self) -> Lsn {
+        Lsn(self.bodies.len() as u64)
+    }
+
+    pub(super) fn body(&self, lsn: Lsn) -> Option<&Bytes> {
+        self.bodies.get(position(Lsn(lsn.0.checked_sub(1)?)))
+    }
+
+    pub(super) fn push(&mut self, record: &Record) {
+        self.bodies.push(record.body.clone());
+    }
+
+    /// Notes a snapshot that is about to be written.
+    pub(super) fn push_snapshot(&mut self, snapshot: &Snapshot) {
+        self.emitted = (self.last(), size_of(snapshot));
+        // The WAL keeps the stored snapshot if a new one covers the same records.
+        if snapshot.upto > self.stored {
+            self.snapshots.insert(snapshot.upto, snapshot.chunks.clone());
+        }
+    }
+
+    pub(super) fn on_snapshot_stored(&mut self, snapshot: &Snapshot) {
+        // The WAL may fall back to the previous snapshot, but to no older one.
+        if snapshot.upto > self.stored {
+            self.snapshots = self.snapshots.split_off(&self.stored);
+        }
+        self.stored = snapshot.upto;
+    }
+
+    /// The end of the log at the latest snapshot, if the later records are twice as large as they need
+    /// to be for the next snapshot.
+    pub(super) fn overdue_compaction(&self, snapshot_log_bytes: u64) -> Option<Lsn> {
+        let (upto, snapshot_bytes) = self.emitted;
+        let bytes: u64 = self.bodies.iter().skip(position(upto)).map(|body| body.len() as u64).sum();
+        (bytes / 2 > snapshot_log_bytes.max(2 * snapshot_bytes)).then_some(upto)
+    }
+
+    /// Continues from the data that a new process has recovered and synced.
+    pub(super) fn restart(&mut self, recovered: &Recovered) {
+        self.durable = last_of(recovered);
+        self.bodies.truncate(position(self.durable));
+        self.emitted =
+            recovered.snapshot.as_ref().map_or((Lsn(0), 0), |snapshot| (snapshot.upto, size_of(snapshot)));
+        self.stored = self.emitted.0;
+        self.snapshots.retain(|upto, _| *upto <= self.stored);
+    }
+
+    /// Checks that `recovered` has all synced records, and only data that was written. The error is
+    /// the predicate of a sentence.
+    pub(super) fn check(&self, recovered: &Recovered) -> Result<(), String> {
+        let mut last = Lsn(0);
+        if let Some(Snapshot { upto, chunks }) = &recovered.snapshot {
+            if self.snapshots.get(upto).is_some_and(|written| written.concat() != chunks.concat()) {
+                return Err(format!(
+                    "returns a snapshot that differs from the written one; it ends at record {upto}"
+                ));
+            }
+            last = *upto;
+        }
+        for Record { lsn, body } in &recovered.records {
+            if *lsn != last.next() {
+                return Err(format!("returns a log with a gap; record {lsn} follows record {last}"));
+            }
+            if self.body(*lsn) != Some(body) {
+                return Err(format!(
+                    "returns a record that was not written, or was discarded; its LSN is {lsn}"
+                ));
+            }
+            last = *lsn;
+        }
+        if last < self.durable {
+            return Err(format!(
+                "loses synced records; the log ends at record {last}, but {} were synced",
+                self.durable
+            ));
+        }
+        Ok(())
+    }
+
+    /// Recovers a copy of `disk` after a power loss, at exponentially growing intervals. This verifies
+    /// the WAL's report that data is durable.
+    pub(super) fn try_recovery(
+        &mut self,
+        node: NodeId,
+        segment_bytes: u64,
+        disk: &Disk,
+    ) -> Result<(), StateViolation> {
+        self.occasions += 1;
+        if !self.occasions.is_power_of_two() {
+            return Ok(());
+        }
+        let copy = disk.copy();
+        copy.power_loss(&mut Rng::from_seed(self.occasions ^ (self.durable.0 << 16)));
+        let options = WalOptions { node, data_id: DataId(0), segment_bytes };
+        let read =
+            panics::guarded(|| Wal::read(SimDisk::from(copy), options).map_err(|error| error.to_string()));
+        let result = match read.and_then(|read| read) {
+            Ok((_, recovered)) => {
+                self.check(&recovered).and_then(|()| self.check_has_stored_snapshot(&recovered))
+            }
+            Err(error) => Err(format!("fails; {error}")),
+        };
+        result.map_err(|problem| {
+            let message = format!("if node {node} lost power now, the recovery of its WAL {problem}");
+            StateViolation::new(StateInvariant::RecoveryComplete, message)
+        })
+    }
+
+    fn check_has_stored_snapshot(&self, recovered: &Recovered) -> Result<(), String> {
+        let (found, stored) =
+            (recovered.snapshot.as_ref().map_or(Lsn(0), |snapshot| snapshot.upto), self.stored);
+        if found < stored {
+            return Err(format!(
+                "misses a stored snapshot; expected one up to record {stored}, found {found}"
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn last_of(recovered: &Recovered) -> Lsn {
+    let snapshot = recovered.snapshot.as_ref().map(|snapshot| snapshot.upto);
+    recovered.records.last().map(|record| record.lsn).or(snapshot).unwrap_or_default()
+}
+
+fn size_of(snapshot: &Snapshot) -> u64 {
+    snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum()
+}
+
+/// The number of records up to `lsn`.
+pub(super) fn position(lsn: Lsn) -> usize {
+    usize::try_from(lsn.0).expect("the records are in memory")
+}

@@ -1,0 +1,321 @@
+//! The state monitor: checks the internal state of all nodes, and their disks, while a run proceeds.
+//!
+//! The monitor keeps its own copy of each node's WAL (`journal`, `image`) and of each group's committed
+//! log (`group`). A replay of that log (`reference`) is the expected state of every replica (`replica`)
+//! and of every snapshot (`snapshots`). `cluster` and `standalone` run these checks after each turn, and
+//! `progress` looks for stuck work after the heal.
+//!
+//! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
+//! the history and then stops, because later violations are consequences.
+
+mod cluster;
+mod difference;
+mod group;
+mod image;
+mod journal;
+mod progress;
+mod reference;
+mod replica;
+mod snapshots;
+mod standalone;
+#[cfg(test)]
+mod tests;
+
+use crate::context::{CoreTime, SimContext};
+use crate::history::{StateInvariant, StateViolation, What};
+use crate::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
+use broker_core::broker::Node;
+use broker_core::ids::{Lsn, NodeId, Term};
+use broker_core::internal::inspect::{ReplicaView, StateView};
+use broker_core::membership::Placement;
+use broker_core::time::{Duration, Instant};
+use broker_core::wal::{Recovered, Snapshot, WalError};
+use broker_core::{Broker, Output};
+use cluster::Cluster;
+use journal::Journal;
+use progress::{Outstanding, Progress};
+use sans_io_sim::disk::Disk;
+use standalone::Standalone;
+use std::collections::BTreeMap;
+
+/// The interval at which the shards of a cluster are checked against each other.
+const CROSS_SHARD_INTERVAL: Duration = Duration::from_secs(2);
+
+type Checked = Result<(), StateViolation>;
+
+/// A running node, as the monitor needs it outside of the node's turns.
+pub(crate) struct RunningNode<'a> {
+    pub(crate) spec: &'a NodeSpec,
+    pub(crate) broker: &'a dyn Broker,
+    pub(crate) is_low_on_space: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Monitor {
+    /// False after a violation, after an injected loss of synced data, and if a core hides its state.
+    is_active: bool,
+    journals: BTreeMap<NodeId, Journal>,
+    /// The nodes whose disks a fault has damaged. Their recovery may lose synced data.
+    damaged: Vec<NodeId>,
+    cluster: Option<Cluster>,
+    standalones: BTreeMap<NodeId, Standalone>,
+    next_cross_shard_check: Instant,
+    progress: Progress,
+}
+
+impl Monitor {
+    pub(crate) fn new() -> Self {
+        Monitor {
+            is_active: true,
+            journals: BTreeMap::new(),
+            damaged: Vec::new(),
+            cluster: None,
+            standalones: BTreeMap::new(),
+            next_cross_shard_check: Instant::ZERO,
+            progress: Progress::default(),
+        }
+    }
+
+    /// Notes a fault that may take synced data from a disk.
+    pub(crate) fn on_fault(&mut self, kind: &FaultKind) {
+        if let FaultKind::Wipe { node } | FaultKind::BitRot { node, .. } = *kind {
+            self.damaged.push(node);
+        }
+    }
+
+    /// Checks the result of reading the WAL of `node`.
+    pub(crate) fn on_recovery(
+        &mut self,
+        context: &mut SimContext,
+        node: NodeId,
+        read: Result<&Recovered, &WalError>,
+    ) {
+        self.check(context, |monitor| {
+            let is_damaged = monitor.damaged.contains(&node);
+            let problem = match read {
+                Ok(recovered) => monitor.journals.entry(node).or_default().check(recovered).err(),
+                Err(WalError::Disk(_)) => None,
+                Err(_) if is_damaged => None,
+                Err(error) => Some(format!("fails on an undamaged disk; {error}")),
+            };
+            let Some(problem) = problem else { return Ok(()) };
+            if is_damaged {
+                // The invariants of Raft and of the log assume that synced data stays.
+                monitor.is_active = false;
+                return Ok(());
+            }
+            Err(StateViolation::new(
+                StateInvariant::RecoveryComplete,
+                format!("the recovery of the WAL of node {node} {problem}"),
+            ))
+        });
+    }
+
+    /// Checks a core that was opened on `recovered`, once that data is synced.
+    pub(crate) fn on_start(
+        &mut self,
+        context: &mut SimContext,
+        spec: &NodeSpec,
+        recovered: &Recovered,
+        broker: &dyn Broker,
+    ) {
+        self.progress.reset();
+        self.check(context, |monitor| {
+            let Some(core) = core_of(broker) else {
+                monitor.is_active = false;
+                return Ok(());
+            };
+            let journal = monitor.journals.entry(spec.node).or_default();
+            journal.restart(recovered);
+            let replicas = replicas_of(core);
+            let Some(directory) = broker.directory() else {
+                let new = || Standalone::new(spec.node, spec.durability);
+                let standalone = monitor.standalones.entry(spec.node).or_insert_with(new);
+                return replicas
+                    .into_iter()
+                    .try_for_each(|replica| standalone.on_start(recovered, journal, replica));
+            };
+            let cluster =
+                monitor.cluster.get_or_insert_with(|| Cluster::new(Placement::new(directory.shape().0)));
+            cluster.on_start(spec.node, journal.last(), core.boot_epoch(), directory, &replicas)
+        });
+    }
+
+    /// Checks a node at the end of a turn, before its `outputs` take effect. Its WAL is synced up to
+    /// `durable`.
+    pub(crate) fn on_turn(
+        &mut self,
+        context: &mut SimContext,
+        node: NodeId,
+        broker: &dyn Broker,
+        outputs: &[Output],
+        durable: Lsn,
+    ) {
+        let now = context.core_now();
+        self.check(context, |monitor| {
+            let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
+            let journal = monitor.journals.entry(node).or_default();
+            journal.durable = durable;
+            if let Some(cluster) = &mut monitor.cluster {
+                cluster.on_synced(node, durable)?;
+            }
+            for output in outputs {
+                match output {
+                    Output::Persist { records, .. } => records.iter().try_for_each(|record| {
+                        journal.push(record);
+                        monitor.cluster.as_mut().map_or(Ok(()), |cluster| cluster.on_record(node, record))
+                    })?,
+                    Output::Snapshot(snapshot) => journal.push_snapshot(snapshot),
+                    _ => {}
+                }
+            }
+            let mut result = Ok(());
+            internals.visit_replicas(&mut |replica| {
+                if result.is_ok() {
+                    result = match (&mut monitor.cluster, monitor.standalones.get_mut(&node)) {
+                        (_, Some(standalone)) => standalone.on_turn(outputs, journal, replica),
+                        (Some(cluster), None) => cluster.on_replica(node, replica),
+                        (None, None) => Ok(()),
+                    };
+                }
+            });
+            result?;
+            let (Some(cluster), Some(directory)) = (&mut monitor.cluster, broker.directory()) else {
+                return Ok(());
+            };
+            outputs.iter().try_for_each(|output| cluster.on_output(node, output))?;
+            cluster.on_directory(node, directory)?;
+            if now >= monitor.next_cross_shard_check {
+                monitor.next_cross_shard_check = now + CROSS_SHARD_INTERVAL;
+                cluster.check_across_shards()?;
+            }
+            Ok(())
+        });
+    }
+
+    /// Verifies on the disk that the records up to `durable` are synced, and that `stored` is, if the
+    /// WAL has just stored a snapshot.
+    pub(crate) fn on_synced(
+        &mut self,
+        context: &mut SimContext,
+        spec: &NodeSpec,
+        disk: &Disk,
+        durable: Lsn,
+        stored: Option<&Snapshot>,
+    ) {
+        self.check(context, |monitor| {
+            let journal = monitor.journals.entry(spec.node).or_default();
+            journal.durable = durable;
+            stored.into_iter().for_each(|snapshot| journal.on_snapshot_stored(snapshot));
+            if monitor.damaged.contains(&spec.node) || (stored.is_none() && disk.is_synced()) {
+                return Ok(());
+            }
+            journal.try_recovery(spec.node, spec.segment_bytes, disk)
+        });
+    }
+
+    /// Notes that a process has ended, or that a link has come up or gone down.
+    pub(crate) fn on_topology_change(&mut self) {
+        self.progress.reset();
+    }
+
+    /// Looks for stuck work. Called periodically after the heal.
+    pub(crate) fn check_progress(
+        &mut self,
+        context: &mut SimContext,
+        scenario: &Scenario,
+        running: &[RunningNode<'_>],
+    ) {
+        let now = context.core_now();
+        let limit =
+            if scenario.nodes_have_links() { progress::CLUSTER_LIMIT } else { progress::SINGLE_NODE_LIMIT };
+        self.check(context, |monitor| {
+            let items = monitor.outstanding(scenario, running).unwrap_or_default();
+            // A corrupted state would be the cause of the stuck work.
+            monitor
+                .progress
+                .update(now, limit, items)
+                .or_else(|stuck| monitor.compare_all(running).and(Err(stuck)))
+        });
+    }
+
+    /// Compares all replicas at the end of the run.
+    pub(crate) fn finish(&mut self, context: &mut SimContext, running: &[RunningNode<'_>]) {
+        self.check(context, |monitor| monitor.compare_all(running));
+    }
+
+    fn compare_all(&mut self, running: &[RunningNode<'_>]) -> Checked {
+        for RunningNode { spec, broker, .. } in running {
+            for replica in core_of(*broker).map(replicas_of).unwrap_or_default() {
+                match (&mut self.cluster, self.standalones.get_mut(&spec.node)) {
+                    (_, Some(standalone)) => standalone.compare(replica)?,
+                    (Some(cluster), None) => cluster.compare(spec.node, replica, true)?,
+                    (None, None) => {}
+                }
+            }
+        }
+        self.cluster.as_mut().map_or(Ok(()), Cluster::check_across_shards)
+    }
+
+    /// The outstanding items. `None` if work may have to wait: a disk is full or a group has no quorum.
+    fn outstanding(&self, scenario: &Scenario, running: &[RunningNode<'_>]) -> Option<Outstanding> {
+        let directory = self.cluster.as_ref().and_then(Cluster::directory);
+        let is_member = |node| directory.is_none_or(|directory| directory.members().contains_key(&node));
+        let (mut items, mut nodes) = (Outstanding::default(), BTreeMap::new());
+        for node in running.iter().filter(|node| is_member(node.spec.node)) {
+            let (id, core) = (node.spec.node, core_of(node.broker).filter(|_| !node.is_low_on_space)?);
+            core.outstanding_work().iter().for_each(|item| items.add(id, item));
+            if let Some(upto) = self.journals.get(&id)?.overdue_compaction(node.spec.snapshot_log_bytes) {
+                items.add(id, &format!("its WAL after record {upto} without a snapshot"));
+            }
+            nodes.insert(id, core);
+        }
+        let replicas: Vec<(NodeId, ReplicaView<'_>)> = nodes
+            .iter()
+            .flat_map(|(id, core)| replicas_of(core).into_iter().map(|replica| (*id, replica)))
+            .collect();
+        for (group, history) in self.cluster.iter().flat_map(|cluster| &cluster.groups) {
+            let members = history.configuration();
+            if !members.is_majority(|node| nodes.contains_key(&node)) {
+                return None;
+            }
+            for node in nodes.keys().filter(|node| members.contains(**node)) {
+                let replica = replicas.iter().find(|(id, replica)| id == node && replica.group == *group);
+                items.add_replica(*node, replica.map(|(_, replica)| replica.applied), history);
+            }
+        }
+        for (id, replica) in &replicas {
+            match (replica.state, replica.raft) {
+                (StateView::Shard(state), Some(raft)) => {
+                    raft.leader_term().into_iter().for_each(|term| items.add_gateways(state, term, &nodes));
+                }
+                (StateView::Shard(state), None) if scenario.architecture == Architecture::Centralized => {
+                    items.add_sessions(state, Term(0), |_| nodes.get(id).copied());
+                }
+                _ => {}
+            }
+        }
+        Some(items)
+    }
+
+    fn check(&mut self, context: &mut SimContext, check: impl FnOnce(&mut Monitor) -> Checked) {
+        if self.is_active
+            && let Err(violation) = check(self)
+        {
+            self.is_active = false;
+            context.record(What::StateViolation(Box::new(violation)));
+        }
+    }
+}
+
+fn core_of(broker: &dyn Broker) -> Option<&Node> {
+    broker.inspect()?.downcast_ref()
+}
+
+fn replicas_of(core: &Node) -> Vec<ReplicaView<'_>> {
+    let mut replicas = Vec::new();
+    if let Some(internals) = core.internals() {
+        internals.visit_replicas(&mut |replica| replicas.push(replica));
+    }
+    replicas
+}

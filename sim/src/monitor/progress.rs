@@ -1,0 +1,135 @@
+//! Checks that a healed cluster completes its work and releases its unused state.
+//!
+//! The outstanding items are listed periodically. An item that stays in the list for too long, while
+//! no node or link changes, is stuck or leaked.
+
+use super::group::GroupHistory;
+use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
+use crate::history::{StateInvariant, StateViolation};
+use broker_core::Broker;
+use broker_core::broker::Node;
+use broker_core::ids::{Index, NodeId, Term};
+use broker_core::internal::shard::{GatewayId, ShardState};
+use broker_core::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+/// The time in which a cluster completes an item. It covers the detection of a half-open link, or an
+/// election and a retransmission.
+pub(super) const CLUSTER_LIMIT: Duration = Duration::from_secs(4);
+/// The time in which a single node completes an item.
+pub(super) const SINGLE_NODE_LIMIT: Duration = Duration::from_secs(1);
+/// The additional time for which a shard keeps the state of a gateway that is gone: its lease.
+const LEASE: Duration = Duration::from_secs(11);
+
+/// Outstanding items by description, each with its invariant and its additional time.
+#[derive(Debug, Default)]
+pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
+
+impl Outstanding {
+    pub(super) fn add(&mut self, node: NodeId, item: &str) {
+        self.0.insert(format!("node {node} keeps {item}"), (NoLeak, Duration::ZERO));
+    }
+
+    /// Adds the replica of `node` if it is behind the group. `applied` is `None` if it does not exist.
+    pub(super) fn add_replica(&mut self, node: NodeId, applied: Option<Index>, history: &GroupHistory) {
+        let name = &history.reference.name;
+        let item = match applied {
+            Some(applied) if applied >= history.commit.index => return,
+            Some(applied) => format!("the replica of {name} on node {node} stays behind, at index {applied}"),
+            None => format!("node {node} is a member of {name} without a replica"),
+        };
+        self.0.insert(item, (ReplicasCatchUp, Duration::ZERO));
+    }
+
+    /// Adds the sessions that `state` counts as connected although no gateway has their connection.
+    /// `gateway_of` returns the node that currently uses a gateway ID.
+    pub(super) fn add_sessions<'a>(
+        &mut self,
+        state: &ShardState,
+        term: Term,
+        gateway_of: impl Fn(GatewayId) -> Option<&'a Node>,
+    ) {
+        let mut connected = BTreeMap::new();
+        for (record, gateway) in state.sessions().filter_map(|record| Some((record, record.gateway?))) {
+            let (shard, client, epoch) = (state.shard(), &record.client_id, record.epoch);
+            let node = gateway_of(gateway);
+            let clients = connected.entry(gateway).or_insert_with(|| {
+                let mut clients: Vec<_> =
+                    node.iter().flat_map(|node| node.connected()).map(|one| one.client_id).collect();
+                clients.sort_unstable();
+                clients
+            });
+            if clients.binary_search(client).is_err() {
+                let item = format!(
+                    "shard {shard} counts '{client}' as connected without a connection, in epoch {epoch} and term {term}"
+                );
+                self.0.insert(item, (NoLeak, if node.is_some() { Duration::ZERO } else { LEASE }));
+            }
+        }
+    }
+
+    /// Adds the differences between the gateways of `nodes` and the state that a shard keeps for them.
+    /// The items name the leader's `term`, because each leader starts the leases anew.
+    pub(super) fn add_gateways(&mut self, state: &ShardState, term: Term, nodes: &BTreeMap<NodeId, &Node>) {
+        let shard = state.shard();
+        let current = |gateway: GatewayId| {
+            let node = *nodes.get(&gateway.node)?;
+            let (id, filters) = node.internals()?.gateway_at(shard)?;
+            (id == gateway).then_some((node, filters))
+        };
+        self.add_sessions(state, term, |gateway| current(gateway).map(|(node, _)| node));
+        for gateway in state.gateways() {
+            let GatewayId { node, life, generation } = gateway;
+            let Some((_, wanted)) = current(gateway) else {
+                let item = format!(
+                    "shard {shard} keeps the state of the former gateway {life}.{generation} of node {node}, in term {term}"
+                );
+                self.0.insert(item, (NoLeak, LEASE));
+                continue;
+            };
+            let Some(hub) = state.hub(gateway) else { continue };
+            for filter in hub.filters().filter(|filter| !wanted.contains(filter)) {
+                let item = format!(
+                    "shard {shard} keeps the subscription '{filter}' of node {node}, which no client has"
+                );
+                self.0.insert(item, (NoLeak, Duration::ZERO));
+            }
+            if hub.base() < hub.tail() {
+                let item = format!("shard {shard} keeps message {} in its queue for node {node}", hub.base());
+                self.0.insert(item, (NoLeak, Duration::ZERO));
+            }
+        }
+    }
+}
+
+/// The time since which each item is outstanding.
+#[derive(Debug, Default)]
+pub(super) struct Progress(BTreeMap<String, Instant>);
+
+impl Progress {
+    /// Restarts all clocks, because a node or a link has changed.
+    pub(super) fn reset(&mut self) {
+        self.0.clear();
+    }
+
+    /// Takes the items that are outstanding now, and fails for one that has exceeded `limit`. A lagging
+    /// replica has priority, because other work may wait for it.
+    pub(super) fn update(
+        &mut self,
+        now: Instant,
+        limit: Duration,
+        items: Outstanding,
+    ) -> Result<(), StateViolation> {
+        self.0.retain(|item, _| items.0.contains_key(item));
+        let mut overdue = None;
+        for (item, (invariant, extra)) in items.0 {
+            let age = now.saturating_since(*self.0.entry(item.clone()).or_insert(now));
+            if age >= limit + extra && (overdue.is_none() || invariant == ReplicasCatchUp) {
+                let message =
+                    format!("{item}; nothing has changed for {} ms, without any fault", age.as_millis());
+                overdue = Some(StateViolation::new(invariant, message));
+            }
+        }
+        overdue.map_or(Ok(()), Err)
+    }
+}

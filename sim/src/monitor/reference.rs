@@ -1,0 +1,187 @@
+//! The reference replica of a state machine. It only replays the committed log: it never restarts,
+//! and never uses a snapshot.
+
+use super::difference::Difference;
+use crate::history::{StateInvariant, StateViolation};
+use broker_core::ids::{Index, ShardId};
+use broker_core::internal::inspect::{self, StateView};
+use broker_core::internal::markers::{self, BuggifyPoint, Hooks, Marker};
+use broker_core::internal::replication::local;
+use broker_core::internal::shard::ShardState;
+use broker_core::membership::{Directory, META, Placement};
+use bytes::Bytes;
+use sans_io_sim::panics;
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+/// The number of recent states that are kept, so that a lagging replica needs no full replay.
+const CHECKPOINTS_MAX: usize = 8;
+
+/// An owned state of a shard or of the meta group.
+#[derive(Clone, Debug)]
+pub(super) enum State {
+    Shard(Box<ShardState>),
+    Meta(Box<Directory>),
+}
+
+impl State {
+    /// Restores the snapshot of `group`. A shard's snapshot without chunks is the empty state.
+    pub(super) fn restore(group: ShardId, placement: Placement, chunks: &[Bytes]) -> Result<State, String> {
+        panics::guarded(|| match group {
+            META => inspect::restore_meta(&chunks.concat())
+                .map(|directory| State::Meta(Box::new(directory)))
+                .map_err(|error| error.to_string()),
+            _ if chunks.is_empty() => Ok(State::Shard(Box::new(ShardState::new(group, placement)))),
+            _ => ShardState::restore(chunks, placement)
+                .map(|state| State::Shard(Box::new(state)))
+                .map_err(|error| error.to_string()),
+        })?
+    }
+
+    pub(super) fn view(&self) -> StateView<'_> {
+        match self {
+            State::Shard(state) => StateView::Shard(state),
+            State::Meta(directory) => StateView::Meta(directory),
+        }
+    }
+
+    fn replay<'a>(&mut self, mut commands: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
+        let _muted = markers::install(Rc::new(NoHooks));
+        let mut effects = Vec::new();
+        commands.try_for_each(|command| match self {
+            State::Shard(state) => {
+                let entry = local::decode_entry(command).map_err(|_| "an entry cannot be decoded")?;
+                state.apply(&entry, &mut effects);
+                effects.clear();
+                Ok(())
+            }
+            State::Meta(directory) => {
+                inspect::apply_meta_entry(directory, command).map(drop).map_err(|error| error.to_string())
+            }
+        })
+    }
+}
+
+/// Keeps the markers that a replay reaches out of the run.
+struct NoHooks;
+
+impl Hooks for NoHooks {
+    fn reach(&self, _: Marker) {}
+
+    fn buggify(&self, _: BuggifyPoint) -> bool {
+        false
+    }
+}
+
+/// The committed commands of one state machine, and its states at some indexes.
+#[derive(Debug)]
+pub(super) struct Reference {
+    /// The name of the state machine in messages.
+    pub(super) name: String,
+    initial: (Index, State),
+    /// The command of each later index. Entries that do not change the state have none.
+    commands: Vec<Option<Bytes>>,
+    /// Recent states, each of which has passed [`ShardState::check`].
+    checkpoints: VecDeque<(Index, State)>,
+}
+
+impl Reference {
+    pub(super) fn new(name: String, index: Index, state: State) -> Self {
+        Reference { name, initial: (index, state), commands: Vec::new(), checkpoints: VecDeque::new() }
+    }
+
+    /// The last index of the log.
+    pub(super) fn last(&self) -> Index {
+        Index(self.initial.0.0 + self.commands.len() as u64)
+    }
+
+    pub(super) fn push(&mut self, command: Option<Bytes>) {
+        self.commands.push(command);
+    }
+
+    /// Discards the commands after `last`, which a standalone node has lost in a crash.
+    pub(super) fn truncate(&mut self, last: Index) {
+        self.commands.truncate(self.count_upto(last));
+        self.checkpoints.retain(|(index, _)| *index <= last);
+    }
+
+    /// The state at `index`, which must not be beyond the log.
+    pub(super) fn state_at(&mut self, index: Index) -> Result<&State, StateViolation> {
+        if let Some(position) = self.checkpoints.iter().position(|(at, _)| *at == index) {
+            return Ok(&self.checkpoints[position].1);
+        }
+        let earlier = self.checkpoints.iter().filter(|(at, _)| *at < index).max_by_key(|(at, _)| *at);
+        let (from, mut state) = earlier.unwrap_or(&self.initial).clone();
+        let commands = self.commands[self.count_upto(from)..self.count_upto(index)].iter().flatten();
+        let name = &self.name;
+        panics::guarded(|| state.replay(commands)).and_then(|result| result).map_err(|error| {
+            let message = format!("the log of {name} cannot be replayed up to index {index}; {error}");
+            StateViolation::new(StateInvariant::ReplicasAgree, message)
+        })?;
+        if let Some(assertion) = failed_assertion(&state) {
+            return Err(self.first_inconsistency(from, index, assertion));
+        }
+        if self.checkpoints.len() == CHECKPOINTS_MAX {
+            self.checkpoints.pop_front();
+        }
+        self.checkpoints.push_back((index, state));
+        Ok(&self.checkpoints[self.checkpoints.len() - 1].1)
+    }
+
+    /// Compares `found` with the state at `index`.
+    pub(super) fn compare(
+        &mut self,
+        index: Index,
+        found: StateView<'_>,
+    ) -> Result<Option<Difference>, StateViolation> {
+        Ok(match (self.state_at(index)?.view(), found) {
+            (StateView::Shard(expected), StateView::Shard(found)) => expected
+                .first_difference(found)
+                .map(|(name, expected, found)| Difference::between(name, expected, found)),
+            (StateView::Meta(expected), StateView::Meta(found)) => {
+                (expected != found).then(|| Difference::between("directory", expected, found))
+            }
+            _ => unreachable!("a group has one kind of state"),
+        })
+    }
+
+    /// Finds the entry that made the state inconsistent. The state at `sound` is consistent, and the
+    /// state at `unsound` fails `assertion`.
+    fn first_inconsistency(&self, sound: Index, unsound: Index, assertion: String) -> StateViolation {
+        let mut state =
+            self.checkpoints.iter().find(|(at, _)| *at == sound).unwrap_or(&self.initial).1.clone();
+        let commands = &self.commands[self.count_upto(sound)..self.count_upto(unsound)];
+        let first = (sound.0 + 1..).zip(commands).find_map(|(index, command)| {
+            state.replay(command.iter()).ok()?;
+            let assertion = failed_assertion(&state)?;
+            Some((index, operation_name(command.as_ref()?), assertion))
+        });
+        let (index, operation, assertion) = first.unwrap_or((unsound.0, "unknown".to_owned(), assertion));
+        let name = &self.name;
+        let message = format!(
+            "applying {operation} at index {index} leaves the state of {name} inconsistent; {assertion}"
+        );
+        StateViolation::new(StateInvariant::StateConsistent, message)
+    }
+
+    fn count_upto(&self, index: Index) -> usize {
+        usize::try_from(index.0.saturating_sub(self.initial.0.0)).expect("the log is in memory")
+    }
+}
+
+/// The name of the operation in an encoded shard entry.
+pub(super) fn operation_name(command: &[u8]) -> String {
+    let text = local::decode_entry(command).map_or_else(|_| String::new(), |entry| format!("{:?}", entry.op));
+    text.chars().take_while(char::is_ascii_alphanumeric).collect()
+}
+
+/// The assertion of [`ShardState::check`] that `state` fails, without the compared values.
+fn failed_assertion(state: &State) -> Option<String> {
+    let State::Shard(state) = state else { return None };
+    let panic = panics::guarded(|| state.check()).err()?;
+    let line = panic.lines().next().unwrap_or_default();
+    Some(match line.strip_prefix("assertion `left == right` failed: ") {
+        Some(subject) => format!("mismatch in: {subject}"),
+        None => line.to_owned(),
+    })
+}

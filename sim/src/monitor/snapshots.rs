@@ -1,0 +1,128 @@
+//! Restores each snapshot when it is written, and compares the result with the state that it claims to
+//! hold.
+
+use super::difference::Difference;
+use super::group::{GroupHistory, describe, group_name};
+use super::image::Image;
+use super::reference::{Reference, State};
+use crate::history::{StateInvariant, StateViolation};
+use broker_core::ids::{Index, ShardId};
+use broker_core::internal::inspect::MemberSnapshot;
+use broker_core::internal::replication::replica::{Replica, SnapshotMeta};
+use broker_core::membership::Placement;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The checks of one snapshot.
+pub(super) struct SnapshotCheck {
+    /// The snapshot in messages, such as "the snapshot that node 1 writes".
+    pub(super) subject: String,
+    pub(super) placement: Placement,
+}
+
+impl SnapshotCheck {
+    /// Checks that `chunks` restore to the state of `group` at `index`.
+    pub(super) fn state(
+        &self,
+        group: ShardId,
+        index: Index,
+        chunks: &[Bytes],
+        reference: &mut Reference,
+    ) -> Result<(), StateViolation> {
+        if index > reference.last() {
+            let (name, last) = (&reference.name, reference.last());
+            return Err(self.violation(format!(
+                "covers unapplied entries of {name}; it is at index {index}, the log at {last}"
+            )));
+        }
+        // An inconsistent state cannot be restored exactly, and is the more specific finding.
+        reference.state_at(index)?;
+        let restored = State::restore(group, self.placement, chunks).map_err(|error| {
+            self.violation(format!("cannot be restored for {}; at index {index}: {error}", reference.name))
+        })?;
+        match reference.compare(index, restored.view())? {
+            None => Ok(()),
+            Some(Difference { field, values }) => Err(self.violation(format!(
+                "does not restore `{field}` of {}; at index {index}, {values}",
+                reference.name
+            ))),
+        }
+    }
+
+    /// Checks the state, the term and the membership of a Raft snapshot.
+    pub(super) fn raft(
+        &self,
+        group: ShardId,
+        base: &SnapshotMeta,
+        chunks: &[Bytes],
+        history: &mut GroupHistory,
+    ) -> Result<(), StateViolation> {
+        self.state(group, base.index, chunks, &mut history.reference)?;
+        let (name, index) = (&history.reference.name, base.index);
+        if let Some(term) = history.term_at(index).filter(|term| *term != base.term) {
+            return Err(self.violation(format!(
+                "has the wrong term for {name}; at index {index}, expected {term}, found {}",
+                base.term
+            )));
+        }
+        if *history.configuration_at(index) != base.members {
+            let (expected, found) = (describe(history.configuration_at(index)), describe(&base.members));
+            return Err(self.violation(format!(
+                "has the wrong Raft membership for {name}; at index {index}, expected {expected}, found {found}"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Checks that a member's snapshot holds everything in `image`, the WAL records that it replaces.
+    pub(super) fn member(
+        &self,
+        snapshot: &MemberSnapshot,
+        image: &Image,
+        groups: &mut BTreeMap<ShardId, GroupHistory>,
+    ) -> Result<(), StateViolation> {
+        if snapshot.metadata != image.metadata {
+            let Difference { field, values } =
+                Difference::between("node", &image.metadata, &snapshot.metadata);
+            return Err(self.violation(format!("does not restore `{field}`; {values}")));
+        }
+        for (group, expected) in &image.replicas {
+            let violation = |problem: &str| self.violation(format!("for {} {problem}", group_name(*group)));
+            let replica = snapshot.replicas.get(group);
+            if replica.is_some() != expected.exists {
+                return Err(violation(if expected.exists {
+                    "omits the replica"
+                } else {
+                    "has a removed replica"
+                }));
+            }
+            let hard = replica.map(|replica| &replica.hard).or(snapshot.removed_replicas.get(group));
+            let hard = hard.copied().unwrap_or_default();
+            expected.check_successor(hard.term, hard.vote).map_err(|problem| violation(&problem))?;
+            let Some(replica @ Replica { base, machine, entries, .. }) = replica else { continue };
+            let entry_at =
+                |index: Index| entries.get(usize::try_from(index.0.checked_sub(base.index.0 + 1)?).ok()?);
+            let term_at = |index| entry_at(index).map(|entry| entry.term);
+            expected.check_same_log(replica.last(), term_at).map_err(|problem| violation(&problem))?;
+            let Some(history) = groups.get_mut(group).filter(|_| base.index > Index(0)) else { continue };
+            if hard.commit > history.commit.index {
+                let (found, commit) = (hard.commit, history.commit.index);
+                return Err(violation(&format!(
+                    "marks uncommitted entries as committed; expected at most {commit}, found {found}"
+                )));
+            }
+            for (index, entry) in (base.index.0 + 1..).zip(entries) {
+                if history.entry(Index(index), entry.term).is_some_and(|known| known != entry) {
+                    return Err(violation(&format!("changes the Raft entry at index {index}")));
+                }
+            }
+            self.raft(*group, base, machine, history)?;
+        }
+        Ok(())
+    }
+
+    #[expect(clippy::needless_pass_by_value, reason = "every caller formats the problem")]
+    pub(super) fn violation(&self, problem: String) -> StateViolation {
+        StateViolation::new(StateInvariant::SnapshotRestores, format!("{} {problem}", self.subject))
+    }
+}

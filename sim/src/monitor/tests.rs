@@ -1,0 +1,262 @@
+//! Runs scenarios on cores with a faulty wrapper, and feeds single checks with faulty data.
+
+use super::difference::Difference;
+use super::group::{GroupHistory, reconfigured};
+use super::journal::Journal;
+use super::reference::State;
+use crate::history::{Qos, StateInvariant, StateViolation, Subscription, Version, What};
+use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When};
+use crate::{Opener, Production, RunOptions};
+use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
+use broker_core::internal::inspect;
+use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
+use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
+use broker_core::internal::shard::ShardState;
+use broker_core::membership::Directory;
+use broker_core::time::{Instant, WallTime};
+use broker_core::wal::{Record, Recovered};
+use broker_core::{Broker, Input, Output, Setup, TimerKind};
+use bytes::Bytes;
+use std::any::Any;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Bug {
+    None,
+    /// A write counts as synced at once.
+    EarlySync,
+    /// Recovery omits the last record.
+    ShortReplay,
+    /// Recovery restores the empty state from every snapshot.
+    EmptyRestore,
+    /// Every snapshot holds the empty state.
+    EmptySnapshot,
+    /// Snapshots are never stored.
+    NoSnapshot,
+    /// Node 3 ignores the Raft messages of shard 0.
+    DeafReplica,
+}
+
+struct Faulty {
+    core: Box<dyn Broker>,
+    bug: Bug,
+    node: NodeId,
+    now: Instant,
+}
+
+impl Opener for Bug {
+    fn open(&self, setup: Setup, mut recovered: Recovered, now: Instant) -> Result<Box<dyn Broker>, String> {
+        match (self, &mut recovered.snapshot) {
+            (Bug::ShortReplay, _) => drop(recovered.records.pop()),
+            (Bug::EmptyRestore, Some(snapshot)) => snapshot.chunks = ShardState::standalone().snapshot(),
+            _ => {}
+        }
+        let node = setup.node;
+        Ok(Box::new(Faulty { core: Production.open(setup, recovered, now)?, bug: *self, node, now }))
+    }
+}
+
+impl Broker for Faulty {
+    fn handle(&mut self, now: Instant, input: Input) {
+        self.now = now;
+        match (&input, self.bug) {
+            (Input::Persisted { .. }, Bug::EarlySync) => {}
+            (Input::PeerFrame { frame, .. }, Bug::DeafReplica)
+                if self.node == NodeId(3) && matches!(inspect::raft_claim(frame), Some((ShardId(0), ..))) => {
+            }
+            _ => self.core.handle(now, input),
+        }
+    }
+
+    fn drain(&mut self, out: &mut Vec<Output>) {
+        self.core.drain(out);
+        out.retain(|output| self.bug != Bug::NoSnapshot || !matches!(output, Output::Snapshot(_)));
+        for output in out {
+            match (output, self.bug) {
+                (Output::Persist { write, .. }, Bug::EarlySync) => {
+                    self.core.handle(self.now, Input::Persisted { write: *write });
+                }
+                (Output::Snapshot(snapshot), Bug::EmptySnapshot) => {
+                    snapshot.chunks = ShardState::standalone().snapshot();
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn set_wall(&mut self, now: Instant, wall: WallTime) {
+        self.core.set_wall(now, wall);
+    }
+
+    fn deadline(&self) -> Option<(Instant, TimerKind)> {
+        self.core.deadline()
+    }
+
+    fn directory(&self) -> Option<&Directory> {
+        self.core.directory()
+    }
+
+    fn inspect(&self) -> Option<&dyn Any> {
+        self.core.inspect()
+    }
+}
+
+/// Adds traffic, frequent snapshots and a restart of node 1.
+fn busy(mut scenario: Scenario) -> Scenario {
+    scenario.topology.nodes.iter_mut().for_each(|node| node.snapshot_log_bytes = 1_000);
+    let subscriber = scenario.client(ClientSpec::durable("subscriber", Version::V5));
+    let publisher = scenario.client(ClientSpec::durable("publisher", Version::V5));
+    let at = |ms| When::At(Instant::from_millis(ms));
+    let filters = vec![Subscription::plain("t/#", Qos::ExactlyOnce)];
+    scenario.step(at(2_500), subscriber, Action::Subscribe { filters, subscription_id: None });
+    for number in 0..120 {
+        let publish = PublishSpec::new(&format!("t/{}", number % 4), Qos::ExactlyOnce);
+        scenario.step(at(3_000 + 25 * number), publisher, Action::Publish(publish));
+    }
+    scenario.fault(4_000, 4_200, FaultKind::Kill { node: NodeId(1) });
+    scenario.phases.safety_ms = 6_500;
+    scenario
+}
+
+fn single_node() -> Scenario {
+    busy(Scenario::single_node("monitor", 1))
+}
+
+fn cluster() -> Scenario {
+    busy(Scenario::cluster("monitor", 1, 3, 2, 3))
+}
+
+fn finding(scenario: &Scenario, bug: Bug) -> Option<StateViolation> {
+    let records = crate::run(scenario, &bug, RunOptions::default()).history.records;
+    records.into_iter().find_map(|record| match record.what {
+        What::StateViolation(violation) => Some(*violation),
+        _ => None,
+    })
+}
+
+#[track_caller]
+fn assert_finds(found: Option<StateViolation>, invariant: StateInvariant, phrases: &[&str]) {
+    let found = found.expect("the monitor finds a violation");
+    assert_eq!(found.invariant, invariant, "{}", found.message);
+    assert!(phrases.iter().all(|phrase| found.message.contains(phrase)), "{}", found.message);
+}
+
+#[test]
+fn a_correct_core_violates_nothing() {
+    assert_eq!(finding(&single_node(), Bug::None), None);
+    assert_eq!(finding(&cluster(), Bug::None), None);
+}
+
+#[test]
+fn an_early_sync_is_found_without_a_power_loss() {
+    assert_finds(finding(&single_node(), Bug::EarlySync), StateInvariant::DurableCommit, &["node 1"]);
+    assert_finds(finding(&cluster(), Bug::EarlySync), StateInvariant::DurableBeforeSend, &["the disk has"]);
+}
+
+#[test]
+fn a_short_replay_is_found_at_the_restart() {
+    let mut scenario = single_node();
+    scenario.topology.nodes[0].snapshot_log_bytes = 1 << 30;
+    assert_finds(
+        finding(&scenario, Bug::ShortReplay),
+        StateInvariant::RecoveryComplete,
+        &["does not replay"],
+    );
+}
+
+#[test]
+fn a_wrong_restore_names_the_field_and_the_origin_of_the_state() {
+    let phrases = ["on node 1 differs", " in `", "expected `", "restarted from its snapshot at index"];
+    assert_finds(finding(&single_node(), Bug::EmptyRestore), StateInvariant::ReplicasAgree, &phrases);
+}
+
+#[test]
+fn a_wrong_snapshot_is_found_without_a_restart() {
+    let mut scenario = single_node();
+    scenario.faults.clear();
+    assert_finds(
+        finding(&scenario, Bug::EmptySnapshot),
+        StateInvariant::SnapshotRestores,
+        &["restore `time`"],
+    );
+}
+
+#[test]
+fn a_log_that_is_never_compacted_is_a_leak() {
+    assert_finds(finding(&single_node(), Bug::NoSnapshot), StateInvariant::NoLeak, &["without a snapshot"]);
+}
+
+#[test]
+fn a_replica_that_stays_behind_is_found_although_clients_are_served() {
+    let phrases = ["shard 0 on node 3"];
+    assert_finds(finding(&cluster(), Bug::DeafReplica), StateInvariant::ReplicasCatchUp, &phrases);
+}
+
+#[test]
+fn a_group_history_rejects_second_votes_and_changed_entries() {
+    let [one, two, three] = [1, 2, 3].map(NodeId);
+    let state = State::Shard(Box::new(ShardState::standalone()));
+    let mut group = GroupHistory::new(ShardId(0), &SnapshotMeta::of_new_group(&[one, two, three]), state);
+    assert_eq!(group.on_vote(one, Term(2), two).and(group.on_vote(one, Term(3), three)), Ok(()));
+    assert_finds(group.on_vote(one, Term(2), three).err(), StateInvariant::ElectionSafety, &["voted twice"]);
+
+    let entry =
+        |term, data| LogEntry { term: Term(term), kind: EntryKind::Machine, data: Bytes::from_static(data) };
+    let index = Index(2);
+    assert_eq!(
+        group.on_stored(one, index, &entry(2, b"a")).and(group.on_stored(two, index, &entry(3, b"b"))),
+        Ok(())
+    );
+    assert_finds(
+        group.on_stored(three, index, &entry(2, b"b")).err(),
+        StateInvariant::LogMatching,
+        &["different"],
+    );
+    assert_eq!(group.on_applied(one, index, Term(2)), Ok(()));
+    assert_finds(group.on_applied(two, index, Term(3)).err(), StateInvariant::LogMatching, &["has changed"]);
+}
+
+#[test]
+fn a_swap_of_voters_passes_through_joint_consensus() {
+    let [one, two, three] = [1, 2, 3].map(NodeId);
+    let change = |steps: &[MemberStep]| Reconfigure { epoch: 7, steps: steps.to_vec() };
+    let swap = change(&[MemberStep::Voter(three), MemberStep::Remove(one)]);
+    let joint = reconfigured(&Configuration::of(&[one, two]), &swap).expect("the change is valid");
+    assert_eq!((&joint.voters[..], &joint.outgoing[..]), (&[two, three][..], &[one, two][..]));
+    assert_eq!(reconfigured(&joint, &change(&[MemberStep::Remove(two)])), None);
+    let expected = Configuration { epoch: 7, ..Configuration::of(&[two, three]) };
+    assert_eq!(reconfigured(&joint, &change(&[])), Some(expected));
+}
+
+#[test]
+fn recovery_may_lose_only_unsynced_records() {
+    let record = |lsn, body| Record { lsn: Lsn(lsn), body: Bytes::from_static(body) };
+    let written = [record(1, b"a"), record(2, b"b"), record(3, b"c")];
+    let mut journal = Journal::default();
+    written.iter().for_each(|record| journal.push(record));
+    journal.durable = Lsn(2);
+    let recovered = |records: &[Record]| Recovered { snapshot: None, records: records.to_vec() };
+    assert_eq!(journal.check(&recovered(&written[..2])), Ok(()));
+    assert!(journal.check(&recovered(&written[..1])).is_err_and(|problem| problem.contains("loses synced")));
+    assert!(journal.check(&recovered(&written[1..])).is_err_and(|problem| problem.contains("gap")));
+    journal.restart(&recovered(&written[..2]));
+    assert!(journal.check(&recovered(&written)).is_err_and(|problem| problem.contains("discarded")));
+}
+
+#[test]
+fn a_difference_names_the_innermost_field() {
+    let meta = |learners: &[u32]| SnapshotMeta {
+        members: Configuration {
+            learners: learners.iter().copied().map(NodeId).collect(),
+            ..Configuration::of(&[NodeId(1)])
+        },
+        ..SnapshotMeta::of_joining()
+    };
+    let difference = Difference::between("base", &meta(&[2, 3]), &meta(&[2]));
+    assert_eq!(difference.field, "base.members.learners");
+    assert_eq!(
+        difference.values,
+        "expected `learners: [NodeId(2), NodeId(3)]`, found `learners: [NodeId(2)]`"
+    );
+    let difference = Difference::between("base", &meta(&[2]), &meta(&[2, 3]));
+    assert_eq!(difference.field, "base.members.learners");
+}
