@@ -32,6 +32,10 @@ const CHAIN_WEIGHT: u64 = 6;
 const CHAIN_WINDOW: Duration = Duration::from_millis(1_500);
 /// The first byte of CONNACK.
 const CONNACK: u8 = 0x20;
+/// The first bytes of PUBACK, PUBREC, PUBREL, PUBCOMP and SUBACK, without their flags.
+const ACKNOWLEDGEMENTS: [u8; 5] = [0x40, 0x50, 0x60, 0x70, 0x90];
+/// The time in which restarted nodes connect and elect their leaders.
+const ELECTION_TIME_MAX: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Nemesis {
     policy: Policy,
@@ -133,17 +137,12 @@ impl Nemesis {
         }
         if self.reveals_unsynced(point.site)
             && self.outages.is_empty()
-            && self.rng.chance(self.policy.unsynced_rate * credit, 8 * CREDIT_MAX)
+            && self.rng.chance(self.policy.unsynced_rate * credit, 2 * CREDIT_MAX)
         {
-            let action =
-                *self.rng.pick(&[Action::PowerLoss, Action::PowerLossOfMajority, Action::PowerLossOfAll]);
-            let length = *self.rng.pick(&[Length::RoundTrips, Length::Ticks]);
-            return self.inject(scenario, now, point, action, length);
+            return self.lose_unsynced_writes(scenario, now, point);
         }
-        if recovery::is_recovery(point.site)
-            && now >= self.recovery_until
-            && self.rng.chance(self.policy.recovery_percent, 100)
-        {
+        let weight = recovery::weight_percent(point.site) * self.policy.recovery_percent;
+        if weight > 0 && now >= self.recovery_until && self.rng.chance(weight, 100 * 100) {
             let targets = self.targets(scenario, point, point.node);
             for (delay, kind, duration) in recovery::plan(scenario, &targets, &mut self.rng) {
                 self.recovery_until = self.recovery_until.max(now + delay + duration);
@@ -167,11 +166,31 @@ impl Nemesis {
         self.chain.is_some_and(|from| from <= now && now < from + CHAIN_WINDOW)
     }
 
-    /// Whether a node makes a promise at `site`, while a power loss could undo a write.
+    /// Whether a node acknowledges something at `site`, while a power loss could undo a write.
     fn reveals_unsynced(&self, site: Site) -> bool {
-        let is_promise =
-            matches!(site, Site::PacketSent(_) | Site::Marker(Marker::VoteGranted | Marker::LeaderServing));
-        is_promise && self.policy.unsynced_rate > 0 && !self.unsynced.is_empty()
+        let acknowledges = match site {
+            Site::PacketSent(kind) => ACKNOWLEDGEMENTS.contains(&kind),
+            site => site == Site::Marker(Marker::VoteGranted),
+        };
+        acknowledges && self.policy.unsynced_rate > 0 && !self.unsynced.is_empty()
+    }
+
+    /// Cuts the power of the point's node, or of all nodes. Then a bare majority returns first. It consists
+    /// of the nodes with unsynced writes as far as possible, so that their disks decide what was committed.
+    fn lose_unsynced_writes(&mut self, scenario: &Scenario, now: Instant, point: Point) {
+        let mut nodes = vec![point.node];
+        if self.rng.chance(3, 4) {
+            nodes.extend(self.targets(scenario, point, point.node).others);
+        }
+        nodes.sort_by_cached_key(|node| (!self.unsynced.contains(node), self.rng.next_u64()));
+        for (index, &node) in nodes.iter().enumerate() {
+            let late = if index > nodes.len() / 2 { ELECTION_TIME_MAX } else { Duration::ZERO };
+            let duration = Length::RoundTrips.duration(&mut self.rng) + late;
+            self.add(scenario, now + AT_ONCE, duration, FaultKind::PowerLoss { node });
+            self.outages.push(now + duration);
+        }
+        self.policy.budget -= 1;
+        self.injected_at = now;
     }
 
     /// Adds the faults of `action` and of its companion, and plans the next injection of a chain.

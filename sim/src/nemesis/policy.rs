@@ -24,7 +24,7 @@ pub(super) struct Policy {
     pub(super) chain_percent: u64,
     /// The probability that an injection has a second action.
     pub(super) pair_percent: u64,
-    /// The rate of additional power losses that follow a packet or a vote, while writes are unsynced.
+    /// The rate of additional power losses that follow an acknowledgement or a vote, while writes are unsynced.
     pub(super) unsynced_rate: u64,
     /// The probability that recovered state is put to use.
     pub(super) recovery_percent: u64,
@@ -53,7 +53,7 @@ impl Policy {
             focus: Marker::ALL.iter().copied().filter(|_| has_focus && rng.chance(1, 12)).collect(),
             chain_percent: *rng.pick(&[0, 40, 80]),
             pair_percent: *rng.pick(&[0, 40]),
-            unsynced_rate: *rng.pick(&[0, 0, 0, 2]),
+            unsynced_rate: *rng.pick(&[0, 0, 0, 1, 2]),
             recovery_percent: *rng.pick(&[20, 50, 90]),
             waits_for_client: rng.chance(15, 16),
         }

@@ -11,19 +11,16 @@ use sans_io_sim::Rng;
 /// A fault, with the delay before its start and its duration.
 pub(super) type Planned = (Duration, FaultKind, Duration);
 
-/// Whether a node at `site` has state that did not come from applying its own log in order.
-pub(super) fn is_recovery(site: Site) -> bool {
-    matches!(
-        site,
-        Site::Restarted
-            | Site::Marker(
-                Marker::SnapshotInstalled
-                    | Marker::ReplicaJoined
-                    | Marker::LogTruncated
-                    | Marker::DiskFreed
-                    | Marker::MigrationChunkWriting
-            )
-    )
+/// The weight of `site` as the start of a plan, in percent. It is 0 unless the node has just recovered or
+/// replaced state. Frequent sites have less weight, because only one plan is active at a time.
+pub(super) fn weight_percent(site: Site) -> u64 {
+    match site {
+        Site::Marker(
+            Marker::SnapshotInstalled | Marker::ReplicaJoined | Marker::LogTruncated | Marker::DiskFreed,
+        ) => 100,
+        Site::Restarted | Site::Marker(Marker::MigrationChunkWriting) => 40,
+        _ => 0,
+    }
 }
 
 /// The faults that make the cluster depend on the target's state.
@@ -32,19 +29,25 @@ pub(super) fn plan(scenario: &Scenario, targets: &Targets, rng: &mut Rng) -> Vec
     let delay = if rng.chance(1, 4) { Length::RoundTrips } else { Length::Ticks }.duration(rng);
     match scenario.architecture {
         Architecture::Ownership { replicas, .. } if !targets.others.is_empty() => match rng.below(8) {
-            0..2 => restart(targets, delay, rng),
-            2..6 => lead(targets, delay, rng),
+            0 => restart(targets, delay, rng),
+            1..4 => {
+                let mut plan = restart(targets, delay, rng);
+                let restarted = plan.last().map_or(delay, |(delay, _, outage)| *delay + *outage);
+                plan.extend(lead(targets, restarted + Length::Ticks.duration(rng), rng));
+                plan
+            }
+            4..7 => lead(targets, delay, rng),
             _ => bare_majority(targets, replicas.into(), delay, rng),
         },
         _ => restart(targets, delay, rng),
     }
 }
 
-/// Restarts the node, in half of the cases from a snapshot of the recovered state.
+/// Restarts the node, in a third of the cases from a snapshot of the recovered state.
 fn restart(&Targets { node, .. }: &Targets, delay: Duration, rng: &mut Rng) -> Vec<Planned> {
     let crash = rng.pick(&[FaultKind::Kill { node }, FaultKind::PowerLoss { node }]).clone();
     let outage = Length::Ticks.duration(rng) / 2;
-    if rng.chance(1, 2) {
+    if rng.chance(2, 3) {
         return vec![(delay, crash, outage)];
     }
     let snapshot = FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: Some(node), one_in: 1 };
