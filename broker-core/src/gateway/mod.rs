@@ -239,7 +239,11 @@ impl Gateway {
             Liveness::Disabled => {}
             Liveness::AliveUntil(deadline) => self.shared.timers.set(TimerKind::KeepAlive(id), deadline),
             Liveness::TimedOut => {
-                self.close(id, ReasonCode::KeepAliveTimeout, "it was silent for 1.5 times its keep alive");
+                self.close(
+                    id,
+                    ReasonCode::KeepAliveTimeout,
+                    "no packet arrived within 1.5 times the keep alive",
+                );
             }
         }
     }

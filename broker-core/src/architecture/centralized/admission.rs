@@ -30,7 +30,7 @@ pub(in crate::architecture) struct PublishRefusal {
 pub(super) const DISK_FULL: PublishRefusal = PublishRefusal {
     reason: ReasonCode::QuotaExceeded,
     dropped: DropReason::NoRoom,
-    text: "the disk has no room",
+    text: "the disk is full",
 };
 
 impl Centralized {

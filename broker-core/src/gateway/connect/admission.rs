@@ -9,7 +9,7 @@ use crate::base::text;
 use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectWill};
 use crate::codec::{Dialect, ReasonCode};
 use crate::gateway::connection::Attaching;
-use crate::gateway::inbound::publish::{TOPIC_LIMITS, validate_message};
+use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
 use crate::message::{Message, is_node};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;
@@ -111,7 +111,7 @@ impl Admission {
         limits: &Limits,
     ) -> Result<(Attaching, Option<Will>), ConnRefusal> {
         if self.is_draining {
-            return Err(ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is being drained"));
+            return Err(ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is draining"));
         }
         let keep_alive_s = negotiate_keep_alive(&connect, limits)?;
         let assigned = connect.client_id.is_empty();
@@ -217,7 +217,8 @@ fn validate_will(
     let format = will.properties.payload_format;
     validate_message(limits, permissions, &will.topic, format, &will.payload).map_err(|reason| {
         let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
-        ConnRefusal { limit, ..ConnRefusal::connect(reason, "its will is not a message that it may publish") }
+        let why = format!("the will is refused: {}", describe_invalid_message(reason));
+        ConnRefusal { limit, ..ConnRefusal::connect(reason, &why) }
     })?;
     let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
     let mut properties = PublishProperties::from(will.properties);

@@ -62,7 +62,7 @@ impl Gateway {
             conn: id,
             client_id: Some(connected.client_id.clone()),
             code: disconnect.reason.code(),
-            why: "the client said DISCONNECT".to_owned(),
+            why: "the client sent DISCONNECT".to_owned(),
         });
         // [MQTT-3.14.4-3]: only a normal disconnection discards the will.
         let discard_will = disconnect.reason == ReasonCode::NORMAL_DISCONNECTION;
@@ -127,7 +127,7 @@ impl Gateway {
 
     /// Closes a connection because there is no disk space for its request.
     pub fn refuse_for_disk_space(&mut self, id: ConnId) {
-        self.refuse_to_serve(id, ReasonCode::QuotaExceeded, "the disk has no room");
+        self.refuse_to_serve(id, ReasonCode::QuotaExceeded, "the disk is full");
     }
 
     /// Closes a connection to refuse a request whose response cannot carry an error.
@@ -170,7 +170,7 @@ impl Gateway {
         let batch: Vec<ConnId> =
             self.conns.iter().filter(|(_, conn)| open(conn)).map(|(id, _)| id).take(count).collect();
         for id in batch {
-            self.refuse(id, ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is being drained"));
+            self.refuse(id, ConnRefusal::connect(ReasonCode::UseAnotherServer, "this node is draining"));
         }
     }
 
@@ -187,7 +187,7 @@ impl Gateway {
     pub fn stop(&mut self) {
         self.is_stopping = true;
         for id in self.conns.ids() {
-            self.close(id, ReasonCode::ServerShuttingDown, "the node stops");
+            self.close(id, ReasonCode::ServerShuttingDown, "the node is shutting down");
         }
     }
 

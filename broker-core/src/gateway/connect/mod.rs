@@ -418,7 +418,7 @@ impl Gateway {
             }
             // The disk, or the quorum of the session's shard, is not responding.
             Some(ConnState::Attaching(_)) => {
-                self.close_unavailable(id, "the session cannot be reached now");
+                self.close_unavailable(id, "timed out waiting for the session to be stored");
             }
             Some(ConnState::Open(_) | ConnState::Frozen(_) | ConnState::Closing) | None => {}
         }

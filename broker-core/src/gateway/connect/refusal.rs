@@ -33,7 +33,7 @@ impl ConnRefusal {
 
     /// Creates a refusal because the limit named `limit` was reached.
     pub(crate) fn limit(limit: &'static str, reason: ReasonCode) -> Self {
-        ConnRefusal { reason, why: format!("{limit} is reached"), limit: Some(limit), is_private: false }
+        ConnRefusal { reason, why: format!("limit reached: {limit}"), limit: Some(limit), is_private: false }
     }
 }
 

@@ -132,7 +132,7 @@ impl Gateway {
             conn: id,
             client_id: Some(connected.client_id),
             code: ReasonCode::SessionTakenOver.code(),
-            why: "another connection took its session over".to_owned(),
+            why: "the session was taken over by another connection".to_owned(),
         });
     }
 

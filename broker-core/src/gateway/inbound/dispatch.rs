@@ -102,7 +102,7 @@ impl Client<'_> {
             Packet::Unsubscribe(unsubscribe) => self.on_unsubscribe(&unsubscribe)?,
             Packet::PingReq => self.send(Packet::PingResp)?,
             // A second CONNECT is a protocol violation. [MQTT-3.1.0-2]
-            Packet::Connect(_) => return Err(violation("a second CONNECT")),
+            Packet::Connect(_) => return Err(violation("the client sent a second CONNECT")),
             Packet::Auth(auth) => self.on_auth(auth)?,
             Packet::Disconnect(_)
             | Packet::ConnAck(_)
@@ -253,7 +253,7 @@ impl Client<'_> {
         // another member of the group.
         let may_be_wide = self.shared.wide_subscriptions && filter.share().is_none();
         if !may_be_wide && !self.connected().permissions.allows_filter(filter) {
-            self.log_denied(&format!("it may not subscribe to {:?}", &**text));
+            self.log_denied(&format!("not authorized to subscribe to {:?}", &**text));
             return Err(ReasonCode::NotAuthorized);
         }
         // New subscriptions are refused under memory pressure. Resumed sessions are exempt, because

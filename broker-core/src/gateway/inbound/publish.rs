@@ -42,6 +42,15 @@ pub(crate) fn validate_message(
     Ok(())
 }
 
+/// Explains an error of [`validate_message`], for the log and the Reason String.
+pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
+    match reason {
+        ReasonCode::TopicNameInvalid => "the topic is too long or has too many levels",
+        ReasonCode::PayloadFormatInvalid => "the payload is declared as UTF-8, but is not valid UTF-8",
+        _ => "the client is not authorized to publish to the topic",
+    }
+}
+
 impl Client<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
     pub(crate) fn on_publish(&mut self, publish: Publish) -> Result<(), ConnRefusal> {
@@ -161,7 +170,8 @@ impl Client<'_> {
         let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
         if version == Version::V3 || publish.id.is_none() {
             if reason != ReasonCode::NotAuthorized {
-                return Err(ConnRefusal { limit, ..violation(reason, "a PUBLISH that cannot be accepted") });
+                let why = format!("PUBLISH is refused: {}", describe_invalid_message(reason));
+                return Err(ConnRefusal { limit, ..violation(reason, &why) });
             }
         } else if let Some(limit) = limit {
             self.limit_reached(limit);
@@ -170,7 +180,7 @@ impl Client<'_> {
             self.acknowledge_refused(packet, publish.qos, reason);
         }
         if reason == ReasonCode::NotAuthorized {
-            self.log_denied(&format!("it may not publish to {:?}", topic.as_str()));
+            self.log_denied(&format!("not authorized to publish to {:?}", topic.as_str()));
             let (topic, payload) = (topic.text().clone(), publish.payload.clone());
             self.event(Event::Dropped { client_id: None, topic, payload, reason: DropReason::NotAuthorized });
         }

@@ -46,7 +46,7 @@ impl Gateway {
     pub(crate) fn health(&self, observed: Health) -> Health {
         let mut health = self.shared.stats.health(observed);
         if self.is_stopping {
-            health.closed = Some("the node stops".to_owned());
+            health.closed = Some("the node is shutting down".to_owned());
         }
         health
     }

@@ -106,7 +106,7 @@ impl ShardClient {
             }
         }
         for conn in lost {
-            gateway.close_unavailable(conn, "the shard it depends on cannot be reached");
+            gateway.close_unavailable(conn, "this node's lease with a shard has expired");
         }
     }
 }
