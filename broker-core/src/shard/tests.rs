@@ -5,7 +5,7 @@ use super::session::migration::MigrationChunk;
 use super::snapshot::{self, BaseSnapshot, SnapshotExtension, WITH_READ_RULES, WITH_UNLOGGED_IDS};
 use super::{
     Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
-    Owner, Producer, Publish, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
+    Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
 };
 use crate::auth::{Action, Permissions, Rule};
 use crate::base::feature_level::FeatureLevel;
@@ -115,6 +115,24 @@ fn migrated_queue_keeps_its_positions() {
         (participant.queue.backlog(), participant.inbound.len(), participant.routes.len()),
         ((3, 9), 1, 1)
     );
+}
+
+#[test]
+fn migrated_session_keeps_its_subscriptions_beyond_the_limit_from_level_3() {
+    for (level, kept) in [(FeatureLevel::OWNED_SESSIONS, 1), (FeatureLevel::THIRD, 3)] {
+        let mut state = ShardState::standalone();
+        let mut chunk = migration_chunk();
+        let subscription = chunk.subscriptions[0].1;
+        let filters = ["u", "v"].map(|filter| TopicFilter::parse(&filter.into()).expect("valid"));
+        chunk.subscriptions.extend(filters.map(|filter| (filter, subscription)));
+        let limits = crate::base::limits::Limits { subscriptions_max: 1, ..Default::default() };
+        for op in [Op::Boot(QueueLimits::from(&limits)), Op::Level(level), adopt(chunk)] {
+            state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+        }
+        state.check();
+        let session = state.session_of("sensor 1").expect("the import creates the session");
+        assert_eq!(session.subscriptions.len(), kept, "{level:?}");
+    }
 }
 
 #[test]

@@ -165,7 +165,8 @@ impl ShardState {
                 self.lifecycle(effects).set_read_rules(*session, rules.as_ref(), *is_joining)
             }
             Op::Adopt { client_id, user, expiry_s, moved } => {
-                self.lifecycle(effects).import(client_id, user, *expiry_s, moved)
+                let level = self.level;
+                self.lifecycle(effects).import(client_id, user, *expiry_s, moved, level)
             }
             Op::Own { session, user } if self.sessions.is_current(*session) => {
                 self.sessions.set_owner_if_none(session.incarnation, user);

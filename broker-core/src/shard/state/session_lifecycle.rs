@@ -4,10 +4,11 @@
 
 use super::router::PeerRouter;
 use super::session_table::SessionTable;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Incarnation;
 use crate::base::time::{Duration, WallTime};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::codec::packet::SubscriptionOptions;
 use crate::event::SessionEnd;
 use crate::message::is_node;
 use crate::shard::deadlines::ALIVE_INTERVAL;
@@ -157,7 +158,11 @@ impl SessionLifecycle<'_> {
             return Verdict::Fenced;
         }
         let results = filters.iter().map(|(filter, options)| {
-            self.add_subscription(session.incarnation, filter, Subscription { options: *options, id })
+            if !self.has_room_for(session.incarnation, filter) {
+                return Err(ReasonCode::QuotaExceeded);
+            }
+            self.add_subscription(session.incarnation, filter, Subscription { options: *options, id });
+            Ok(options.qos)
         });
         Verdict::Subscribed(results.collect())
     }
@@ -197,13 +202,15 @@ impl SessionLifecycle<'_> {
     }
 
     /// Imports one chunk of a session that is migrating from another node, creating the session if
-    /// necessary.
+    /// necessary. Its subscriptions were granted by the other node, and its client is told that the
+    /// session is present, so the subscription limit does not apply to them.
     pub(super) fn import(
         &mut self,
         client_id: &ByteString,
         user: &Owner,
         expiry_s: u32,
         chunk: &MigrationChunk,
+        level: FeatureLevel,
     ) -> Verdict {
         let existing = self.sessions.find(client_id);
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
@@ -217,10 +224,11 @@ impl SessionLifecycle<'_> {
             return Verdict::Fenced;
         }
         for (filter, subscription) in &chunk.subscriptions {
-            if !self.sessions.get(session).is_some_and(|record| record.subscriptions.contains_key(filter)) {
-                // Skip a subscription of the migrating session if it exceeds this shard's
-                // subscription limit. The rest of the session is still imported.
-                let _ = self.add_subscription(session, filter, *subscription);
+            let is_new =
+                self.sessions.get(session).is_some_and(|record| !record.subscriptions.contains_key(filter));
+            // Below level 3 the limit applied, and such a log must replay to the same state.
+            if is_new && (level >= FeatureLevel::THIRD || self.has_room_for(session, filter)) {
+                self.add_subscription(session, filter, *subscription);
             }
         }
         self.router.effects.push(Effect::Ready(session));
@@ -300,21 +308,19 @@ impl SessionLifecycle<'_> {
         }
     }
 
-    fn add_subscription(
-        &mut self,
-        session: Incarnation,
-        filter: &TopicFilter,
-        subscription: Subscription,
-    ) -> Result<QoS, ReasonCode> {
+    /// Whether the subscription limit lets the session add or replace `filter`. Sessions of peer
+    /// nodes are exempt, because a node subscribes on behalf of all its clients.
+    fn has_room_for(&self, session: Incarnation, filter: &TopicFilter) -> bool {
+        let record = self.sessions.get(session).expect("the caller checked that the session exists");
+        record.subscriptions.len() < self.router.context.limits.subscriptions_max as usize
+            || record.subscriptions.contains_key(filter)
+            || is_node(&record.client_id)
+    }
+
+    fn add_subscription(&mut self, session: Incarnation, filter: &TopicFilter, subscription: Subscription) {
         let shards = self.router.context.shards_of(filter);
         let record = self.sessions.get_mut(session).expect("the caller checked that the session exists");
         let existed = record.subscriptions.contains_key(filter);
-        // Sessions of peer nodes are exempt from the subscription limit, because a node subscribes
-        // on behalf of all its clients.
-        let is_full = record.subscriptions.len() >= self.router.context.limits.subscriptions_max as usize;
-        if !existed && is_full && !is_node(&record.client_id) {
-            return Err(ReasonCode::QuotaExceeded);
-        }
         record.subscriptions.insert(filter.clone(), subscription);
         let already_bound = record.consuming;
         marker!(SubscriptionAdded);
@@ -330,6 +336,5 @@ impl SessionLifecycle<'_> {
             let filter = filter.clone();
             self.router.send(shard, PeerOp::Route { attachment, filter, subscription, existed });
         }
-        Ok(subscription.options.qos)
     }
 }
