@@ -29,14 +29,17 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - Histories without the broker's events are not judged.
 /// - Non-durable runs, except that recorded reasons must still be true.
 /// - Messages that are not owed.
-/// - Reasons that name no client, or name another node, are believed.
-/// - `Expired` may be recorded 1 s plus the clock error early. `SessionEnded` is believed if any
-///   connection asked for a clean start, or the session may have expired within that margin.
-/// - `QueueFull` and `RetainedFull` are believed if everything sent so far could have filled the
-///   limit.
-/// - `SlowConsumer` is believed if the message or any matching subscription may have had QoS 0.
-/// - `NotAuthorized` is believed if the run has an access list, `PacketTooLarge` if any connection
-///   of the client set a size, and `Apart` if the nodes were disturbed before the message was sent.
+/// - Only the first record of a reason for a message and a client is judged. Its cause counts at any
+///   time since the message was sent, with the tolerances of checker 50.
+/// - `Expired` may be recorded 1 s plus the clock error early, and so may `SessionEnded` after a
+///   session expiry.
+/// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
+///   dropped, or a new session began; during a fault, for longer. For the queue of a gateway or of
+///   another node, everything sent so far counts. Subscribers of `$SYS` are not judged.
+/// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
+///   that may have had QoS 0.
+/// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared
+///   subscription, of any earlier time. `PacketTooLarge` may be recorded about 20 bytes early.
 /// - For a shared subscription, a reason recorded for any client counts, with two limits.
 ///   `SessionEnded` counts only for QoS 2 in a group with a QoS 2 member. `NotAuthorized` counts
 ///   against a member that may always read only for such QoS 2 at a client that connected more than
@@ -345,7 +348,7 @@ fn no_silent_drop(model: &Model<'_>) -> Verdict {
     if !model.has_events() {
         return Verdict::Unknown("the broker's own account is not in the history".to_owned());
     }
-    if let Some(because) = super::reasons::first_false(model) {
+    if let Some(because) = super::causes::first_unjustified_drop(model) {
         return Verdict::Violated(because);
     }
     if_durable(model, || {

@@ -7,6 +7,7 @@
 //! reasons, `Converges` whether the run came to rest, and `Bounded` the configured limits.
 
 mod acknowledgements;
+mod causes;
 mod client;
 mod delivery;
 mod divergence;
@@ -18,7 +19,6 @@ mod liveness;
 mod memory;
 mod order;
 mod qos2;
-mod reasons;
 mod reports;
 mod resend;
 mod retained;
@@ -151,6 +151,10 @@ pub const ALL: &[Checker] = &[
     delivery::HEARD_OUT,
     health::TRUE_HEALTH,
     divergence::SINGLE_HISTORY,
+    causes::REFUSAL_JUSTIFIED,
+    causes::NACK_JUSTIFIED,
+    causes::CLOSE_JUSTIFIED,
+    causes::NODE_FAILURE_JUSTIFIED,
     state::REPLICAS_AGREE,
     state::SNAPSHOT_RESTORES,
     state::STATE_CONSISTENT,

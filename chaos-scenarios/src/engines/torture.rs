@@ -58,7 +58,7 @@ const FAMILIES: [&str; 7] = [
 
 /// Invariants that are not checked here. They depend on broker events, on limits that only Quorate has, or on
 /// behaviour that MQTT leaves unspecified.
-const QUORATE_ONLY: [u8; 5] = [2, 33, 36, 39, 41];
+const QUORATE_ONLY: [u8; 9] = [2, 33, 36, 39, 41, 50, 51, 52, 53];
 
 /// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {

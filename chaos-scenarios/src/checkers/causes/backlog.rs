@@ -1,0 +1,340 @@
+//! An upper bound on the messages that the broker holds for each client, over time.
+//!
+//! A message counts from its sending until the broker has surely released it: the client has
+//! acknowledged it, its drop is on record, or the client has started a new session.
+
+use super::conditions::Period;
+use crate::model::{Began, Conn, Model, RecordIndex};
+use broker_core::time::{Duration, Instant};
+use broker_core::{TopicFilter, TopicName};
+use sim::history::{Packet, Publish, Qos, Tag, What};
+use sim::scenario::Architecture;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time for which a gateway batches acknowledgements, plus a lazy sync and a margin.
+const PROGRESS_DELAY: Duration = Duration::from_millis(300);
+
+/// The bytes that a queue counts for a user property beyond its text.
+const USER_PROPERTY_BYTES: usize = 64;
+
+/// An upper bound on the bytes of a log entry beyond its message.
+const ENTRY_BYTES: u64 = 256;
+
+/// An amount of messages.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Load {
+    pub(super) messages: u64,
+    pub(super) bytes: u64,
+}
+
+/// One PUBLISH or will, as a client sent it.
+struct Sending {
+    at: Instant,
+    tag: Option<Tag>,
+    topic: TopicName,
+    bytes: u64,
+    retain: bool,
+    /// When the broker had surely routed the message, if that is known.
+    routed_at: Option<Instant>,
+}
+
+/// One copy of a message that the broker may hold.
+struct HeldCopy {
+    added: Instant,
+    bytes: u64,
+    routed_at: Option<Instant>,
+    released: Option<Instant>,
+}
+
+impl HeldCopy {
+    fn release(&mut self, at: Instant) {
+        self.released = Some(self.released.map_or(at, |earlier| earlier.min(at)));
+    }
+}
+
+/// The running totals of the copies that were added and released.
+#[derive(Default)]
+struct Ledger {
+    added: Vec<(Instant, u64)>,
+    released: Vec<(Instant, u64)>,
+}
+
+impl Ledger {
+    fn new(copies: &[HeldCopy]) -> Self {
+        let totals = |mut changes: Vec<(Instant, u64)>| {
+            changes.sort_unstable();
+            (1..changes.len()).for_each(|index| changes[index].1 += changes[index - 1].1);
+            changes
+        };
+        let released = copies.iter().filter_map(|copy| Some((copy.released?.max(copy.added), copy.bytes)));
+        Ledger {
+            added: totals(copies.iter().map(|copy| (copy.added, copy.bytes)).collect()),
+            released: totals(released.collect()),
+        }
+    }
+
+    /// The copies that may be held at some time in `period`.
+    fn load(&self, period: Period) -> Load {
+        let added = self.added.partition_point(|(at, _)| *at <= period.until);
+        let released = self.released.partition_point(|(at, _)| *at < period.from);
+        let bytes = |totals: &[(Instant, u64)]| totals.last().map_or(0, |(_, bytes)| *bytes);
+        Load {
+            messages: (added - released) as u64,
+            bytes: bytes(&self.added[..added]) - bytes(&self.released[..released]),
+        }
+    }
+}
+
+/// The backlog of every client identifier.
+pub(super) struct Backlogs<'a> {
+    by_client_id: BTreeMap<&'a str, Ledger>,
+    /// Every sending, held only at the moment at which it was routed.
+    sent: Ledger,
+    /// The size of the largest retained message of each topic.
+    retained_bytes: BTreeMap<TopicName, u64>,
+}
+
+impl<'a> Backlogs<'a> {
+    pub(super) fn new(model: &Model<'a>, transit: Duration) -> Self {
+        let sendings = sendings(model, transit);
+        let mut retained_bytes: BTreeMap<TopicName, u64> = BTreeMap::new();
+        for sending in sendings.iter().filter(|sending| sending.retain) {
+            let largest = retained_bytes.entry(sending.topic.clone()).or_default();
+            *largest = sending.bytes.max(*largest);
+        }
+        let by_client_id = model.by_client_id.keys().map(|client_id| {
+            let mut queue = Queue::fill(model, client_id, &sendings, &retained_bytes);
+            queue.release(model, client_id, transit);
+            (*client_id, Ledger::new(&queue.copies))
+        });
+        let by_client_id = by_client_id.collect();
+        let sent = sendings.iter().map(|sending| HeldCopy {
+            added: sending.at,
+            bytes: sending.bytes,
+            routed_at: None,
+            released: Some(sending.routed_at.unwrap_or(sending.at)),
+        });
+        let sent = Ledger::new(&sent.collect::<Vec<HeldCopy>>());
+        Backlogs { by_client_id, sent, retained_bytes }
+    }
+
+    /// The messages that the broker may hold for `client_id` in `period`. `None` for an identifier
+    /// that no client has seen, such as an assigned one whose CONNACK was lost.
+    pub(super) fn of(&self, client_id: &str, period: Period) -> Option<Load> {
+        self.by_client_id.get(client_id).map(|ledger| ledger.load(period))
+    }
+
+    /// All messages that were sent by `at`.
+    pub(super) fn sent_by(&self, at: Instant) -> Load {
+        self.sent.load(Period::new(Instant::ZERO, at))
+    }
+
+    /// The size of the largest retained message that any client sent to `topic`.
+    pub(super) fn retained_bytes(&self, topic: &str) -> u64 {
+        let topic = TopicName::parse(topic.into()).ok();
+        topic.and_then(|topic| self.retained_bytes.get(&topic).copied()).unwrap_or(0)
+    }
+
+    /// The bytes of all messages that may be queued, retained or newly logged in `period`.
+    pub(super) fn stored_bytes(&self, period: Period) -> u64 {
+        let retained: u64 = self.retained_bytes.values().map(|bytes| bytes + ENTRY_BYTES).sum();
+        let loads = self.by_client_id.values().chain([&self.sent]).map(|ledger| ledger.load(period));
+        loads.map(|load| load.bytes + load.messages * ENTRY_BYTES).sum::<u64>() + retained
+    }
+}
+
+/// The copies for one client identifier.
+#[derive(Default)]
+struct Queue<'s> {
+    copies: Vec<HeldCopy>,
+    /// The unreleased live copies of each message, latest last.
+    live: BTreeMap<Tag, Vec<usize>>,
+    /// The unreleased retained copies that subscriptions asked for, by topic and latest last.
+    retained: BTreeMap<&'s str, Vec<usize>>,
+    /// Whether a live copy can have RETAIN set.
+    keeps_retain: bool,
+}
+
+impl<'s> Queue<'s> {
+    /// Adds a copy of each sending for the plain subscriptions and for each shared one, and a copy
+    /// of each retained message for each SUBSCRIBE.
+    fn fill(
+        model: &Model<'_>,
+        client_id: &str,
+        sendings: &[Sending],
+        retained_bytes: &'s BTreeMap<TopicName, u64>,
+    ) -> Self {
+        let mut queue = Queue::default();
+        let mut filters: BTreeMap<&str, TopicFilter> = BTreeMap::new();
+        let conns = model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+        for record in conns.flat_map(|conn| &conn.places).map(|place| model.record(*place)) {
+            let What::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.what else { continue };
+            for options in &subscribe.filters {
+                let Some(filter) = super::exchanges::parse_filter(&options.filter) else { continue };
+                queue.keeps_retain |= options.retain_as_published;
+                for (topic, bytes) in retained_bytes.iter().filter(|(topic, _)| filter.matches(topic)) {
+                    queue.retained.entry(topic.as_str()).or_default().push(queue.copies.len());
+                    queue.copies.push(HeldCopy {
+                        added: record.at,
+                        bytes: *bytes,
+                        routed_at: Some(record.at),
+                        released: None,
+                    });
+                }
+                filters.insert(&options.filter, filter);
+            }
+        }
+        let mut copies_by_topic: BTreeMap<&TopicName, usize> = BTreeMap::new();
+        for sending in sendings {
+            let count = *copies_by_topic.entry(&sending.topic).or_insert_with(|| {
+                let mut matching = filters.values().filter(|filter| filter.matches(&sending.topic));
+                let shared = matching.clone().filter(|filter| filter.share().is_some()).count();
+                shared + usize::from(matching.any(|filter| filter.share().is_none()))
+            });
+            for _ in 0..count {
+                if let Some(tag) = sending.tag {
+                    queue.live.entry(tag).or_default().push(queue.copies.len());
+                }
+                let Sending { at, bytes, routed_at, .. } = *sending;
+                queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
+            }
+        }
+        queue
+    }
+
+    /// Marks the copies that the broker has surely released.
+    fn release(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
+        let ground = &model.ground;
+        let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
+        // A lost disk write or an interrupted migration can bring released messages back.
+        if ground.forgetful().is_some() || (is_federated && !ground.windows.is_empty()) {
+            return;
+        }
+        // A message counts once, because a redelivery looks like a further copy.
+        let mut released: BTreeSet<(Tag, bool)> = BTreeSet::new();
+        for conn in model.by_client_id[client_id].iter().map(|id| &model.conns[id]) {
+            for (publish, received_at, at) in settled_deliveries(model, conn, transit) {
+                if let Some(tag) = publish.tag().filter(|tag| released.insert((*tag, publish.retain))) {
+                    let is_retained = publish.retain && !self.keeps_retain;
+                    let copies = if is_retained {
+                        self.retained.get_mut(&publish.topic[..])
+                    } else {
+                        self.live.get_mut(&tag)
+                    };
+                    release_one(&mut self.copies, copies, received_at, at);
+                }
+            }
+        }
+        for ((_, tag), drops) in model.drops.iter().filter(|((whose, _), _)| *whose == Some(client_id)) {
+            let dropped_at = model.at(drops[0].0);
+            let (is_retained, at) = (
+                model.published.get(tag).is_some_and(|message| message.retain),
+                dropped_at + PROGRESS_DELAY + transit,
+            );
+            if !is_retained && ground.calm(dropped_at, at) && released.insert((*tag, false)) {
+                release_one(&mut self.copies, self.live.get_mut(tag), dropped_at, at);
+            }
+        }
+        let lives =
+            model.lives.iter().filter(|life| life.client_id == client_id && life.began == Began::Anew);
+        let starts = lives.filter_map(|life| {
+            let first = &model.conns[&life.conns[0]];
+            Some((first.opened_at, ground.caught_up_at(model.at(first.accepted()?))?))
+        });
+        let mut starts: Vec<(Instant, Instant)> = starts.collect();
+        starts.sort_unstable();
+        for copy in &mut self.copies {
+            let next = copy.routed_at.map(|at| starts.partition_point(|(opened_at, _)| *opened_at <= at));
+            if let Some((_, discarded_at)) = next.and_then(|next| starts.get(next)) {
+                copy.release(*discarded_at);
+            }
+        }
+    }
+}
+
+/// Releases, at `at`, the latest of `candidates` that existed at `seen_at`.
+fn release_one(copies: &mut [HeldCopy], candidates: Option<&mut Vec<usize>>, seen_at: Instant, at: Instant) {
+    let Some(candidates) = candidates else { return };
+    if let Some(position) = candidates.iter().rposition(|index| copies[*index].added <= seen_at) {
+        copies[candidates.remove(position)].release(at);
+    }
+}
+
+/// The deliveries on `conn` whose end the broker has surely recorded. Each comes with the time of its
+/// arrival and the time of that record.
+fn settled_deliveries<'a>(
+    model: &Model<'a>,
+    conn: &Conn<'a>,
+    transit: Duration,
+) -> Vec<(&'a Publish, Instant, Instant)> {
+    let mut open: BTreeMap<u16, (&Publish, Instant)> = BTreeMap::new();
+    let mut settled = Vec::new();
+    for record in conn.places.iter().map(|place| model.record(*place)) {
+        let id = match &record.what {
+            What::Received { packet: Packet::Publish(publish), .. } if publish.qos == Qos::AtMostOnce => {
+                settled.push((publish, record.at, record.at));
+                continue;
+            }
+            What::Received { packet: Packet::Publish(publish), .. } => {
+                open.insert(publish.id, (publish, record.at));
+                continue;
+            }
+            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => ack.id,
+            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => ack.id,
+            _ => continue,
+        };
+        let Some((publish, received_at)) = open.remove(&id) else { continue };
+        // A request that was sent later and answered proves that the broker read the acknowledgement.
+        let at = record.at + PROGRESS_DELAY + transit;
+        let was_read = record.at < conn.alive_at
+            || (at <= conn.kept_until && !model.ground.half_open(conn.client, conn.opened_at, at));
+        let is_recorded = model.ground.calm(Period::ending(record.at, transit).from, at);
+        if was_read && is_recorded {
+            settled.push((publish, received_at, at));
+        }
+    }
+    settled
+}
+
+/// The size of a message, as queues and the retained store count it.
+fn size(publish: &Publish) -> u64 {
+    let user =
+        publish.user_properties.iter().map(|(name, value)| name.len() + value.len() + USER_PROPERTY_BYTES);
+    let response = publish.response_topic.as_ref().map_or(0, |topic| topic.len());
+    let correlation = publish.correlation.as_ref().map_or(0, |data| data.len());
+    (publish.topic.len() + publish.payload.len() + user.sum::<usize>() + response + correlation) as u64
+}
+
+fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
+    let sending = |(place, what): (RecordIndex, &What)| {
+        let at = model.at(place);
+        let (topic, payload, bytes, retain, routed_at) = match what {
+            What::Sent { packet: Packet::Publish(publish), .. } => {
+                let completed = publish.tag().and_then(|tag| model.published.get(&tag)?.completed);
+                let routed_at = match completed.filter(|completed| *completed > place) {
+                    Some(completed) => model.ground.caught_up_at(model.at(completed)),
+                    None => model
+                        .ground
+                        .calm(at, at + transit)
+                        .then_some(at + transit)
+                        .filter(|_| publish.qos == Qos::AtMostOnce),
+                };
+                (&publish.topic, &publish.payload, size(publish), publish.retain, routed_at)
+            }
+            What::Sent { packet: Packet::Connect(connect), .. } => {
+                let will = connect.will.as_ref()?;
+                (
+                    &will.topic,
+                    &will.payload,
+                    (will.topic.len() + will.payload.len()) as u64,
+                    will.retain,
+                    None,
+                )
+            }
+            _ => return None,
+        };
+        let topic = TopicName::parse(topic.clone()).ok()?;
+        Some(Sending { at, tag: Tag::parse(payload), topic, bytes, retain, routed_at })
+    };
+    model.history.records.iter().map(|record| &record.what).enumerate().filter_map(sending).collect()
+}

@@ -1,0 +1,410 @@
+//! The conditions under which a broker may refuse service, derived from the injected faults.
+//!
+//! In simulated runs the broker's own events are never a cause: a node that provokes an election or
+//! reports a full disk does not justify its refusals with that.
+
+use super::backlog::Backlogs;
+use crate::model::{Conn, Model, Window};
+use broker_core::TopicName;
+use broker_core::auth::{Action, Permissions};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::limits::Limits;
+use broker_core::time::{Duration, Instant};
+use sim::history::{ClientNo, What};
+use sim::scenario::{Architecture, FaultKind};
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+/// The time that a cluster needs after a fault to restore its links and to elect leaders.
+const RECOVERY: Duration = Duration::from_secs(4);
+
+/// The shortest outage that expires a gateway lease: its 8 s, less the renewal interval of 1.5 s and
+/// a margin.
+const LEASE_OUTAGE: Duration = Duration::from_millis(6_300);
+
+/// The time until all nodes know that a drain has ended, or that a disk has space again. A node checks
+/// its disk every second.
+const NEWS: Duration = Duration::from_millis(2_500);
+
+/// The time after which the operator repeats a request that an outage has lost.
+const OPERATOR_RETRY: Duration = Duration::from_secs(6);
+
+/// The time until a snapshot has released the disk space of delivered messages.
+const COMPACTION: Duration = Duration::from_secs(6);
+
+/// Scheduling delays of real processes.
+const NOISE: Duration = Duration::from_secs(2);
+
+/// Added latency up to this value cannot make a heartbeat or a lease renewal time out.
+const HARMLESS_DELAY_MS: u64 = 50;
+
+/// A closed interval of time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Period {
+    pub(super) from: Instant,
+    pub(super) until: Instant,
+}
+
+impl Period {
+    pub(super) fn new(from: Instant, until: Instant) -> Self {
+        Period { from: from.min(until), until }
+    }
+
+    /// The period of length `span` that ends at `until`.
+    pub(super) fn ending(until: Instant, span: Duration) -> Self {
+        Period { from: until, until }.since(span)
+    }
+
+    /// This period, beginning `span` earlier.
+    pub(super) fn since(self, span: Duration) -> Self {
+        let from = self.from.as_nanos().saturating_sub(span.as_nanos() as u64);
+        Period { from: Instant::from_nanos(from), ..self }
+    }
+
+    pub(super) fn overlaps(self, other: Period) -> bool {
+        self.from <= other.until && other.from <= self.until
+    }
+
+    pub(super) fn length(self) -> Duration {
+        self.until.saturating_since(self.from)
+    }
+
+    fn of(window: &Window<'_>) -> Self {
+        Period { from: window.from, until: window.until.max(window.from) }
+    }
+}
+
+/// The worst effect of a fault on the service of the nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Impact {
+    /// Leaders may change and news may be late, but every node keeps its quorum.
+    Minor,
+    /// This node is unreachable. The others fail over.
+    Failure(NodeId),
+    /// Any node may lack a quorum.
+    Outage,
+    /// Writes may wait for disk space.
+    DiskSpace,
+}
+
+/// The faults of a run, arranged to answer whether a cause held in a period.
+pub(super) struct Conditions<'m, 'a> {
+    pub(super) model: &'m Model<'a>,
+    /// Whether time is simulated, so that only injected faults delay anything.
+    pub(super) is_simulated: bool,
+    /// The longest time between a decision of a healthy node and its observation by a client.
+    pub(super) transit: Duration,
+    recovery: Duration,
+    disruptions: Vec<(Period, Impact)>,
+    backlogs: OnceCell<Backlogs<'a>>,
+}
+
+impl<'m, 'a> Conditions<'m, 'a> {
+    pub(super) fn new(model: &'m Model<'a>) -> Self {
+        let ground = &model.ground;
+        let records = &model.history.records;
+        // Only the simulated engines can observe how a node reads its log.
+        let is_simulated = records.iter().any(|record| matches!(record.what, What::LogRead { .. }));
+        let transit = ground.healthy_delay() + if is_simulated { Duration::ZERO } else { NOISE };
+        let recovery = if ground.is_cluster() { RECOVERY + transit } else { transit };
+        let faults = ground.windows.iter().filter_map(|window| disruption(window, ground.last_at));
+        let downs = ground.downs.iter().map(|down| {
+            let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);
+            let until = up.map_or(ground.last_at, |(place, _)| model.at(*place));
+            (Period::new(down.at, until), Impact::Failure(down.node))
+        });
+        let start = (Period::new(Instant::ZERO, Instant::ZERO), Impact::Outage);
+        let mut disruptions: Vec<_> = faults.chain(downs).chain([start]).collect();
+        if !is_simulated {
+            let noise = records.iter().filter(|record| {
+                matches!(
+                    record.what,
+                    What::PeerDown { .. } | What::Broker { event: Event::Leading { .. }, .. }
+                )
+            });
+            disruptions.extend(noise.map(|record| (Period::ending(record.at, RECOVERY), Impact::Outage)));
+        }
+        Conditions { model, is_simulated, transit, recovery, disruptions, backlogs: OnceCell::new() }
+    }
+
+    pub(super) fn backlogs(&self) -> &Backlogs<'a> {
+        self.backlogs.get_or_init(|| Backlogs::new(self.model, self.transit))
+    }
+
+    pub(super) fn is_federated(&self) -> bool {
+        matches!(self.model.scenario.architecture, Architecture::Federated(_))
+    }
+
+    /// The lowest value of a limit among the nodes.
+    pub(super) fn limit<T: Into<u64>>(&self, of: impl Fn(&Limits) -> T) -> u64 {
+        let nodes = self.model.scenario.topology.nodes.iter();
+        nodes.map(|node| of(&node.limits).into()).min().unwrap_or(u64::MAX)
+    }
+
+    /// Whether a topic name or filter is too long or too deep for some node.
+    pub(super) fn exceeds_topic_limits(&self, topic: &str) -> bool {
+        self.model.scenario.topology.nodes.iter().any(|node| !node.limits.allow_topic(topic))
+    }
+
+    /// Whether a fault that satisfies `is_cause` was active in `period`.
+    pub(super) fn has_fault(&self, period: Period, is_cause: impl Fn(&FaultKind) -> bool) -> bool {
+        let mut windows = self.model.ground.windows.iter();
+        windows.any(|window| is_cause(window.kind) && Period::of(window).overlaps(period))
+    }
+
+    /// Whether a fault that satisfies `is_cause` had begun by `at`.
+    pub(super) fn had_fault(&self, at: Instant, is_cause: impl Fn(&FaultKind) -> bool) -> bool {
+        self.has_fault(Period::new(Instant::ZERO, at + self.transit), is_cause)
+    }
+
+    /// Whether a fault of a node or a link, or the recovery from one, overlaps `period`.
+    pub(super) fn is_disrupted(&self, period: Period) -> bool {
+        self.disruptions.iter().any(|(during, _)| during.overlaps(period.since(self.recovery)))
+    }
+
+    /// Extends `period` back to the oldest state on which a node may still act in it. News takes
+    /// `delay`, and does not travel during a disruption.
+    pub(super) fn with_stale_news(&self, period: Period, delay: Duration) -> Period {
+        let mut period = period.since(delay + self.transit);
+        loop {
+            let blocking = self.disruptions.iter().filter(|(during, impact)| {
+                matches!(impact, Impact::Failure(_) | Impact::Outage)
+                    && during.overlaps(period.since(self.recovery))
+            });
+            match blocking.map(|(during, _)| during.since(delay).from).min() {
+                Some(from) if from < period.from => period.from = from,
+                _ => return period,
+            }
+        }
+    }
+
+    /// Whether the gateway of `node` can have been without a quorum for long enough to lose a lease
+    /// in `period`.
+    pub(super) fn may_lose_lease(&self, node: NodeId, period: Period) -> bool {
+        let Architecture::Ownership { replicas, .. } = self.model.scenario.architecture else {
+            return false;
+        };
+        let tolerated = self.tolerated_failures(replicas, period.until);
+        let outages = self.disruptions.iter().filter_map(|&(during, impact)| {
+            let until = match impact {
+                Impact::Minor => return None,
+                Impact::Failure(other) if other != node && self.failed_nodes(during) <= tolerated => {
+                    during.from
+                }
+                Impact::Failure(_) | Impact::Outage | Impact::DiskSpace => during.until,
+            };
+            Some(Period::new(during.from, until + self.recovery))
+        });
+        let mut outages: Vec<Period> = outages.filter(|outage| outage.from <= period.until).collect();
+        outages.sort_unstable_by_key(|outage| outage.from);
+        outages.dedup_by(|next, merged| {
+            let is_contiguous = next.from <= merged.until;
+            if is_contiguous {
+                merged.until = merged.until.max(next.until);
+            }
+            is_contiguous
+        });
+        let drift = self.drift();
+        outages.iter().any(|outage| {
+            let lasted = Period::new(outage.from, outage.until.min(period.until)).length();
+            outage.overlaps(period) && lasted + drift + self.transit >= LEASE_OUTAGE
+        })
+    }
+
+    /// The number of nodes that can fail while every group keeps its quorum.
+    fn tolerated_failures(&self, replicas: u8, at: Instant) -> usize {
+        let founders = self.model.scenario.topology.nodes.iter().filter(|node| !node.joins).count();
+        if self.had_fault(at, changes_groups) {
+            0
+        } else {
+            founders.min(replicas.into()).saturating_sub(1) / 2
+        }
+    }
+
+    /// The number of nodes that are unreachable or catching up at some time in `period`.
+    fn failed_nodes(&self, period: Period) -> usize {
+        let failed = self.disruptions.iter().filter_map(|(during, impact)| match impact {
+            Impact::Failure(node) => {
+                during.since(self.recovery).overlaps(period.since(self.recovery)).then_some(*node)
+            }
+            Impact::Minor | Impact::Outage | Impact::DiskSpace => None,
+        });
+        failed.collect::<BTreeSet<NodeId>>().len()
+    }
+
+    /// The largest error of a duration that a node measures with its monotonic clock.
+    pub(super) fn drift(&self) -> Duration {
+        let drifts = self.model.ground.windows.iter().map(|window| match window.kind {
+            FaultKind::ClockRate { ppm, .. } => Period::of(window).length() * ppm.unsigned_abs() / 1_000_000,
+            _ => Duration::ZERO,
+        });
+        drifts.sum()
+    }
+
+    /// Whether a disk that a request at `node` depends on may have lacked space in `period`.
+    pub(super) fn lacks_disk_space_for(&self, node: NodeId, period: Period) -> bool {
+        let mut nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
+        match self.model.scenario.has_leaders() {
+            true => nodes.any(|member| self.lacks_disk_space(member, period)),
+            false => self.lacks_disk_space(node, period),
+        }
+    }
+
+    /// Whether the disk of `node` may have lacked space in `period`.
+    pub(super) fn lacks_disk_space(&self, node: NodeId, period: Period) -> bool {
+        self.model.ground.windows.iter().any(|window| match *window.kind {
+            FaultKind::DiskFull { node: full } if full == node => {
+                Period::of(window).overlaps(self.with_stale_news(period, NEWS))
+            }
+            FaultKind::SmallDisk { node: small, bytes } if small == node && window.from <= period.until => {
+                self.disk_demand(node, self.with_stale_news(period, COMPACTION)) >= bytes
+            }
+            _ => false,
+        })
+    }
+
+    /// An upper bound on the disk space that `node` needs in `period`. Stored messages take space in
+    /// the log, in two snapshots and in the reserve for the next one.
+    fn disk_demand(&self, node: NodeId, period: Period) -> u64 {
+        let spec = self.model.scenario.topology.nodes.iter().find(|spec| spec.node == node);
+        // The reserve file, the spare files and the active segment.
+        let preallocated = spec.map_or(0, |spec| 8 * spec.segment_bytes);
+        preallocated + 5 * self.backlogs().stored_bytes(period)
+    }
+
+    /// Whether `node` may have been draining, or no longer a member, in `period`.
+    pub(super) fn is_draining(&self, node: NodeId, period: Period) -> bool {
+        // The window of a membership change ends with the last replica move, not with the fault.
+        let retried = self.with_stale_news(period, NEWS + OPERATOR_RETRY);
+        let had_outage = retried.from < period.since(NEWS + OPERATOR_RETRY + self.transit).from;
+        let stale = if had_outage { retried } else { self.with_stale_news(period, NEWS) };
+        let mut faults = self.model.scenario.faults_that_happen();
+        faults.any(|fault| match fault.kind {
+            FaultKind::Drain { node: drained } => {
+                drained == node && Period::new(fault.from, fault.until).overlaps(stale)
+            }
+            FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } => {
+                old == node && fault.from <= period.until
+            }
+            _ => false,
+        })
+    }
+
+    /// Whether the process that `node` ran in `period` had been told to shut down.
+    pub(super) fn is_stopping(&self, node: NodeId, period: Period) -> bool {
+        let ground = &self.model.ground;
+        let starts = ground.ups.iter().filter(|(_, up)| *up == node).map(|(place, _)| self.model.at(*place));
+        let earliest = period.since(self.transit).from;
+        let started = starts.filter(|at| *at < earliest).max().unwrap_or(Instant::ZERO);
+        let is_stopped = self.has_fault(Period::new(started, period.until), |kind| {
+            matches!(kind, FaultKind::Stop { .. } | FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. })
+                && kind.node() == Some(node)
+        });
+        is_stopped
+            || self.had_fault(period.until, |kind| {
+                matches!(*kind, FaultKind::Leave { node: old } | FaultKind::Replace { old, .. } if old == node)
+            })
+    }
+
+    /// Whether a fault had erased or damaged the disk of `node` by `at`.
+    pub(super) fn has_lost_data(&self, node: NodeId, at: Instant) -> bool {
+        self.had_fault(at, |kind| damaged_node(kind) == Some(node))
+    }
+
+    /// Whether the access rules of `client` fail `allows` at some time in `period`.
+    pub(super) fn denies(
+        &self,
+        client: ClientNo,
+        period: Period,
+        allows: impl Fn(&Permissions) -> bool,
+    ) -> bool {
+        let scenario = self.model.scenario;
+        let changes =
+            scenario.acl.iter().map(|list| list.from).filter(|at| period.from < *at && *at <= period.until);
+        [period.from].into_iter().chain(changes).any(|at| !allows(&scenario.permissions(client, at)))
+    }
+
+    /// Whether `client` may have lacked the right to publish to `topic` in `period`.
+    pub(super) fn denies_publish(&self, client: ClientNo, topic: &str, period: Period) -> bool {
+        let Ok(name) = TopicName::parse(topic.into()) else { return false };
+        topic.split('/').next() == Some("$SYS")
+            || self.denies(client, period, |rules| rules.allows(Action::Publish, &name))
+    }
+
+    /// The start of the earliest fault in `period` that can delay or lose the bytes of `conn`.
+    pub(super) fn delayed_since(&self, conn: &Conn<'_>, period: Period) -> Option<Instant> {
+        let windows = self.model.ground.windows.iter().filter(|window| {
+            let ends = match window.kind {
+                // The connection does not recover.
+                FaultKind::HalfOpen { .. } => Period::new(conn.opened_at, period.until),
+                FaultKind::Latency { extra_ms, .. } => period.since(Duration::from_millis(2 * extra_ms)),
+                _ => period,
+            };
+            let delays = match window.kind {
+                FaultKind::Pause { node } => *node == conn.node,
+                FaultKind::LateAck { .. } | FaultKind::NoAck { .. } | FaultKind::Stranger { .. } => false,
+                FaultKind::Reset { .. } | FaultKind::ClientCrash { .. } => false,
+                kind => kind.client() == Some(conn.client),
+            };
+            delays && Period::of(window).overlaps(ends.since(self.transit))
+        });
+        windows.map(|window| window.from).min()
+    }
+}
+
+/// When and how a fault affects the nodes. Crashes are taken from the history instead, which names
+/// the node that went down.
+fn disruption(window: &Window<'_>, last_at: Instant) -> Option<(Period, Impact)> {
+    let (period, for_good) = (Period::of(window), Period::new(window.from, last_at));
+    if let Some(node) = damaged_node(window.kind) {
+        return Some((for_good, Impact::Failure(node)));
+    }
+    let impact = match *window.kind {
+        FaultKind::SmallDisk { .. } => return Some((for_good, Impact::DiskSpace)),
+        FaultKind::DiskFull { .. } => Impact::DiskSpace,
+        FaultKind::Pause { node } | FaultKind::Isolate { node } | FaultKind::Clog { node } => {
+            Impact::Failure(node)
+        }
+        FaultKind::SlowSync { extra_ms, .. } | FaultKind::PeerLatency { extra_ms, .. }
+            if extra_ms <= HARMLESS_DELAY_MS =>
+        {
+            Impact::Minor
+        }
+        FaultKind::Stop { .. }
+        | FaultKind::Upgrade { .. }
+        | FaultKind::UpgradeFrom { .. }
+        | FaultKind::Drain { .. }
+        | FaultKind::Buggify { .. }
+        | FaultKind::ClockRate { .. } => Impact::Minor,
+        ref kind if changes_groups(kind) => Impact::Minor,
+        FaultKind::Kill { .. }
+        | FaultKind::PowerLoss { .. }
+        | FaultKind::CrashLeader { .. }
+        | FaultKind::CrashAtDiskOp { .. }
+        | FaultKind::CrashInRecovery { .. }
+        | FaultKind::FailSync { .. }
+        | FaultKind::FailWrite { .. }
+        | FaultKind::PermanentFailure { .. }
+        | FaultKind::WallJump { .. } => return None,
+        ref kind if kind.client().is_some() => return None,
+        _ => Impact::Outage,
+    };
+    Some((period, impact))
+}
+
+/// The node that loses data through a fault.
+fn damaged_node(kind: &FaultKind) -> Option<NodeId> {
+    kind.node().filter(|_| matches!(kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }))
+}
+
+/// Whether a fault changes the members or the size of Raft groups.
+fn changes_groups(kind: &FaultKind) -> bool {
+    matches!(
+        kind,
+        FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Replace { .. }
+            | FaultKind::SetReplicas { .. }
+    )
+}

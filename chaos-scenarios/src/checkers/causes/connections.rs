@@ -1,0 +1,349 @@
+//! The causes of refused CONNECTs and of connections that the broker closes.
+
+use super::conditions::{Conditions, Period};
+use super::exchanges::{self, Exchange, Exchanges};
+use super::occupancy;
+use crate::checkers::Violation;
+use crate::model::{Conn, RecordIndex};
+use broker_core::time::{Duration, Instant};
+use broker_core::{Availability, TopicName};
+use sim::history::{Closer, Connect, Packet, Qos, Version, What};
+use sim::scenario::{Architecture, FaultKind};
+
+/// A single node closes connections after its log has made no progress for this long.
+const LOG_STALL: Duration = Duration::from_secs(10);
+
+/// A Maximum Packet Size below this value may be too small for a CONNACK or a SUBACK.
+const RESPONSE_BYTES_MAX: u32 = 64;
+
+/// A reason code, the cause that it requires, and the test for that cause.
+type Rule = (u8, &'static str, fn(&Ending<'_, '_, '_>) -> bool);
+
+/// The reason codes of CONNACK.
+const REFUSALS: [Rule; 9] = [
+    (0x85, "an invalid client identifier or keep alive", |end| end.has_invalid_identity()),
+    (0x87, "a will that the access rules deny, or a session of another user", |end| {
+        end.has_denied_will() || end.has_foreign_session()
+    }),
+    (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
+    (0x89, "a CONNECT that timed out during a fault", |end| end.has_timed_out()),
+    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
+    (0x90, "a will topic beyond the topic limits", |end| {
+        end.connect.will.as_ref().is_some_and(|will| end.cx.exceeds_topic_limits(&will.topic))
+    }),
+    (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
+    (0x97, "a full disk, or as many connections or sessions as the limit", |end| {
+        end.cx.lacks_disk_space_for(end.conn.node, end.period)
+            || occupancy::connections_are_full(end.cx, end.conn, end.period)
+            || occupancy::sessions_are_full(end.cx, end.conn, end.period)
+            || end.exceeds_early_bytes()
+    }),
+    (0x9C, "a node that is being drained", |end| end.cx.is_draining(end.conn.node, end.period)),
+];
+
+/// The reason codes that MQTT 3.1.1 reports as Server Unavailable.
+const UNAVAILABLE_IN_V311: [u8; 5] = [0x88, 0x89, 0x8B, 0x97, 0x9C];
+
+/// The reason codes of DISCONNECT.
+const DISCONNECTS: [Rule; 11] = [
+    (0x8E, "another CONNECT with the client identifier", |end| end.has_rival()),
+    (0x82, "a protocol violation by the client", |end| end.has_violated_protocol()),
+    (0x83, "a partition under a policy that refuses requests", |end| {
+        refuses_in_partition(end.cx, end.period)
+    }),
+    (0x89, "a lost quorum, a stalled disk, or a publish behind an unconfirmed refusal", |end| {
+        end.cx.may_lose_lease(end.conn.node, end.period) || end.has_stalled_log() || end.must_resend()
+    }),
+    (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
+    (0x8D, "a client that was silent for 1.5 times its keep alive", |end| end.was_silent()),
+    (0x90, "a publish beyond the topic limits", |end| {
+        end.exchanges.unanswered_publishes().any(|(_, publish)| end.cx.exceeds_topic_limits(&publish.topic))
+    }),
+    (0x93, "more publishes in flight than Receive Maximum", |end| {
+        let receive_max = end.cx.limit(|limits| limits.receive_max);
+        end.conn.is_v5() && end.exchanges.in_flight_max as u64 > receive_max
+    }),
+    (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
+    (0x97, "an MQTT 3.1.1 publish to a full disk", |end| {
+        !end.conn.is_v5()
+            && end.has_unanswered_publish()
+            && end.cx.lacks_disk_space_for(end.conn.node, end.since_request())
+    }),
+    (0x9C, "a node that is being drained", |end| end.cx.is_draining(end.conn.node, end.period)),
+];
+
+/// The first CONNACK with an error that has no cause.
+pub(super) fn first_unjustified_refusal(cx: &Conditions<'_, '_>) -> Option<Violation> {
+    cx.model.conns.values().find_map(|conn| {
+        let (place, _, connack) = conn.connack.filter(|(_, _, connack)| connack.reason != 0)?;
+        let (end, code) = (Ending::new(cx, conn, place)?, connack.reason);
+        let is_summary = code == 0x88 && !conn.is_v5();
+        let mut rules = REFUSALS
+            .iter()
+            .filter(|rule| rule.0 == code || (is_summary && UNAVAILABLE_IN_V311.contains(&rule.0)));
+        let is_justified = rules.any(|(_, _, holds)| holds(&end));
+        (!is_justified)
+            .then(|| end.violation(&format!("was refused with 0x{code:02X}"), &missing(&REFUSALS, code)))
+    })
+}
+
+/// The first close by the broker that has no cause.
+pub(super) fn first_unjustified_close(cx: &Conditions<'_, '_>) -> Option<Violation> {
+    let conns = cx.model.conns.values().filter(|conn| conn.connack.is_none() || conn.accepted().is_some());
+    conns.filter(|conn| conn.left.is_none()).find_map(|conn| {
+        if let Some((place, disconnect)) = conn.dismissed {
+            let (end, code) = (Ending::new(cx, conn, place)?, disconnect.reason);
+            let is_justified = DISCONNECTS.iter().any(|(known, _, holds)| *known == code && holds(&end));
+            return (!is_justified).then(|| {
+                end.violation(&format!("was disconnected with 0x{code:02X}"), &missing(&DISCONNECTS, code))
+            });
+        }
+        let (place, _, _) = conn.closed.filter(|(_, _, by)| *by != Closer::Client)?;
+        let end = Ending::new(cx, conn, place)?;
+        let refusals = REFUSALS.iter().filter(|_| conn.connack.is_none());
+        let is_justified =
+            end.was_interrupted() || DISCONNECTS.iter().chain(refusals).any(|(_, _, holds)| holds(&end));
+        let why = "but no fault, takeover, limit, timeout or protocol violation explains that";
+        (!is_justified).then(|| end.violation("was closed without a reason code", why))
+    })
+}
+
+fn missing(rules: &[Rule], code: u8) -> String {
+    match rules.iter().find(|(known, ..)| *known == code) {
+        Some((_, cause, _)) => format!("which requires {cause}; the history shows none at that time"),
+        None => "for which no cause is known".to_owned(),
+    }
+}
+
+/// Whether the nodes refuse requests during a partition, and may have been partitioned in `period`.
+pub(super) fn refuses_in_partition(cx: &Conditions<'_, '_>, period: Period) -> bool {
+    let Architecture::Federated(federation) = cx.model.scenario.architecture else { return false };
+    let policy = federation.apart;
+    [policy.register, policy.publish, policy.subscribe, policy.unsubscribe].contains(&Availability::Refuse)
+        && cx.is_disrupted(period)
+}
+
+/// The end of a connection that the broker refused or closed.
+struct Ending<'c, 'm, 'a> {
+    cx: &'c Conditions<'m, 'a>,
+    conn: &'m Conn<'a>,
+    connect: &'a Connect,
+    exchanges: Exchanges<'a>,
+    /// The record in which the client observed the end.
+    place: RecordIndex,
+    /// The period in which the broker decided.
+    period: Period,
+}
+
+impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
+    /// `None` if the client sent no CONNECT, or sent garbage. Both justify any end.
+    fn new(cx: &'c Conditions<'m, 'a>, conn: &'m Conn<'a>, place: RecordIndex) -> Option<Self> {
+        let (_, _, connect) = conn.connect.filter(|_| !exchanges::has_sent_garbage(cx.model, conn))?;
+        let period = decision_period(cx, conn, cx.model.at(place));
+        Some(Ending { cx, conn, connect, exchanges: Exchanges::of(cx.model, conn), place, period })
+    }
+
+    fn violation(&self, observed: &str, expected: &str) -> Violation {
+        let (conn, client_id) = (self.conn, self.conn.client_id().unwrap_or_default());
+        let what =
+            format!("connection {} of '{client_id}' at node {} {observed}, {expected}", conn.id, conn.node);
+        Violation::at(self.cx.model, self.place, what).after(conn.connect.map(|(place, ..)| place))
+    }
+
+    fn lifetime(&self) -> Period {
+        Period::new(self.conn.opened_at, self.period.until)
+    }
+
+    /// The decision period, extended back to the oldest unanswered QoS 1 or 2 publish.
+    fn since_request(&self) -> Period {
+        let mut requests =
+            self.exchanges.unanswered_publishes().filter(|(_, publish)| publish.qos != Qos::AtMostOnce);
+        let from = requests.next().map_or(self.period.from, |(place, _)| self.cx.model.at(place));
+        Period::new(from.min(self.period.from), self.period.until)
+    }
+
+    fn has_unanswered_publish(&self) -> bool {
+        self.exchanges.unanswered_publishes().any(|(_, publish)| publish.qos != Qos::AtMostOnce)
+    }
+
+    /// Whether the network or a crash can have ended the connection.
+    fn was_interrupted(&self) -> bool {
+        let (cx, conn, ground) = (self.cx, self.conn, &self.cx.model.ground);
+        let lifetime = self.lifetime().since(cx.transit);
+        let has_started =
+            ground.ups.iter().any(|(place, node)| *node == conn.node && cx.model.at(*place) <= lifetime.from);
+        let is_reset = cx.has_fault(lifetime, |kind| {
+            matches!(
+                kind,
+                FaultKind::Reset { .. } | FaultKind::HalfOpen { .. } | FaultKind::ClientCrash { .. }
+            ) && kind.client() == Some(conn.client)
+        });
+        let is_starting = !has_started && conn.connack.is_none();
+        is_reset
+            || is_starting
+            || !ground.is_up_throughout(conn.node, lifetime.from, lifetime.until + cx.transit)
+    }
+
+    /// Whether another CONNECT with the client identifier can have taken effect after this one.
+    fn has_rival(&self) -> bool {
+        let (cx, ground) = (self.cx, &self.cx.model.ground);
+        // Partitioned federated nodes find out about each other's sessions only later.
+        let was_partitioned = cx.is_federated() && ground.disturbed(Instant::ZERO, self.period.until);
+        let others = occupancy::with_same_client_id(cx.model, self.conn);
+        others.filter(|other| other.opened < self.place).any(|other| {
+            let decided_at = match other.connack {
+                Some((_, at, _)) if !other.put_off => Some(at),
+                _ => other.settled_at(ground),
+            };
+            was_partitioned
+                || decided_at
+                    .is_none_or(|at| at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at)
+        })
+    }
+
+    fn has_violated_protocol(&self) -> bool {
+        let exchanges = &self.exchanges;
+        exchanges.has_misplaced_packet
+            || !exchanges.unsolicited.is_empty()
+            || exchanges.unanswered_filters().any(|filter| exchanges::parse_filter(filter).is_none())
+            || exchanges
+                .unanswered_publishes()
+                .any(|(_, publish)| TopicName::parse(publish.topic.clone()).is_err())
+    }
+
+    fn has_invalid_identity(&self) -> bool {
+        let (cx, connect) = (self.cx, self.connect);
+        let mut keep_alive_limits =
+            cx.model.scenario.topology.nodes.iter().map(|node| node.limits.keep_alive_max_s);
+        let exceeds_keep_alive =
+            keep_alive_limits.any(|max| max > 0 && !(1..=max).contains(&connect.keep_alive_s));
+        let needs_identifier = connect.client_id.is_empty() && !connect.clean_start;
+        connect.client_id.len() as u64 > cx.limit(|limits| limits.client_id_bytes_max)
+            || (connect.version == Version::V311 && (exceeds_keep_alive || needs_identifier))
+    }
+
+    fn has_denied_will(&self) -> bool {
+        let will = self.connect.will.as_ref();
+        will.is_some_and(|will| self.cx.denies_publish(self.conn.client, &will.topic, self.lifetime()))
+    }
+
+    /// Whether the session may exist and belong to another user.
+    fn has_foreign_session(&self) -> bool {
+        let (scenario, own) = (self.cx.model.scenario, self.conn.client);
+        occupancy::with_same_client_id(self.cx.model, self.conn).any(|other| {
+            other.client != own
+                && (scenario.is_stranger(own) || scenario.is_stranger(other.client))
+                && occupancy::may_hold_session(self.cx, other, self.lifetime())
+        })
+    }
+
+    /// Whether the handshake took longer than the connect timeout, and a fault explains that.
+    fn has_timed_out(&self) -> bool {
+        let (cx, lifetime) = (self.cx, self.lifetime());
+        let timeout = Duration::from_millis(cx.limit(|limits| limits.connect_timeout_ms));
+        lifetime.length() + cx.drift() >= timeout
+            && (timeout <= cx.transit
+                || cx.is_disrupted(lifetime)
+                || cx.delayed_since(self.conn, lifetime).is_some())
+    }
+
+    fn cannot_attach(&self) -> bool {
+        let (cx, node) = (self.cx, self.conn.node);
+        self.has_timed_out()
+            || cx.may_lose_lease(node, self.period)
+            || (cx.model.ground.is_cluster() && cx.has_lost_data(node, self.period.until))
+            || refuses_in_partition(cx, self.lifetime())
+            || (cx.is_federated() && self.has_rival())
+    }
+
+    /// Whether the log of a node without replicas can have stalled for long enough to close clients.
+    fn has_stalled_log(&self) -> bool {
+        let (cx, node, period) = (self.cx, self.conn.node, self.period);
+        let stall = period.since(LOG_STALL + cx.drift());
+        let is_slow = |kind: &FaultKind| {
+            matches!(kind, FaultKind::SlowSync { .. } | FaultKind::Pause { .. }) && kind.node() == Some(node)
+        };
+        !cx.model.scenario.has_leaders()
+            && period.until.saturating_since(Instant::ZERO) + cx.drift() >= LOG_STALL
+            && (cx.has_fault(stall, is_slow) || cx.lacks_disk_space(node, period))
+    }
+
+    /// Whether an unanswered publish would overtake a refused one that the client may resend.
+    fn must_resend(&self) -> bool {
+        let (cx, list) = (self.cx, &self.exchanges.list);
+        let may_be_refused = |exchange: &Exchange<'_>| {
+            let period = Period::new(cx.model.at(exchange.sent), self.period.until);
+            // A client ignores responses once it has opened another connection, and the refusal of a
+            // QoS 2 resend becomes a success if the session has the original.
+            let is_hidden = exchange.publish().is_some_and(|publish| match exchange.response {
+                None => publish.qos != Qos::AtMostOnce && self.conn.kept_until < self.period.until,
+                Some(_) => publish.dup && publish.qos == Qos::ExactlyOnce,
+            });
+            exchange.is_refused()
+                || (is_hidden
+                    && (cx.lacks_disk_space_for(self.conn.node, period) || refuses_in_partition(cx, period)))
+        };
+        list.iter().enumerate().filter(|(_, exchange)| may_be_refused(exchange)).any(|(index, exchange)| {
+            let Some(refused) = exchange.publish() else { return false };
+            // A client that reuses the packet identifier has received the refusal.
+            let later = list[index + 1..].iter().filter_map(|later| Some((later.publish()?, later.response)));
+            later.take_while(|(publish, _)| publish.id != refused.id).any(|(publish, response)| {
+                response.is_none() && publish.qos != Qos::AtMostOnce && publish.topic == refused.topic
+            })
+        })
+    }
+
+    /// Whether the broker can have received nothing for 1.5 times the keep alive.
+    fn was_silent(&self) -> bool {
+        let (cx, conn) = (self.cx, self.conn);
+        let granted = conn.connack.and_then(|(_, _, connack)| connack.keep_alive_s);
+        let timeout = Duration::from_millis(1_500 * u64::from(granted.unwrap_or(self.connect.keep_alive_s)));
+        let slack = cx.transit + cx.drift();
+        if timeout.is_zero() || self.lifetime().length() + slack < timeout {
+            return false;
+        }
+        let records = conn.places.iter().map(|place| cx.model.record(*place));
+        let sent = records.filter(|record| matches!(record.what, What::Sent { .. })).map(|record| record.at);
+        let times: Vec<Instant> = sent.chain([self.period.until]).collect();
+        let mut silences = times.windows(2).map(|pair| Period::new(pair[0], pair[1]));
+        silences.any(|silence| silence.length() + slack >= timeout && silence.overlaps(self.period.since(slack)))
+            || cx.delayed_since(conn, self.period.since(timeout)).is_some()
+            // A connection is not read while a takeover is pending.
+            || (self.has_rival() && cx.is_disrupted(self.period.since(timeout)))
+    }
+
+    fn exceeds_packet_size(&self) -> bool {
+        let limit = self.cx.limit(|limits| limits.packet_bytes_max);
+        self.connect.packet_bytes_max.is_some_and(|max| max < RESPONSE_BYTES_MAX)
+            || self
+                .exchanges
+                .unanswered_publishes()
+                .any(|(_, publish)| exchanges::packet_bytes(publish) > limit)
+    }
+
+    /// Whether the client sent more before CONNACK than the broker buffers.
+    fn exceeds_early_bytes(&self) -> bool {
+        let sizes = self.exchanges.list.iter().map(|exchange| match exchange.request {
+            Packet::Publish(publish) => exchanges::packet_bytes(publish),
+            _ => 0,
+        });
+        sizes.sum::<u64>() > self.cx.limit(|limits| limits.packet_bytes_max)
+    }
+}
+
+/// The period in which the broker can have decided on an end that the client observed at `seen_at`.
+/// The end waits for faults of the connection, and behind data that the client was still receiving.
+fn decision_period(cx: &Conditions<'_, '_>, conn: &Conn<'_>, seen_at: Instant) -> Period {
+    let records = conn.places.iter().rev().map(|place| cx.model.record(*place));
+    let mut arrivals = records
+        .filter(|record| matches!(record.what, What::Received { .. }))
+        .map(|record| record.at)
+        .peekable();
+    let mut period = Period::ending(seen_at, cx.transit);
+    while period.from > conn.alive_at {
+        let delayed = cx.delayed_since(conn, period).filter(|since| *since < period.from + cx.transit);
+        let Some(earlier) = arrivals.next_if(|at| *at >= period.from).or(delayed) else { break };
+        period.from = period.from.min(Period::ending(earlier, cx.transit).from);
+    }
+    Period::new(period.from.max(conn.alive_at), seen_at)
+}

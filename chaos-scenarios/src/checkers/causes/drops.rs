@@ -1,0 +1,251 @@
+//! The causes of the drop reasons that the broker records.
+
+use super::backlog::Load;
+use super::conditions::{Conditions, Period};
+use super::connections::refuses_in_partition;
+use super::{exchanges, occupancy};
+use crate::checkers::Violation;
+use crate::model::{Conn, Model, Published, RecordIndex, Sub};
+use broker_core::auth::Action;
+use broker_core::event::{DropReason, Event};
+use broker_core::ids::NodeId;
+use broker_core::internal::message::is_node;
+use broker_core::time::{Duration, Instant};
+use sim::history::{Packet, Publish, Qos, Tag, What};
+use std::collections::BTreeSet;
+
+/// An upper bound on the bytes of a delivery beyond its message, with the responses around it.
+const DELIVERY_BYTES: u64 = 48;
+
+/// The first recorded drop whose cause did not hold at that time.
+pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<Violation> {
+    if model.drops.is_empty() {
+        return None;
+    }
+    let cx = Conditions::new(model);
+    // A replay of the log records a drop again, long after the decision.
+    let mut judged = BTreeSet::new();
+    model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let What::Broker { node, event: Event::Dropped { client_id, payload, reason, .. } } = &record.what
+        else {
+            return None;
+        };
+        let (message, client_id) = (model.published.get(&Tag::parse(payload)?)?, client_id.as_deref());
+        if !judged.insert((client_id, message.tag, *reason)) {
+            return None;
+        }
+        let period = Period::new(model.at(message.first().place), record.at);
+        let drop = Dropped { cx: &cx, message, node: *node, place, period };
+        let (whose, why) = match client_id {
+            Some(peer) if is_node(peer) => ("another node".to_owned(), drop.of_peer(*reason)?),
+            Some(client_id) => (format!("'{client_id}'"), drop.of_session(client_id, *reason)?),
+            None => ("all sessions".to_owned(), drop.of_publish(*reason)?),
+        };
+        let what = format!("{} was dropped for {whose} as {reason:?}, but {why}", message.tag);
+        Some(Violation::at(model, place, what).about(message.tag).after([message.first().place]))
+    })
+}
+
+/// A recorded drop. Each method returns why the history contradicts a reason, if it does.
+struct Dropped<'c, 'm, 'a> {
+    cx: &'c Conditions<'m, 'a>,
+    message: &'m Published<'a>,
+    node: NodeId,
+    place: RecordIndex,
+    /// From the first sending of the message to the record.
+    period: Period,
+}
+
+impl<'m, 'a> Dropped<'_, 'm, 'a> {
+    /// Judges a message that reached no session, or no clean session of a gateway.
+    fn of_publish(&self, reason: DropReason) -> Option<String> {
+        let (cx, message) = (self.cx, self.message);
+        let mut senders = message.sent.iter().map(|sending| cx.model.conns[&sending.conn].client);
+        let places = (message.first().place, self.place);
+        match reason {
+            DropReason::NotAuthorized => unless(
+                senders.any(|client| cx.denies_publish(client, message.topic.as_str(), self.period))
+                    || self.has_denied_group(),
+                "the access rules allowed the publish at that time",
+            ),
+            DropReason::RetainedFull => unless(
+                message.retain && occupancy::retained_store_is_full(cx, message.topic.as_str(), places),
+                "the retained store was below its limits at that time",
+            ),
+            DropReason::NoRoom => {
+                unless(cx.lacks_disk_space_for(self.node, self.period), "no disk was full at that time")
+            }
+            DropReason::Apart => {
+                unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")
+            }
+            DropReason::QueueFull => self.fits_queue(cx.backlogs().sent_by(self.period.until)),
+            DropReason::Expired => self.has_not_expired(),
+            DropReason::SlowConsumer | DropReason::SessionEnded | DropReason::PacketTooLarge => {
+                Some("that reason requires a session".to_owned())
+            }
+        }
+    }
+
+    /// Judges a message that a federated node did not forward.
+    fn of_peer(&self, reason: DropReason) -> Option<String> {
+        let cx = self.cx;
+        match reason {
+            // Each new link sends the retained messages again.
+            DropReason::QueueFull | DropReason::SlowConsumer if cx.is_disrupted(self.period) => None,
+            DropReason::QueueFull => self.fits_queue(cx.backlogs().sent_by(self.period.until)),
+            DropReason::SlowConsumer => self.fits_send_buffer(cx.backlogs().sent_by(self.period.until)),
+            DropReason::SessionEnded | DropReason::Apart => {
+                unless(cx.is_disrupted(self.period), "all nodes could reach each other")
+            }
+            DropReason::Expired => self.has_not_expired(),
+            DropReason::NotAuthorized
+            | DropReason::PacketTooLarge
+            | DropReason::RetainedFull
+            | DropReason::NoRoom => Some("that reason does not apply between nodes".to_owned()),
+        }
+    }
+
+    /// Judges a message that did not reach the session of `client_id`.
+    fn of_session(&self, client_id: &str, reason: DropReason) -> Option<String> {
+        let (cx, model) = (self.cx, self.cx.model);
+        let conns = model.by_client_id.get(client_id)?.iter().map(|id| &model.conns[id]);
+        let mut conns = conns.filter(|conn| conn.opened < self.place);
+        // The history does not list the `$SYS` reports that a client was sent.
+        let reads_reports = || self.all_subs(client_id).any(|sub| sub.options.filter.contains("$SYS"));
+        let backlog = || cx.backlogs().of(client_id, self.period).filter(|_| !reads_reports());
+        match reason {
+            DropReason::QueueFull => self.fits_queue(backlog()?),
+            DropReason::SlowConsumer => {
+                let is_reliable =
+                    |sub: &Sub<'_>| sub.granted().is_some_and(|(_, qos)| qos != Qos::AtMostOnce);
+                if self.message.qos != Qos::AtMostOnce && self.subs(client_id).all(is_reliable) {
+                    return Some("it was to be delivered with QoS 1 or 2".to_owned());
+                }
+                self.fits_send_buffer(backlog()?)
+            }
+            DropReason::SessionEnded => unless(
+                conns.any(|conn| self.may_end_session(conn)),
+                "no clean start or expiry can have ended the session since the message was sent",
+            ),
+            DropReason::NotAuthorized => {
+                // Shards remember the rules of a group member while it is offline.
+                let is_member = self.subs(client_id).any(Sub::is_shared);
+                let recently = cx.with_stale_news(
+                    Period::new(self.period.until, self.period.until),
+                    Duration::from_secs(1),
+                );
+                let period = Period::new(
+                    if is_member { Instant::ZERO } else { recently.from.max(self.period.from) },
+                    self.period.until,
+                );
+                unless(
+                    conns.any(|conn| {
+                        cx.denies(conn.client, period, |rules| {
+                            rules.allows(Action::Subscribe, &self.message.topic)
+                        })
+                    }),
+                    "the access rules allowed the client to read it at that time",
+                )
+            }
+            DropReason::PacketTooLarge => {
+                let ids: BTreeSet<u32> = self.subs(client_id).filter_map(|sub| sub.id).collect();
+                let bytes = self.packet_bytes() + 5 * ids.len() as u64;
+                let mut limits = conns.filter_map(|conn| conn.connect?.2.packet_bytes_max);
+                unless(
+                    limits.any(|max| bytes > max.into()),
+                    &format!("its packet has at most {bytes} bytes, which the client accepts"),
+                )
+            }
+            DropReason::Expired => self.has_not_expired(),
+            DropReason::RetainedFull | DropReason::Apart | DropReason::NoRoom => {
+                Some("that reason refuses a message for all sessions".to_owned())
+            }
+        }
+    }
+
+    /// The subscriptions of `client_id` that match the message.
+    fn subs(&self, client_id: &str) -> impl Iterator<Item = &'m Sub<'a>> {
+        self.all_subs(client_id).filter(|sub| sub.matches(&self.message.topic))
+    }
+
+    fn all_subs(&self, client_id: &str) -> impl Iterator<Item = &'m Sub<'a>> {
+        let model = self.cx.model;
+        let lives = model.lives.iter().filter(move |life| life.client_id == client_id);
+        lives.flat_map(|life| model.subs_of(life.no))
+    }
+
+    /// Whether a member of a matching shared subscription ever lacked the right to the message.
+    fn has_denied_group(&self) -> bool {
+        let (model, topic) = (self.cx.model, &self.message.topic);
+        model.sessions().any(|(life, subs, _)| {
+            subs.iter().any(|sub| sub.is_shared() && sub.matches(topic))
+                && !model.may_always_read(life.client_id, topic)
+        })
+    }
+
+    /// Whether `conn` can have ended the session after the message was queued in it.
+    fn may_end_session(&self, conn: &Conn<'a>) -> bool {
+        let (cx, model, ground) = (self.cx, self.cx.model, &self.cx.model.ground);
+        if occupancy::is_superseded(cx, conn, self.period.from) {
+            return false;
+        }
+        let is_exact = !cx.is_federated() && ground.forgetful().is_none();
+        let started_at =
+            conn.accepted().and_then(|place| ground.caught_up_at(model.at(place))).filter(|_| is_exact);
+        let is_clean_start = conn.connect.is_some_and(|(_, _, connect)| connect.clean_start);
+        let is_resumed_later =
+            model.life_of.get(&conn.id).is_some_and(|life| model.life(*life).conns.last() != Some(&conn.id));
+        let (shortest_s, _) = conn.expiry_s();
+        let expires_at = conn.alive_at + Duration::from_secs(shortest_s.into());
+        let may_expire = shortest_s != u32::MAX
+            && expires_at <= self.period.until + ground.clock_slack() + Duration::from_secs(1);
+        (is_clean_start && started_at.is_none_or(|at| at >= self.period.from))
+            || (may_expire && !(is_exact && is_resumed_later))
+    }
+
+    fn has_not_expired(&self) -> Option<String> {
+        let Some(expiry_s) = self.message.expiry_s else {
+            return Some("it has no expiry interval".to_owned());
+        };
+        let lasted = self.period.length();
+        let is_early = lasted + self.cx.model.ground.clock_slack() + Duration::from_secs(1)
+            < Duration::from_secs(expiry_s.into());
+        is_early.then(|| format!("only {:.1} s of {expiry_s} s had passed", lasted.as_secs_f64()))
+    }
+
+    /// `load` includes the dropped message.
+    fn fits_queue(&self, load: Load) -> Option<String> {
+        let fits = load.messages <= self.cx.limit(|limits| limits.queue_messages_max)
+            && load.bytes <= self.cx.limit(|limits| limits.queue_bytes_max);
+        fits.then(|| {
+            format!("the queue had room for all {} messages that can have been outstanding", load.messages)
+        })
+    }
+
+    /// A QoS 0 backlog persists only while a quarter of the send buffer is in use.
+    fn fits_send_buffer(&self, load: Load) -> Option<String> {
+        let bytes = load.bytes + load.messages * DELIVERY_BYTES;
+        let fits = bytes < self.cx.limit(|limits| limits.outbox_bytes_max) / 4;
+        fits.then(|| format!("at most {bytes} bytes can have waited for the client"))
+    }
+
+    fn packet_bytes(&self) -> u64 {
+        match &self.cx.model.record(self.message.first().place).what {
+            What::Sent { packet: Packet::Publish(publish), .. } => exchanges::packet_bytes(publish),
+            What::Sent { packet: Packet::Connect(connect), .. } => connect.will.as_ref().map_or(0, |will| {
+                let (topic, payload) = (will.topic.clone(), will.payload.clone());
+                exchanges::packet_bytes(&Publish {
+                    topic,
+                    payload,
+                    qos: Qos::AtLeastOnce,
+                    ..Publish::default()
+                })
+            }),
+            _ => 0,
+        }
+    }
+}
+
+fn unless(is_justified: bool, why: &str) -> Option<String> {
+    (!is_justified).then(|| why.to_owned())
+}

@@ -1,0 +1,168 @@
+//! The requests of one connection, paired with their responses, and the protocol violations of its
+//! client.
+
+use crate::model::{Conn, Model, RecordIndex};
+use broker_core::TopicFilter;
+use bytestring::ByteString;
+use sim::history::{Packet, Publish, Qos, What};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// A PUBLISH, PUBREL, SUBSCRIBE or UNSUBSCRIBE of the client.
+pub(super) struct Exchange<'a> {
+    pub(super) sent: RecordIndex,
+    pub(super) request: &'a Packet,
+    /// The PUBACK, PUBREC, PUBCOMP, SUBACK or UNSUBACK. A QoS 0 publish never has one.
+    pub(super) response: Option<(RecordIndex, &'a Packet)>,
+}
+
+impl<'a> Exchange<'a> {
+    pub(super) fn publish(&self) -> Option<&'a Publish> {
+        match self.request {
+            Packet::Publish(publish) => Some(publish),
+            _ => None,
+        }
+    }
+
+    /// Whether the response refused a publish.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.response, Some((_, Packet::PubAck(ack) | Packet::PubRec(ack))) if ack.is_error())
+    }
+}
+
+/// The packet type that a request or a delivery waits for.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Awaits {
+    PubAck,
+    PubRec,
+    PubComp,
+    SubAck,
+    UnsubAck,
+}
+
+/// The traffic of one connection.
+#[derive(Default)]
+pub(super) struct Exchanges<'a> {
+    /// In the order of the requests.
+    pub(super) list: Vec<Exchange<'a>>,
+    /// The packet identifiers that the client acknowledged without a packet that asked for it.
+    pub(super) unsolicited: BTreeSet<u16>,
+    /// The largest number of QoS 1 and 2 publishes that the client had in flight.
+    pub(super) in_flight_max: usize,
+    /// Whether the client sent a second CONNECT, or AUTH.
+    pub(super) has_misplaced_packet: bool,
+}
+
+impl<'a> Exchanges<'a> {
+    pub(super) fn of(model: &Model<'a>, conn: &Conn<'a>) -> Self {
+        let mut exchanges = Exchanges::default();
+        let mut requests: BTreeMap<(Awaits, u16), VecDeque<usize>> = BTreeMap::new();
+        let mut deliveries: BTreeMap<(Awaits, u16), usize> = BTreeMap::new();
+        let mut in_flight: Vec<u16> = Vec::new();
+        for &place in &conn.places {
+            match &model.record(place).what {
+                What::Sent { packet, .. } => {
+                    if let Some(key) = awaited(packet) {
+                        requests.entry(key).or_default().push_back(exchanges.list.len());
+                    }
+                    if awaited(packet).is_some() || matches!(packet, Packet::Publish(_)) {
+                        exchanges.list.push(Exchange { sent: place, request: packet, response: None });
+                    }
+                    if let Some(key) = answered(packet) {
+                        match deliveries.get_mut(&key).filter(|count| **count > 0) {
+                            Some(count) => *count -= 1,
+                            None => _ = exchanges.unsolicited.insert(key.1),
+                        }
+                    }
+                    match packet {
+                        Packet::Publish(publish) if publish.qos != Qos::AtMostOnce => {
+                            in_flight.push(publish.id)
+                        }
+                        Packet::Connect(_) if conn.connect.is_some_and(|(first, ..)| first == place) => {}
+                        Packet::Connect(_) | Packet::Auth { .. } => exchanges.has_misplaced_packet = true,
+                        _ => {}
+                    }
+                    exchanges.in_flight_max = exchanges.in_flight_max.max(in_flight.len());
+                }
+                What::Received { packet, .. } => {
+                    if let Some(key) = awaited(packet) {
+                        *deliveries.entry(key).or_default() += 1;
+                    }
+                    let Some(key) = answered(packet) else { continue };
+                    let Some(index) = requests.get_mut(&key).and_then(VecDeque::pop_front) else { continue };
+                    exchanges.list[index].response = Some((place, packet));
+                    let frees_quota = matches!(key.0, Awaits::PubAck | Awaits::PubComp)
+                        || exchanges.list[index].is_refused();
+                    if let Some(position) = in_flight.iter().position(|id| frees_quota && *id == key.1) {
+                        in_flight.swap_remove(position);
+                    }
+                }
+                _ => {}
+            }
+        }
+        exchanges
+    }
+
+    /// The publishes without a response.
+    pub(super) fn unanswered_publishes(&self) -> impl Iterator<Item = (RecordIndex, &'a Publish)> {
+        let unanswered = self.list.iter().filter(|exchange| exchange.response.is_none());
+        unanswered.filter_map(|exchange| Some((exchange.sent, exchange.publish()?)))
+    }
+
+    /// The filters of the SUBSCRIBE and UNSUBSCRIBE requests without a response.
+    pub(super) fn unanswered_filters(&self) -> impl Iterator<Item = &'a ByteString> {
+        let unanswered = self.list.iter().filter(|exchange| exchange.response.is_none());
+        unanswered.flat_map(|exchange| match exchange.request {
+            Packet::Subscribe(subscribe) => subscribe.filters.iter().map(|options| &options.filter).collect(),
+            Packet::Unsubscribe(unsubscribe) => unsubscribe.filters.iter().collect(),
+            _ => Vec::new(),
+        })
+    }
+}
+
+/// Whether the client sent bytes that the history does not describe. They may form any packet.
+pub(super) fn has_sent_garbage(model: &Model<'_>, conn: &Conn<'_>) -> bool {
+    let mut records = conn.places.iter().map(|place| &model.record(*place).what);
+    records.any(|what| matches!(what, What::Sent { packet: Packet::Garbage { .. }, .. }))
+}
+
+/// Parses a filter. `$queue/FILTER` is a shared subscription.
+pub(super) fn parse_filter(text: &ByteString) -> Option<TopicFilter> {
+    let shared =
+        text.strip_prefix("$queue/").map(|filter| ByteString::from(format!("$share/$queue/{filter}")));
+    TopicFilter::parse(shared.as_ref().unwrap_or(text)).ok()
+}
+
+/// An upper bound on the size of a PUBLISH packet without subscription identifiers.
+pub(super) fn packet_bytes(publish: &Publish) -> u64 {
+    // The fixed header, the lengths, the packet identifier, the expiry interval and a topic alias.
+    const FRAMING: usize = 4 + 2 + 2 + 2 + 5 + 3;
+    let user = publish.user_properties.iter().map(|(name, value)| 5 + name.len() + value.len());
+    let response = publish.response_topic.as_ref().map_or(0, |topic| 3 + topic.len());
+    let correlation = publish.correlation.as_ref().map_or(0, |data| 3 + data.len());
+    (FRAMING + publish.topic.len() + publish.payload.len() + user.sum::<usize>() + response + correlation)
+        as u64
+}
+
+/// The response that `packet` asks for.
+fn awaited(packet: &Packet) -> Option<(Awaits, u16)> {
+    match packet {
+        Packet::Publish(publish) if publish.qos == Qos::AtLeastOnce => Some((Awaits::PubAck, publish.id)),
+        Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => Some((Awaits::PubRec, publish.id)),
+        Packet::PubRel(ack) => Some((Awaits::PubComp, ack.id)),
+        Packet::Subscribe(subscribe) => Some((Awaits::SubAck, subscribe.id)),
+        Packet::Unsubscribe(unsubscribe) => Some((Awaits::UnsubAck, unsubscribe.id)),
+        _ => None,
+    }
+}
+
+/// The response that `packet` is.
+fn answered(packet: &Packet) -> Option<(Awaits, u16)> {
+    match packet {
+        Packet::PubAck(ack) => Some((Awaits::PubAck, ack.id)),
+        Packet::PubRec(ack) => Some((Awaits::PubRec, ack.id)),
+        Packet::PubComp(ack) => Some((Awaits::PubComp, ack.id)),
+        Packet::SubAck(granted) => Some((Awaits::SubAck, granted.id)),
+        Packet::UnsubAck(granted) => Some((Awaits::UnsubAck, granted.id)),
+        _ => None,
+    }
+}

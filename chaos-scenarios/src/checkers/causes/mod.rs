@@ -1,0 +1,92 @@
+//! Every refusal, negative acknowledgement, server-side close and node failure needs a cause.
+//!
+//! The broker's reason code only selects the causes to look for. The cause itself must follow from
+//! the scenario and from the packets of the clients, and must hold when the broker decides. A reason
+//! code without a known cause is a violation.
+//!
+//! | module | role |
+//! |---|---|
+//! | `conditions` | faults, outages, disk space and access rules over time |
+//! | `occupancy`, `backlog` | upper bounds on the usage of each limit |
+//! | `exchanges` | the requests of a connection, paired with their responses |
+//! | `connections`, `responses`, `nodes`, `drops` | the rules |
+
+mod backlog;
+mod conditions;
+mod connections;
+mod drops;
+mod exchanges;
+mod nodes;
+mod occupancy;
+mod responses;
+
+use super::{Checker, Verdict};
+use conditions::Conditions;
+pub(super) use drops::first_unjustified_drop;
+
+/// Exemptions:
+/// - A cause counts at any time between CONNECT and CONNACK.
+/// - Connections, sessions, subscriptions, queued messages and retained messages count against their
+///   limit until the broker has surely released them.
+/// - A full disk or a drain counts for 2.5 s after its end, plus any outage that keeps the news from a
+///   node. In a replicated cluster the disk of any member counts.
+/// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
+/// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
+///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
+/// - On real processes, a lost link or an election counts as an outage, and times have 2 s of slack.
+/// - Connections that sent garbage.
+pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
+    number: 50,
+    name: "RefusalJustified",
+    statement: "a CONNECT is refused only for a cause that matches the reason code and holds at that time",
+    clause: "MQTT-3.2.2-8; ours",
+    check: |model| Verdict::first(connections::first_unjustified_refusal(&Conditions::new(model))),
+};
+
+/// Exemptions:
+/// - Those of checker 50. A cause counts at any time between the request and its response.
+/// - No Matching Subscribers is judged only against subscriptions that were surely in force, and not
+///   in federated architectures or non-durable runs. Shared subscriptions count only without access
+///   rules, and only if the member never asked for QoS 0.
+/// - No Subscription Existed and Packet Identifier Not Found are judged across connections only in
+///   durable runs, and not after federated nodes were disturbed.
+/// - Packet identifiers for which the client sent an unsolicited or repeated acknowledgement.
+pub(super) const NACK_JUSTIFIED: Checker = Checker {
+    number: 51,
+    name: "NackJustified",
+    statement: "a negative acknowledgement has a cause that matches its reason code and holds at that time, and a subscription is granted the requested QoS",
+    clause: "MQTT-3.4.2-1, MQTT-3.9.3-2, MQTT-3.11.3-2; ours",
+    check: |model| Verdict::first(responses::first_unjustified(&Conditions::new(model))),
+};
+
+/// Exemptions:
+/// - Those of checker 50.
+/// - A cause counts from the earliest time at which the broker can have closed the connection, given
+///   the latency, the faults of the client and the data ahead of the close.
+/// - Without a DISCONNECT, the cause of any reason code counts, as do a reset, a half-open connection
+///   and a node that went down.
+/// - A QoS 2 resend to a full disk counts as a refused publish, even if it is acknowledged.
+/// - A close that the client did not observe, or that follows its own DISCONNECT.
+pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
+    number: 52,
+    name: "CloseJustified",
+    statement: "the broker closes a connection only for a cause that matches the reason code and holds at that time",
+    clause: "MQTT-3.14.2-1, MQTT-4.13.1-1; ours",
+    check: |model| Verdict::first(connections::first_unjustified_close(&Conditions::new(model))),
+};
+
+/// Exemptions:
+/// - Those of checker 50.
+/// - Kills and power losses, which only faults cause, and panics, which fail the run anyway.
+/// - Elections and expired leases within 12 s of a node fault or of the start. Each new leader starts
+///   the leases again. Elections on real processes.
+pub(super) const NODE_FAILURE_JUSTIFIED: Checker = Checker {
+    number: 53,
+    name: "NodeFailureJustified",
+    statement: "a node exits, refuses its disk or a peer, fences itself, reports a full disk, loses its lease or is replaced as leader only after a fault that explains it",
+    clause: "ours",
+    check: |model| Verdict::first(nodes::first_unjustified(&Conditions::new(model))),
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,140 @@
+//! The causes of nodes that exit, refuse their disks or their peers, or lose a lease or a leadership.
+
+use super::conditions::{Conditions, Period};
+use crate::checkers::Violation;
+use crate::model::{RecordIndex, SETTLING};
+use broker_core::event::Event;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::{Duration, Instant};
+use sim::history::{NodeDown, What};
+use sim::scenario::FaultKind;
+
+/// The first failure of a node that no fault explains.
+pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
+    cx.model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let at = record.at;
+        let what = match &record.what {
+            What::NodeDown { node, why: NodeDown::DiskFailed(error) } if !may_fail_io(cx, *node, place) => {
+                format!("node {node} exited without a disk fault: {error}")
+            }
+            What::NodeDown { node, why: NodeDown::Stopped }
+                if !cx.is_stopping(*node, Period::new(at, at)) =>
+            {
+                format!("node {node} shut down, but it was neither stopped nor removed")
+            }
+            What::NodeRefused { node, why } if !cx.has_lost_data(*node, at) => {
+                format!("node {node} refused to start from an undamaged disk: {why}")
+            }
+            What::LogRead { node, unreadable_snapshots: 1.., .. } if !cx.has_lost_data(*node, at) => {
+                format!("node {node} could not read a snapshot from an undamaged disk")
+            }
+            What::LogRead { node, torn_tail: true, .. } if !has_crashed(cx, *node, place) => {
+                format!("node {node} discarded the end of its log, but it had not crashed")
+            }
+            What::Broker { node, event } => unexplained_event(cx, *node, event, at)?,
+            _ => return None,
+        };
+        Some(Violation::at(cx.model, place, what))
+    })
+}
+
+fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: Instant) -> Option<String> {
+    let ground = &cx.model.ground;
+    let has_lost_data = |node| cx.has_lost_data(node, at) || ground.forgetful().is_some();
+    let is_old = |node| ground.starts_older(node, Instant::ZERO);
+    let recently = Period::ending(at, SETTLING);
+    Some(match *event {
+        Event::NoRoom if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
+            format!("node {node} reported a full disk, but its disk had space")
+        }
+        Event::EmptyMemberFenced { by } if !has_lost_data(node) => {
+            format!("node {node} fenced itself after a report of node {by}, but its disk had lost no data")
+        }
+        Event::StrangerRefused { peer, .. } if !has_lost_data(peer) => {
+            format!("node {node} refused node {peer} for lost data, but that disk had lost none")
+        }
+        Event::TakenForStranger { peer, .. } if !has_lost_data(node) => {
+            format!("node {peer} refused node {node} for lost data, but that disk had lost none")
+        }
+        Event::ProgramTooOld { .. } if !is_old(node) => {
+            format!("node {node} reported that its build is too old, but it runs the newest")
+        }
+        Event::PeerProgramTooOld { peer, .. } if !is_old(peer) => {
+            format!("node {node} refused the build of node {peer}, which is the newest")
+        }
+        Event::OtherShape { .. } => {
+            format!("node {node} refused the shard and replica counts of its cluster, which are its own")
+        }
+        Event::GatewayDropped { shard, node: gateway } if !cx.is_disrupted(lease_period(cx, shard, at)) => {
+            format!("shard {shard} expired the lease of node {gateway}, but no node or link had a fault")
+        }
+        Event::Leading { shard, term }
+            if cx.is_simulated
+                && !cx.is_disrupted(recently)
+                && !was_transferred(cx, event, node, recently) =>
+        {
+            format!(
+                "node {node} was elected in term {term} of shard {shard}, but no node or link had a fault"
+            )
+        }
+        _ => return None,
+    })
+}
+
+/// The period since the last renewal of a lease that expired at `at`. Each new leader of `shard`
+/// grants a full lease again.
+fn lease_period(cx: &Conditions<'_, '_>, shard: ShardId, at: Instant) -> Period {
+    let records = cx.model.history.records.iter().rev().filter(|record| {
+        matches!(record.what, What::Broker { event: Event::Leading { shard: led, .. }, .. } if led == shard)
+    });
+    records.fold(Period::ending(at, SETTLING), |period, record| {
+        let is_within = period.overlaps(Period::new(record.at, record.at));
+        if is_within { Period::new(record.at, at).since(SETTLING) } else { period }
+    })
+}
+
+/// Whether a leader began to transfer the shard of `elected` to `node` in `period`.
+fn was_transferred(cx: &Conditions<'_, '_>, elected: &Event, node: NodeId, period: Period) -> bool {
+    cx.model.history.events().any(|(at, _, event)| {
+        matches!((event, elected), (Event::HandingOver { shard, to }, Event::Leading { shard: led, .. }) if shard == led && *to == node)
+            && period.overlaps(Period::new(at, at))
+    })
+}
+
+/// Whether a disk call of `node` can have failed at `place`. Each injected error explains one exit.
+/// A full disk explains only a failed start, because a running node waits for space.
+fn may_fail_io(cx: &Conditions<'_, '_>, node: NodeId, place: RecordIndex) -> bool {
+    let (ground, at) = (&cx.model.ground, cx.model.at(place));
+    let errors = ground.windows.iter().filter(|window| {
+        matches!(window.kind, FaultKind::FailSync { .. } | FaultKind::FailWrite { .. })
+            && window.kind.node() == Some(node)
+            && window.from <= at
+    });
+    let was_running = |exit: RecordIndex| {
+        let up =
+            ground.ups.iter().filter(|(up, whose)| *up < exit && *whose == node).map(|(up, _)| *up).max();
+        up > ground
+            .downs
+            .iter()
+            .filter(|down| down.place < exit && down.node == node)
+            .map(|down| down.place)
+            .max()
+    };
+    let lacks_space = |exit: RecordIndex| {
+        (!was_running(exit) || !cx.is_simulated)
+            && cx.lacks_disk_space(node, Period::ending(cx.model.at(exit), Duration::ZERO))
+    };
+    let exits = ground.downs.iter().filter(|down| {
+        down.node == node
+            && down.place <= place
+            && matches!(down.why, NodeDown::DiskFailed(_))
+            && !lacks_space(down.place)
+    });
+    exits.count() <= errors.count()
+}
+
+/// Whether the last process of `node` before `place` can have left incomplete writes.
+fn has_crashed(cx: &Conditions<'_, '_>, node: NodeId, place: RecordIndex) -> bool {
+    let last = cx.model.ground.downs.iter().rfind(|down| down.node == node && down.place < place);
+    last.is_some_and(|down| *down.why != NodeDown::Stopped) || cx.has_lost_data(node, cx.model.at(place))
+}

@@ -1,0 +1,173 @@
+//! Whether the connections, sessions, subscriptions and retained messages that may exist in a period
+//! can have reached their limits.
+
+use super::conditions::{Conditions, Period};
+use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
+use broker_core::time::{Duration, Instant};
+use sim::history::Closer;
+use std::collections::BTreeSet;
+
+/// The granularity with which a node expires sessions and messages.
+const EXPIRY_SLACK: Duration = Duration::from_secs(1);
+
+/// Whether the node of `conn` may have had more connections than its limit in `period`.
+pub(super) fn connections_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+    let (model, limit) = (cx.model, cx.limit(|limits| limits.connections_max));
+    let open = model.conns.values().filter(|other| {
+        let released = || released_at(model, other).map(|at| at + cx.transit);
+        other.node == conn.node
+            && other.opened_at <= period.until
+            && released().is_none_or(|at| at >= period.from)
+    });
+    model.conns.len() as u64 + peer_slots(cx) > limit && open.count() as u64 + peer_slots(cx) > limit
+}
+
+/// Whether the sessions of other clients may have reached their limit in `period`.
+pub(super) fn sessions_are_full(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+    let (model, limit) = (cx.model, cx.limit(|limits| limits.sessions_max));
+    if model.conns.len() as u64 + peer_slots(cx) < limit {
+        return false;
+    }
+    // A connection without a known identifier has a session of its own.
+    let holders =
+        model.conns.values().filter(|other| other.id != conn.id && may_hold_session(cx, other, period));
+    let others = holders.filter(|other| other.client_id().is_none() || other.client_id() != conn.client_id());
+    let sessions: BTreeSet<_> = others.map(|other| other.client_id().ok_or(other.id)).collect();
+    sessions.len() as u64 + peer_slots(cx) >= limit
+}
+
+/// The connections and sessions that a federated node may hold for its peers and for migrations.
+fn peer_slots(cx: &Conditions<'_, '_>) -> u64 {
+    let scenario = cx.model.scenario;
+    if cx.is_federated() { (2 * scenario.topology.nodes.len() + scenario.clients.len()) as u64 } else { 0 }
+}
+
+/// When the broker had surely released a connection.
+fn released_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let detached_at = conn.closed.and_then(|(_, at, _)| conn.detached_at(&model.ground, at));
+    detached_at.or_else(|| conn.settled_at(&model.ground))
+}
+
+/// Whether the session that `conn` asked for may exist in `period` on the terms of `conn`.
+pub(super) fn may_hold_session(cx: &Conditions<'_, '_>, conn: &Conn<'_>, period: Period) -> bool {
+    let (model, ground) = (cx.model, &cx.model.ground);
+    let is_refused = conn.accepted().is_none() && !conn.unanswered();
+    if is_refused || conn.opened_at > period.until || is_superseded(cx, conn, period.from) {
+        return false;
+    }
+    let (_, expiry_s) = conn.expiry_s();
+    let Some(released_at) = released_at(model, conn).filter(|_| expiry_s != u32::MAX) else { return true };
+    let is_orderly = conn.accepted().is_some()
+        && conn.closed.is_some_and(|(_, at, by)| {
+            by == Closer::Client && at <= conn.kept_until && ground.calm(at, released_at)
+        });
+    // After a crash or a takeover, the expiry may start late.
+    let late = if is_orderly { Duration::ZERO } else { 2 * LATE_DETACH };
+    let expires_at =
+        released_at + Duration::from_secs(expiry_s.into()) + late + EXPIRY_SLACK + ground.clock_slack();
+    cx.with_stale_news(period, Duration::ZERO).from <= expires_at
+}
+
+/// Whether a later connection had surely replaced `conn` on every shard before `at`.
+pub(super) fn is_superseded(cx: &Conditions<'_, '_>, conn: &Conn<'_>, at: Instant) -> bool {
+    let (model, ground) = (cx.model, &cx.model.ground);
+    if cx.is_federated() || ground.forgetful().is_some() {
+        return false;
+    }
+    let Some(attached_by) = conn.accepted().map(|place| model.at(place)).or_else(|| conn.settled_at(ground))
+    else {
+        return false;
+    };
+    let later = with_same_client_id(model, conn).filter(|other| other.opened_at > attached_by);
+    let accepted_at = later.filter_map(Conn::accepted).map(|place| model.at(place)).next();
+    accepted_at
+        .filter(|accepted_at| *accepted_at < at)
+        .and_then(|at| ground.caught_up_at(at))
+        .is_some_and(|known| known < at)
+}
+
+/// The other connections with the client identifier of `conn`, in the order of their CONNECT.
+pub(super) fn with_same_client_id<'m, 'a>(
+    model: &'m Model<'a>,
+    conn: &Conn<'a>,
+) -> impl Iterator<Item = &'m Conn<'a>> + use<'m, 'a> {
+    let (own, list) = (conn.id, conn.client_id().and_then(|client_id| model.by_client_id.get(client_id)));
+    list.into_iter().flatten().filter(move |id| **id != own).map(|id| &model.conns[id])
+}
+
+/// Whether the subscriptions of the session of `conn`, other than `filter`, may have reached their
+/// limit between two records.
+pub(super) fn subscriptions_are_full(
+    cx: &Conditions<'_, '_>,
+    conn: &Conn<'_>,
+    filter: &str,
+    (from, until): (RecordIndex, RecordIndex),
+) -> bool {
+    let model = cx.model;
+    let Some(life) = model.life_of.get(&conn.id) else { return false };
+    // A migration or a lost disk write can bring back the subscriptions of any earlier session.
+    let may_return = cx.is_federated() || model.ground.forgetful().is_some();
+    let lives = model
+        .lives
+        .iter()
+        .filter(|other| other.no == *life || (may_return && Some(other.client_id) == conn.client_id()));
+    let held = lives
+        .flat_map(|life| model.subs_of(life.no))
+        .filter(|sub| sub.perhaps(if may_return { 0 } else { from }, until));
+    let filters: BTreeSet<&str> =
+        held.map(|sub| &sub.options.filter[..]).filter(|other| *other != filter).collect();
+    filters.len() as u64 >= cx.limit(|limits| limits.subscriptions_max)
+}
+
+/// Whether a retained message for `topic` may have exceeded the limits of the retained store between
+/// two records.
+pub(super) fn retained_store_is_full(
+    cx: &Conditions<'_, '_>,
+    topic: &str,
+    (from, until): (RecordIndex, RecordIndex),
+) -> bool {
+    let model = cx.model;
+    let others = model
+        .writes
+        .iter()
+        .filter(|(other, writes)| **other != topic && may_be_retained(cx, writes, (from, until)));
+    let others: Vec<&str> = others.map(|(other, _)| *other).collect();
+    let bytes =
+        || others.iter().chain([&topic]).map(|topic| cx.backlogs().retained_bytes(topic)).sum::<u64>();
+    has_reports(model)
+        || others.len() as u64 >= cx.limit(|limits| limits.retained_messages_max)
+        || bytes() > cx.limit(|limits| limits.retained_bytes_max)
+}
+
+/// Whether nodes publish retained `$SYS` reports, which the history does not list.
+fn has_reports(model: &Model<'_>) -> bool {
+    model.scenario.topology.nodes.iter().any(|node| node.report_every_ms.is_some())
+}
+
+/// Whether a topic with these writes may have a retained message between two records.
+fn may_be_retained(
+    cx: &Conditions<'_, '_>,
+    writes: &[Write],
+    (from, until): (RecordIndex, RecordIndex),
+) -> bool {
+    let model = cx.model;
+    let mut stored = writes.iter().filter(|write| write.tag.is_some() && write.first() < until);
+    if cx.is_federated() || model.ground.forgetful().is_some() {
+        return stored.next().is_some();
+    }
+    let delete = writes.iter().rev().find(|write| write.tag.is_none() && write.surely_done(from));
+    let known_at = cx.with_stale_news(Period::new(model.at(from), model.at(until)), EXPIRY_SLACK).from;
+    stored.rev().any(|write| {
+        let is_refused = write.sent.len() == 1
+            && write
+                .tag
+                .and_then(|tag| model.published.get(&tag))
+                .is_some_and(|message| message.refused.is_some());
+        let is_expired = write.acknowledged.zip(write.expiry_s).is_some_and(|(place, expiry_s)| {
+            model.at(place) + Duration::from_secs(expiry_s.into()) + model.ground.clock_slack() < known_at
+        });
+        let is_deleted =
+            write.acknowledged.is_some() && delete.is_some_and(|delete| write.surely_before(delete));
+        !is_refused && !is_expired && !is_deleted
+    })
+}
