@@ -56,13 +56,16 @@ const PACKETS: [&str; 26] = [
     "sent garbage",
 ];
 
+/// The start of the keys in [`Coverage::faults`] that hold latency histograms.
+pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
+
 /// What one run covered, or many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// How often each kind of packet passed. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
     /// For each fault and each thing that was under way when the fault began: how often that
-    /// happened.
+    /// happened. A key that starts with `latency: ` holds a histogram instead.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
@@ -111,7 +114,8 @@ impl Coverage {
 
     /// How many different things were covered.
     fn breadth(&self) -> usize {
-        self.packets.len() + self.faults.values().map(BTreeMap::len).sum::<usize>()
+        let faults = self.faults.iter().filter(|(name, _)| !name.starts_with(HISTOGRAM_PREFIX));
+        self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
     }
 
     /// The packets that never passed.

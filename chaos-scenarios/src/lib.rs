@@ -32,6 +32,8 @@ pub mod engines;
 pub mod failover;
 pub mod families;
 pub mod generator;
+#[doc(hidden)]
+pub mod latency;
 pub mod model;
 pub mod regressions;
 pub mod report;

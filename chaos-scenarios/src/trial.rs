@@ -214,6 +214,8 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
     for window in &model.ground.windows {
         *faults.entry(window.kind.name()).or_default() += 1;
     }
+    let mut coverage = Coverage::of(scenario, &outcome.history);
+    crate::latency::sample(&model, &mut coverage);
     Trial {
         story: story.name,
         seed: scenario.seed,
@@ -226,7 +228,7 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         broken,
         crash: crash(story, outcome),
         situations,
-        coverage: Coverage::of(scenario, &outcome.history),
+        coverage,
     }
 }
 

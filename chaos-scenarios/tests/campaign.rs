@@ -95,5 +95,5 @@ fn failures(summary: &Summary) -> String {
             trial.story, trial.seed
         )
     });
-    lines.collect::<Vec<_>>().join("\n")
+    lines.chain(summary.latency_violation()).collect::<Vec<_>>().join("\n")
 }

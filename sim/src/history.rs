@@ -228,6 +228,9 @@ pub enum What {
     Health(Box<Health>),
     /// The simulator saw a violation in the internal state of the nodes. A run has at most one.
     StateViolation(Box<StateViolation>),
+    /// The simulator made this run: every delay in it comes from the scenario or from a timer of the
+    /// broker. Recorded once, just before [`What::End`].
+    ExactTiming,
 }
 
 /// The party that closed a connection.

@@ -191,6 +191,11 @@ fn simulate(
     system.finish(&mut world.context);
     world.context.record(What::End { restless: system.unfinished_clients() });
     let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
+    // The engine does not record this, so that it is no part of the trace.
+    let records = &mut outcome.history.records;
+    if let Some(end) = records.last().filter(|record| matches!(record.what, What::End { .. })) {
+        records.insert(records.len() - 1, Record { at: end.at, what: What::ExactTiming });
+    }
     (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);
     if options.states {
         outcome.states = system.states();

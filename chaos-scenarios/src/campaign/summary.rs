@@ -2,6 +2,7 @@
 
 use crate::coverage::Coverage;
 use crate::situations;
+use crate::latency::Distribution;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -92,9 +93,16 @@ impl Summary {
         serde_json::from_str(text).map_err(io::Error::other)
     }
 
-    /// The gravest ending of all runs.
+    /// The gravest ending of all runs. A latency percentile above its bound is a liveness failure.
     pub fn ending(&self) -> Ending {
-        self.failures.iter().map(Trial::ending).min().unwrap_or(Ending::Holds)
+        let latency = self.latency_violation().map(|_| Ending::Liveness);
+        self.failures.iter().map(Trial::ending).chain(latency).min().unwrap_or(Ending::Holds)
+    }
+
+    /// Describes the first latency percentile that exceeds its bound.
+    #[doc(hidden)]
+    pub fn latency_violation(&self) -> Option<String> {
+        Distribution::all(&self.coverage).iter().find_map(Distribution::violation)
     }
 
     /// The situations that no run reached.
@@ -120,7 +128,12 @@ impl Summary {
     /// The last line of a campaign that ends at the first failure. It also names the failed run and
     /// the invariants that this run violated, the root cause first.
     pub fn line_until_failure(&self) -> String {
-        let Some(first) = self.failures.first() else { return self.line() };
+        let Some(first) = self.failures.first() else {
+            // No single run has failed, so the line names the number of runs in place of a seed.
+            let latency =
+                self.latency_violation().map(|_| format!("; first: campaign {}: Latency", self.seeds));
+            return self.line() + &latency.unwrap_or_default();
+        };
         let broken: Vec<&str> =
             first.ranked().iter().map(|cause| cause.map_or("crash", |cause| cause.name)).collect();
         format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))

@@ -6,7 +6,8 @@ use broker_core::time::{Duration, Instant};
 use sim::history::Qos;
 
 /// Exemptions:
-/// - 1 s plus the clock error without its pauses. The interval, for clients of MQTT 3.1.1.
+/// - The clock error without its pauses, plus 1 s, or plus the healthy delay if the simulator's nodes
+///   were undisturbed. The interval, for clients of MQTT 3.1.1.
 /// - Only the wait from the acknowledgement to the subscriber's CONNECT counts. Messages without an
 ///   acknowledgement, and the wait of a connected subscriber, are not judged.
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
@@ -34,6 +35,9 @@ pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     },
 };
 
+/// The tolerance for noisy time, and for the lag of a new leader's clock.
+const MARGIN: Duration = Duration::from_secs(1);
+
 fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     for delivery in model.deliveries_of(life.no) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
@@ -58,7 +62,10 @@ fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Viola
             }
         }
         let Some(waited) = waited(model, life, message, delivery, conn) else { continue };
-        let slack = model.ground.clock_skew() + Duration::from_secs(1);
+        let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
+        let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
+        let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };
+        let slack = model.ground.clock_skew_between(sent_at, delivered_at) + margin;
         if waited > Duration::from_secs(expiry_s.into()) + slack {
             let waited_s = waited.as_secs_f64();
             return Some(because(format!(

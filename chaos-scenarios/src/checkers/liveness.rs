@@ -65,7 +65,10 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let last_sent = *sent.last()?;
     let delayed = model.ground.delayed_until(conn.client, conn.node, conn.opened_at, model.ground.last_at);
     let unheard = model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
-    let slack = model.ground.clock_slack() + Duration::from_millis(500) + model.ground.healthy_delay();
+    let closed_at = conn.closed.map_or(model.ground.last_at, |(_, at, _)| at);
+    let slack = model.ground.clock_slack_between(conn.opened_at, closed_at)
+        + Duration::from_millis(500)
+        + model.ground.healthy_delay();
     if let Some((place, dismissed)) =
         conn.dismissed.filter(|(_, dismissed)| dismissed.reason == KEEP_ALIVE_TIMEOUT)
     {

@@ -24,6 +24,7 @@ mod resend;
 mod retained;
 mod shared;
 pub(crate) mod state;
+mod timing;
 mod waiting;
 
 #[cfg(test)]
@@ -166,6 +167,12 @@ pub const ALL: &[Checker] = &[
     state::MEMBERSHIP_AGREES,
     state::REPLICAS_CATCH_UP,
     state::NO_LEAK,
+    timing::elections::ELECTED_IN_TIME,
+    timing::elections::STABLE_LEADER,
+    timing::requests::SERVED_IN_TIME,
+    timing::deliveries::DELIVERED_IN_TIME,
+    timing::timers::WILL_ON_TIME,
+    timing::timers::EXPIRES_ON_TIME,
 ];
 
 /// Judges a run by all checkers, in the order of their numbers.

@@ -1,4 +1,4 @@
-//! How far the wrong clocks of a run may have shifted what expires.
+//! The clock errors of a run, which make timers fire early or late.
 
 use super::fault_timeline::FaultTimeline;
 use broker_core::FeatureLevel;
@@ -15,29 +15,60 @@ const NOTICED_AFTER: Duration = Duration::from_secs(6);
 /// A node ignores a smaller step of its wall clock.
 const STEP_MS: u64 = 100;
 
-/// How much the nodes' clocks may be wrong over the whole run. Only errors that affect expiry
-/// count.
-pub(super) fn slack(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Duration {
-    let slack_ms = ground.windows.iter().map(|window| {
-        let lasted_ms = window.until.as_millis().saturating_sub(window.from.as_millis());
-        match window.kind {
-            FaultKind::WallJump { node, by_ms } if is_noticed(ground, history, *node, window.from) => {
-                by_ms.unsigned_abs().min(STEP_MS)
-            }
-            FaultKind::WallJump { by_ms, .. } => by_ms.unsigned_abs(),
-            FaultKind::ClockRate { ppm, .. } => lasted_ms * u64::from(ppm.unsigned_abs()) / 1_000_000 + 1,
-            _ => 0,
-        }
-    });
-    Duration::from_millis(slack_ms.sum::<u64>() + apart_ms(ground, history, scenario))
+/// The clock faults and the pauses of a run.
+#[derive(Debug, Default)]
+pub(super) struct ClockErrors {
+    /// The start, the end and the deviation in parts per million of each wrong clock rate.
+    drifts: Vec<(Instant, Instant, u32)>,
+    /// The time of each error of a wall clock, and its size as far as it affects expiry.
+    steps: Vec<(Instant, Duration)>,
+    pauses: Vec<(Instant, Instant)>,
 }
 
-/// The total length of all pauses. A paused node acts late, although its clock keeps running.
-pub(super) fn paused(ground: &FaultTimeline<'_>) -> Duration {
-    let pauses = ground.windows.iter().filter(|window| matches!(window.kind, FaultKind::Pause { .. }));
-    Duration::from_millis(
-        pauses.map(|pause| pause.until.as_millis().saturating_sub(pause.from.as_millis())).sum(),
-    )
+impl ClockErrors {
+    pub(super) fn new(ground: &FaultTimeline<'_>, history: &History, scenario: &Scenario) -> Self {
+        let initial_skew = (Instant::ZERO, Duration::from_millis(apart_ms(ground, history, scenario)));
+        let mut errors = ClockErrors { steps: vec![initial_skew], ..ClockErrors::default() };
+        for window in &ground.windows {
+            match *window.kind {
+                FaultKind::WallJump { node, by_ms } => {
+                    let limit_ms =
+                        if is_noticed(ground, history, node, window.from) { STEP_MS } else { u64::MAX };
+                    errors
+                        .steps
+                        .push((window.from, Duration::from_millis(by_ms.unsigned_abs().min(limit_ms))));
+                }
+                FaultKind::ClockRate { ppm, .. } => {
+                    errors.drifts.push((window.from, window.until, ppm.unsigned_abs()))
+                }
+                FaultKind::Pause { .. } => errors.pauses.push((window.from, window.until)),
+                _ => {}
+            }
+        }
+        errors
+    }
+
+    /// The drift of all monotonic clocks between two times.
+    pub(super) fn drift(&self, from: Instant, until: Instant) -> Duration {
+        let active = self.drifts.iter().filter(|(begin, end, _)| *begin <= until && from <= *end);
+        let drifts = active.map(|&(begin, end, ppm)| {
+            end.min(until).saturating_since(begin.max(from)) * ppm / 1_000_000 + Duration::from_millis(1)
+        });
+        drifts.sum()
+    }
+
+    /// The error of a time that is derived from a wall clock at or before `until`.
+    pub(super) fn with_wall_clocks(&self, until: Instant) -> Duration {
+        let steps = self.steps.iter().filter(|(at, _)| *at <= until).map(|(_, step)| *step);
+        steps.sum::<Duration>() + self.drift(Instant::ZERO, until)
+    }
+
+    /// The total length of the pauses that overlap an interval. A paused node acts late, although its clock
+    /// keeps running.
+    pub(super) fn paused(&self, from: Instant, until: Instant) -> Duration {
+        let pauses = self.pauses.iter().filter(|(begin, end)| *begin <= until && from <= *end);
+        pauses.map(|(begin, end)| end.saturating_since(*begin)).sum()
+    }
 }
 
 /// How much the nodes' wall clocks differ at the start of the run, if that matters. After a whole

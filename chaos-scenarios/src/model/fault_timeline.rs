@@ -1,7 +1,8 @@
 //! The conditions of a run: which faults were active when, when nodes were down, and how wrong the
 //! clocks may have been.
 
-use super::{RecordIndex, clocks};
+use super::RecordIndex;
+use super::clocks::ClockErrors;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -39,8 +40,8 @@ pub struct FaultTimeline<'a> {
     unrest: Vec<(Instant, Instant)>,
     /// Each time that a node was down: the node, the beginning and the end.
     outages: Vec<(NodeId, Instant, Instant)>,
-    clock_skew: Duration,
-    paused: Duration,
+    clock_errors: ClockErrors,
+    has_exact_timing: bool,
     /// When everything healed.
     pub healed: Option<RecordIndex>,
     /// The end of the run, if it has one.
@@ -58,6 +59,13 @@ pub struct Window<'a> {
     pub from: Instant,
     /// Until when.
     pub until: Instant,
+}
+
+impl Window<'_> {
+    /// Whether the fault makes the operator move replicas.
+    pub(crate) fn changes_membership(&self) -> bool {
+        changes_membership(self.kind)
+    }
 }
 
 /// A node that went down.
@@ -83,8 +91,8 @@ impl<'a> FaultTimeline<'a> {
             ups: Vec::new(),
             unrest: Vec::new(),
             outages: Vec::new(),
-            clock_skew: Duration::ZERO,
-            paused: Duration::ZERO,
+            clock_errors: ClockErrors::default(),
+            has_exact_timing: false,
             healed: None,
             end: None,
             last_at,
@@ -106,14 +114,14 @@ impl<'a> FaultTimeline<'a> {
                     ground.downs.push(Down { place, at: record.at, node: *node, why });
                 }
                 What::NodeUp { node } => ground.ups.push((place, *node)),
+                What::ExactTiming => ground.has_exact_timing = true,
                 What::Healed => ground.healed = Some(place),
                 What::End { .. } => ground.end = Some(place),
                 _ => {}
             }
         }
         ground.outages = outages(&ground, history);
-        ground.clock_skew = clocks::slack(&ground, history, scenario);
-        ground.paused = clocks::paused(&ground);
+        ground.clock_errors = ClockErrors::new(&ground, history, scenario);
         if ground.is_cluster() {
             ground.unrest = unrest(&ground, history);
         }
@@ -271,12 +279,39 @@ impl<'a> FaultTimeline<'a> {
 
     /// By how much the nodes' clocks may be wrong over the whole run, plus the length of all pauses.
     pub fn clock_slack(&self) -> Duration {
-        self.clock_skew + self.paused
+        self.clock_errors.with_wall_clocks(self.last_at)
+            + self.clock_errors.paused(Instant::ZERO, self.last_at)
     }
 
-    /// By how much the nodes' clocks may be wrong over the whole run.
-    pub(crate) fn clock_skew(&self) -> Duration {
-        self.clock_skew
+    /// By how much the broker may misjudge the time between `from` and `until`, plus the length of the
+    /// pauses in that interval.
+    pub(crate) fn clock_slack_between(&self, from: Instant, until: Instant) -> Duration {
+        self.clock_skew_between(from, until) + self.clock_errors.paused(from, until)
+    }
+
+    /// By how much the broker may misjudge the time between `from` and `until`. It follows monotonic clocks,
+    /// and reads a wall clock only when a process or a replica starts. So wall clocks matter only if such a
+    /// process or replica may have begun to lead in the interval.
+    pub(crate) fn clock_skew_between(&self, from: Instant, until: Instant) -> Duration {
+        let has_restarted = |since| self.outages.iter().any(|(_, down, up)| *down <= until && since <= *up);
+        let has_new_replicas =
+            || self.windows.iter().any(|window| window.changes_membership() && window.from <= until);
+        let reads_wall_clock = match self.scenario.architecture {
+            Architecture::Centralized => has_restarted(from),
+            Architecture::Ownership { .. } => {
+                (has_restarted(Instant::ZERO) || has_new_replicas()) && self.disturbed(from, until)
+            }
+            Architecture::Federated(_) => true,
+        };
+        match reads_wall_clock {
+            true => self.clock_errors.with_wall_clocks(until),
+            false => self.clock_errors.drift(from, until),
+        }
+    }
+
+    /// Whether the simulator made the run, so that the scenario names all its delays.
+    pub(crate) fn has_exact_timing(&self) -> bool {
+        self.has_exact_timing
     }
 
     /// Whether a node was up from one time to the other.
@@ -312,16 +347,22 @@ fn unrest(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instan
 /// When the last replica had moved because of a change of the members. Leaders change until then,
 /// as they do during a fault.
 fn moves_end(history: &History, kind: &FaultKind) -> Option<Instant> {
-    let changes = matches!(
+    if !changes_membership(kind) {
+        return None;
+    }
+    let moves = |(_, _, event): &(Instant, NodeId, &Event)| {
+        matches!(event, Event::ReplicaBegun { .. } | Event::ReplicaGivenUp { .. } | Event::Leading { .. })
+    };
+    history.events().filter(moves).map(|(at, ..)| at).last()
+}
+
+fn changes_membership(kind: &FaultKind) -> bool {
+    matches!(
         kind,
         FaultKind::Join { .. }
             | FaultKind::Leave { .. }
             | FaultKind::Drain { .. }
             | FaultKind::SetReplicas { .. }
             | FaultKind::Replace { .. }
-    );
-    let moves = |(_, _, event): &(Instant, NodeId, &Event)| {
-        matches!(event, Event::ReplicaBegun { .. } | Event::ReplicaGivenUp { .. } | Event::Leading { .. })
-    };
-    history.events().filter(moves).map(|(at, ..)| at).last().filter(|_| changes)
+    )
 }

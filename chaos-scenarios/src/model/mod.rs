@@ -5,12 +5,14 @@
 //! the answer to an operation never came, the operation may or may not have happened, and this
 //! never becomes clear later. Each derived fact therefore says which of the two readings it is for.
 
+pub(crate) mod availability;
 mod clocks;
 mod connections;
 mod deliveries;
 mod fault_timeline;
 mod owed;
 mod publishes;
+pub(crate) mod requests;
 mod session_lifetimes;
 mod subscriptions;
 mod writes;

@@ -165,7 +165,7 @@ pub(super) fn expectation(
         .filter(|other| other.id != last.id && may_act_between(ground, other, last, conn))
         .collect();
     let (shortest_s, longest_s) = last.expiry_s();
-    let slack = ground.clock_slack();
+    let slack = ground.clock_slack_between(last.alive_at, connack_at);
     if unclear.iter().any(|other| may_reset(other)) {
         return Expectation::Either;
     }
@@ -251,7 +251,7 @@ fn may_have_changed(
         .collect();
     let expirable = previous.expiry_s().0 != u32::MAX
         && conn.connack.is_some_and(|(_, at, _)| {
-            at.saturating_since(previous.alive_at) + ground.clock_slack()
+            at.saturating_since(previous.alive_at) + ground.clock_slack_between(previous.alive_at, at)
                 >= Duration::from_secs(previous.expiry_s().0.into())
         });
     // If the CONNECT and CONNACK of two connections overlap, the broker may have processed the two
@@ -299,7 +299,7 @@ fn may_end(
         && shortest_s != u32::MAX
     {
         let expires_at = last.alive_at + Duration::from_secs(shortest_s.into());
-        if expires_at <= ground.last_at + ground.clock_slack() {
+        if expires_at <= ground.last_at + ground.clock_slack_between(last.alive_at, ground.last_at) {
             ends.push(place);
         }
     }

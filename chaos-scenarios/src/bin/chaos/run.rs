@@ -27,6 +27,8 @@ const PROCESS_RUN_MS_MIN: u64 = 4_000;
 const RUN_MS_MIN: u64 = 50;
 /// The seed count of a campaign that another condition ends.
 pub(crate) const UNBOUNDED_SEEDS: u64 = 10_000_000;
+/// With `--until-failure`, the latency distributions are checked after every so many runs.
+const LATENCY_CHECK_RUNS: u64 = 200;
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let engine = super::engine(options)?;
@@ -183,12 +185,18 @@ fn minutes(options: &ArgMatches, engine: Engine) -> Option<u64> {
 }
 
 /// Executes all runs. With `--until-plateau N`, executes rounds of N runs until one adds no coverage.
+/// With `--until-failure`, checks the latency distributions after each round.
 fn in_rounds(options: &ArgMatches, tasks: &[Task], mut run: impl FnMut(&[Task]) -> Summary) -> Summary {
-    let Some(runs) = options.get_one::<u64>("until-plateau") else { return run(tasks) };
+    let plateau = options.get_one::<u64>("until-plateau");
+    let has_samples = options.get_flag("until-failure") && super::engine(options) == Ok(Engine::Des);
+    let Some(runs) = plateau.or(has_samples.then_some(&LATENCY_CHECK_RUNS)).filter(|_| !tasks.is_empty())
+    else {
+        return run(tasks);
+    };
     let mut total = Summary::default();
     for tasks in tasks.chunks(usize::try_from(*runs).unwrap_or(usize::MAX).max(1)) {
         let is_new = total.join(run(tasks));
-        if !is_new
+        if (plateau.is_some() && !is_new)
             || !interrupt::goes_on()
             || (options.get_flag("until-failure") && total.ending() != Ending::Holds)
         {

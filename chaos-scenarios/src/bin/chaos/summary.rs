@@ -5,6 +5,7 @@ use chaos_scenarios::campaign::Summary;
 use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
 use chaos_scenarios::coverage::{Coverage, PHASES};
 use chaos_scenarios::engines::Engine;
+use chaos_scenarios::latency::Distribution;
 use chaos_scenarios::trial::Trial;
 use clap::ArgMatches;
 use console::style;
@@ -54,10 +55,11 @@ pub(crate) fn report(
 /// not hold.
 fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
     let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
-    let failed = summary.failures.len().to_string();
+    let too_slow = summary.latency_violation();
+    let failed = (summary.failures.len() + usize::from(too_slow.is_some())).to_string();
     let suite = writer.create_element("testsuite").with_attributes([
         ("name", "chaos"),
-        ("tests", &*summary.stories.len().to_string()),
+        ("tests", &*(summary.stories.len() + usize::from(too_slow.is_some())).to_string()),
         ("failures", &*failed),
     ]);
     suite.write_inner_content(|writer| {
@@ -79,6 +81,16 @@ fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
                     failure.write_text_content(BytesText::new(&engine.replay(trial)))?;
                 }
                 Ok(())
+            })?;
+        }
+        if let Some(message) = &too_slow {
+            let case = [("classname", engine.name()), ("name", "latency")];
+            writer.create_element("testcase").with_attributes(case).write_inner_content(|writer| {
+                writer
+                    .create_element("failure")
+                    .with_attribute(("message", &**message))
+                    .write_empty()
+                    .map(drop)
             })?;
         }
         if !notes.is_empty() {
@@ -157,6 +169,7 @@ fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
             .collect();
         let _ = writeln!(text, "| {fault} | {} |", cells.join(" | "));
     }
+    text += &latencies(summary, "    ");
     if !summary.failures.is_empty() {
         let _ = writeln!(text, "\nThe runs that failed:\n");
     }
@@ -164,6 +177,19 @@ fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
         let _ = writeln!(text, "- `{}`", engine.replay(trial));
     }
     text
+}
+
+/// The table of latency distributions and the violated bounds, with each line indented.
+fn latencies(summary: &Summary, indent: &str) -> String {
+    let distributions = Distribution::all(&summary.coverage);
+    if distributions.is_empty() {
+        return String::new();
+    }
+    let rows = distributions.iter().map(ToString::to_string);
+    let violations =
+        distributions.iter().filter_map(Distribution::violation).map(|text| format!("too slow: {text}"));
+    let lines = [Distribution::heading()].into_iter().chain(rows).chain(violations);
+    lines.fold("\n".to_owned(), |text, line| text + indent + &line + "\n")
 }
 
 /// The maximum number of failures that are listed.
@@ -244,6 +270,7 @@ fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
             summary.connections
         );
     }
+    text += &latencies(summary, "");
     let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);
     text
 }

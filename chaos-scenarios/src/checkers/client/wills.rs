@@ -90,7 +90,8 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
         return None;
     }
     let delay = Duration::from_secs(delay_s.into());
-    let margin = model.ground.clock_slack() + Duration::from_secs(1);
+    let margin =
+        model.ground.clock_slack_between(conn.alive_at, model.ground.last_at) + Duration::from_secs(1);
     let in_peace = || {
         let soon = conn.closed?.1 + delay + margin;
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
@@ -251,7 +252,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     let (back, back_at, _) = next.connack?;
     // The session must have gone on. When a session ends, its will is published.
     let goes_on = next.resumed() && model.life_of.get(&next.id) == model.life_of.get(&conn.id);
-    let margin = model.ground.clock_slack() + Duration::from_secs(1);
+    let margin = model.ground.clock_slack_between(conn.alive_at, back_at) + Duration::from_secs(1);
     let in_time = conn.alive_at + delay > back_at + margin;
     let ended = conn.expiry_s().0;
     let kept = ended == u32::MAX || conn.alive_at + Duration::from_secs(ended.into()) > back_at + margin;

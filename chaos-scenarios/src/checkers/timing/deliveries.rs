@@ -1,0 +1,173 @@
+//! Acknowledged messages reach idle subscribers in time whenever the shards are available.
+
+use super::{client_delays, if_exact, seconds, served_until, transfer_time};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Interval, Scope, deadline};
+use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
+use broker_core::auth::Action;
+use broker_core::time::Instant;
+use sim::history::{Packet, Qos, Tag, What};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Exemptions:
+/// - Other engines than the simulator, the federated architectures, and non-durable runs.
+/// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
+///   message that the client receives, and when it has completed all its exchanges.
+/// - Wills, messages without an acknowledgement, and topics that a shared subscription of the session
+///   matches.
+/// - A message that never arrives, if it may expire, has a recorded reason, or may be forbidden or too
+///   large, or if the session was not surely subscribed with QoS 1 or 2 and without No Local.
+pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
+    number: 93,
+    name: "DeliveredInTime",
+    statement: "while the shards are available, an acknowledged message reaches a connected, idle subscriber within a round trip, three commits and 0.15 s, whatever other faults persist",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            if model.ground.forgetful().is_some() {
+                return None;
+            }
+            let mut acknowledged: Vec<Acknowledged<'_, '_>> = model
+                .published
+                .values()
+                .filter_map(|message| Some((message.acknowledged?, message)))
+                .collect();
+            acknowledged.sort_unstable_by_key(|(place, _)| *place);
+            let late = model
+                .lives
+                .iter()
+                .filter_map(|session| late_delivery(model, availability, &acknowledged, session));
+            late.min_by_key(|violation| violation.at)
+        })
+    },
+};
+
+/// A message and the record of its acknowledgement.
+type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
+
+fn late_delivery(
+    model: &Model<'_>,
+    availability: &Availability,
+    acknowledged: &[Acknowledged<'_, '_>],
+    session: &SessionLifetime<'_>,
+) -> Option<Violation> {
+    let bound = availability.budget.response();
+    let arrivals = LazyCell::new(|| {
+        let mut arrivals: BTreeMap<Tag, (RecordIndex, bool)> = BTreeMap::new();
+        for delivery in model.deliveries_of(session.no) {
+            if let Some(tag) = delivery.tag {
+                arrivals
+                    .entry(tag)
+                    .or_insert((delivery.place, delivery.copy == Copy::First && !delivery.retained));
+            }
+        }
+        arrivals
+    });
+    // Messages before `next` have arrived, or are not owed.
+    let began = model.conns[session.conns.first()?].opened;
+    let mut next = acknowledged.partition_point(|(place, _)| *place < began);
+    for conn in session.conns.iter().map(|conn| &model.conns[conn]) {
+        for (from, until) in
+            idle_intervals(model, conn).into_iter().filter(|(from, until)| *from + bound < *until)
+        {
+            let is_pending = |message: &Published<'_>| match arrivals.get(&message.tag) {
+                Some((place, is_live)) => {
+                    *is_live && model.at(*place) >= until && !is_shared(model, session, message)
+                }
+                None => is_owed(model, session, message),
+            };
+            let candidates =
+                acknowledged[next..].iter().take_while(|(place, _)| model.at(*place) + bound < until);
+            next += candidates.take_while(|(_, message)| !is_pending(message)).count();
+            let Some(&(place, message)) =
+                acknowledged.get(next).filter(|(place, _)| model.at(*place) + bound < until)
+            else {
+                continue;
+            };
+            let from = from.max(model.at(place));
+            let mut excused = availability.outages(conn.node, Scope::All, from);
+            excused.extend(client_delays(model, conn));
+            let due_at =
+                deadline(from, bound + transfer_time(model, availability, conn, (until, until)), excused);
+            if due_at < until {
+                let what = format!(
+                    "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was acknowledged at {} \
+                     and due at {}, after the shards had been available for {:.3} s",
+                    message.tag,
+                    message.topic,
+                    session.client_id,
+                    conn.node,
+                    seconds(until),
+                    seconds(model.at(place)),
+                    seconds(due_at),
+                    bound.as_secs_f64()
+                );
+                let arrival = arrivals.get(&message.tag).map(|(place, _)| *place);
+                let violation = Violation::at(model, conn.accepted()?, what).about(message.tag);
+                return Some(Violation {
+                    at: due_at,
+                    ..violation.after([message.first().place, place]).after(arrival)
+                });
+            }
+        }
+    }
+    None
+}
+
+/// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
+/// message.
+fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
+    let end = served_until(model, conn);
+    let mut open: BTreeSet<u16> = BTreeSet::new();
+    let mut idle_since: Option<Instant> = None;
+    let mut intervals = Vec::new();
+    for record in conn.places.iter().map(|place| model.record(*place)).take_while(|record| record.at <= end) {
+        match &record.what {
+            What::Received { packet: Packet::ConnAck(_), .. } => {}
+            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
+            What::Received { packet: Packet::Publish(publish), .. } => {
+                open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
+            }
+            What::Received { packet: Packet::PubRel(release), .. } => drop(open.insert(release.id)),
+            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
+                drop(open.remove(&ack.id))
+            }
+            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => drop(open.remove(&ack.id)),
+            _ => continue,
+        }
+        intervals.extend(idle_since.map(|from| (from, record.at)));
+        idle_since = open.is_empty().then_some(record.at);
+    }
+    intervals.extend(idle_since.map(|from| (from, end)));
+    intervals
+}
+
+/// Whether another member of a group may have had the message first.
+fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
+    model.subs_of(session.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
+}
+
+/// Whether the session must receive a message that it never received.
+fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
+    let (Some(acknowledged), None, None) = (message.acknowledged, message.refused, message.expiry_s) else {
+        return false;
+    };
+    let subs = model.subs_of(session.no);
+    let is_subscribed =
+        subs.iter().filter(|sub| !sub.is_shared() && sub.matches(&message.topic)).any(|sub| {
+            let is_own = message.client_id == Some(session.client_id)
+                && subs.iter().any(|other| other.options.no_local && other.filter == sub.filter);
+            !is_own
+                && model.surely(session.no, sub, message.first().place, acknowledged) > Some(Qos::AtMostOnce)
+        });
+    let may_read = |conn: &Conn<'_>| {
+        conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_none())
+            && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
+    };
+    let may_publish = |conn: &Conn<'_>| model.may(conn, Action::Publish, &message.topic) == Some(true);
+    is_subscribed
+        && model.reasons(session.client_id, message.tag).next().is_none()
+        && session.conns.iter().all(|conn| may_read(&model.conns[conn]))
+        && message.sent.iter().all(|sending| may_publish(&model.conns[&sending.conn]))
+}

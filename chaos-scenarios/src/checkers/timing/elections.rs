@@ -1,0 +1,64 @@
+//! Elections end in time, and happen only for a reason.
+
+use super::{if_exact, seconds};
+use crate::checkers::{Checker, Violation};
+use crate::model::Model;
+use crate::model::availability::Availability;
+
+/// Exemptions:
+/// - Other engines than the simulator, and the federated architectures.
+/// - The bound restarts when a voter, or a link between voters, fails or recovers. It does not run while
+///   one of them is slow.
+/// - 2 s more for each split vote, up to five terms. 2 s more if the old leader still reaches a node, and
+///   for the first election.
+/// - After a membership change, any member counts as a voter.
+pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
+    number: 90,
+    name: "ElectedInTime",
+    statement: "a shard whose leader has lost its quorum elects a new leader within 3.4 s and three commits, if a majority of its voters is healthy and connected",
+    clause: "ours",
+    check: |model| if_exact(model, |availability| late_election(model, availability)),
+};
+
+/// Exemptions:
+/// - Other engines than the simulator, and the federated architectures.
+/// - Leadership transfers, and all terms after a membership change.
+/// - A leader that has not been connected to all voters for 1 s since it last lacked a quorum, at least
+///   one election ago. A voter may have a higher term from that time.
+pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
+    number: 91,
+    name: "StableLeader",
+    statement: "a leader with a healthy majority is not deposed, even if other voters restart, rejoin or lose their link to it",
+    clause: "ours",
+    check: |model| if_exact(model, |availability| deposed_leader(model, availability)),
+};
+
+fn late_election(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
+    availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
+        let late = leadership.vacancies.iter().find(|vacancy| vacancy.from + vacancy.bound < vacancy.until)?;
+        let what = format!(
+            "shard {shard} elected no leader from {} to {}, although a majority of its voters was healthy and \
+             connected; an election may take {:.3} s",
+            seconds(late.from),
+            seconds(late.until),
+            late.bound.as_secs_f64()
+        );
+        let due = model.history.records.partition_point(|record| record.at <= late.from + late.bound);
+        let terms = late.term.map(|term| &leadership.terms[term]).into_iter().chain(leadership.successor(late.term));
+        let violation = Violation::at(model, due, what).after(terms.map(|term| term.place));
+        Some(Violation { client: None, conn: None, ..violation })
+    })
+}
+
+fn deposed_leader(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
+    availability.shards.iter().enumerate().find_map(|(shard, leadership)| {
+        let usurper = *leadership.usurpers.first()?;
+        let (old, new) = (&leadership.terms[usurper - 1], &leadership.terms[usurper]);
+        let what = format!(
+            "shard {shard} elected node {} in term {}, although node {} led term {} with a healthy majority and \
+             began no leadership transfer",
+            new.leader, new.number, old.leader, old.number
+        );
+        Some(Violation::at(model, new.place, what).after([old.place]))
+    })
+}

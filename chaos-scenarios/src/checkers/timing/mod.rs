@@ -1,0 +1,82 @@
+//! Deadlines that hold while faults persist.
+//!
+//! These checkers need the simulator's exact time. They hold for the histories of other engines and of
+//! the federated architectures. [`Availability`] says when a shard had to serve, and its budget gives
+//! the bounds.
+
+pub(super) mod deliveries;
+pub(super) mod elections;
+pub(super) mod requests;
+#[cfg(test)]
+mod tests;
+pub(super) mod timers;
+
+use super::{Verdict, Violation};
+use crate::model::availability::{Availability, Interval, NEVER};
+use crate::model::{Conn, Model};
+use broker_core::time::{Duration, Instant};
+use sim::history::{Packet, What};
+use sim::scenario::FaultKind;
+
+/// The bytes that a client's connection carries in one round trip.
+const STREAM_WINDOW_BYTES: u32 = 64 << 10;
+
+/// The verdict of `check`, if the run has exact bounds.
+fn if_exact(model: &Model<'_>, check: impl FnOnce(&Availability) -> Option<Violation>) -> Verdict {
+    Verdict::first(Availability::new(model).and_then(|availability| check(&availability)))
+}
+
+/// The intervals in which a fault delayed the bytes of `conn`.
+fn client_delays<'m>(model: &'m Model<'_>, conn: &'m Conn<'_>) -> impl Iterator<Item = Interval> + 'm {
+    let own = model.ground.windows.iter().filter(|window| window.kind.client() == Some(conn.client));
+    own.filter_map(|window| match window.kind {
+        FaultKind::Reset { .. }
+        | FaultKind::ClientCrash { .. }
+        | FaultKind::LateAck { .. }
+        | FaultKind::NoAck { .. }
+        | FaultKind::Stranger { .. } => None,
+        FaultKind::HalfOpen { .. } => (conn.opened_at <= window.until).then_some((window.from, NEVER)),
+        FaultKind::Latency { extra_ms, .. } => {
+            Some((window.from, window.until + Duration::from_millis(2 * extra_ms)))
+        }
+        _ => Some((window.from, window.until)),
+    })
+}
+
+/// The time that the payloads on `conn` between two times need to pass the stream's window.
+fn transfer_time(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    (from, until): Interval,
+) -> Duration {
+    let first = conn.places.partition_point(|place| model.at(*place) < from);
+    let records = conn.places[first..].iter().map(|place| model.record(*place));
+    let sizes = records.take_while(|record| record.at <= until).map(|record| match &record.what {
+        What::Sent { packet: Packet::Publish(publish), .. }
+        | What::Received { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
+        _ => 0,
+    });
+    let windows = (sizes.sum::<u64>() + model.payload_bytes_max) / u64::from(STREAM_WINDOW_BYTES);
+    availability.budget.client_round_trip * u32::try_from(windows).unwrap_or(u32::MAX)
+}
+
+/// When the client first sent bytes that are no packet. The broker may take the following packets for
+/// the rest of those bytes.
+fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
+    let mut records = conn.places.iter().map(|place| model.record(*place));
+    let garbage =
+        records.find(|record| matches!(record.what, What::Sent { packet: Packet::Garbage { .. }, .. }));
+    garbage.map(|record| record.at)
+}
+
+/// Until when the client could expect answers and messages on `conn`.
+fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
+    let disconnects = [conn.left, conn.dismissed].into_iter().flatten().map(|(place, _)| model.at(place));
+    disconnects.chain(garbled_at(model, conn)).fold(conn.kept_until, Instant::min)
+}
+
+/// A time in seconds, for messages.
+fn seconds(at: Instant) -> String {
+    format!("{:.3} s", at.saturating_since(Instant::ZERO).as_secs_f64())
+}

@@ -1,0 +1,157 @@
+//! Requests are answered in time whenever their shards are available.
+
+use super::{client_delays, if_exact, seconds, served_until, transfer_time};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Effect, Interval, Scope, before, deadline};
+use crate::model::requests::{self, Request, RequestKind};
+use crate::model::{Conn, Model};
+use broker_core::TopicName;
+use broker_core::ids::ShardId;
+use broker_core::time::{Duration, Instant};
+use sim::history::{Packet, What};
+
+/// Exemptions:
+/// - Other engines than the simulator, and the federated architectures.
+/// - The bound restarts after each outage of a shard that the request needs, after a fault that delays
+///   the client, and at the answer to an earlier request. A PUBLISH needs the shards of its session and
+///   of its connection's topics. Any other request needs all shards.
+/// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
+///   requests or any node or link is impaired.
+/// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
+/// - The time after a DISCONNECT, after garbage, and after the client's next connection.
+/// - A refusal and a close count as answers.
+pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
+    number: 92,
+    name: "ServedInTime",
+    statement: "while its shards are available, a request is answered within a round trip, three commits (six for CONNECT) and 0.15 s, whatever other faults persist",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            let late = model.conns.values().filter_map(|conn| late_request(model, availability, conn));
+            late.min_by_key(|violation| violation.at)
+        })
+    },
+};
+
+/// A leader waits this long for the gateway of a session's previous connection.
+const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
+/// A gateway retries an unlogged publish through the log after this time.
+const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
+
+fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>) -> Option<Violation> {
+    let (budget, end) = (&availability.budget, served_until(model, conn));
+    let mut previous_answer = Instant::ZERO;
+    for request in requests::of(model, conn) {
+        let answered_at = request.answered.map_or(end, |place| model.at(place).min(end));
+        let from = model.at(request.sent).max(previous_answer);
+        previous_answer = previous_answer.max(answered_at);
+        let bound = if request.kind == RequestKind::Connect { budget.connack() } else { budget.response() };
+        if answered_at <= from + bound {
+            continue;
+        }
+        let bound = bound + transfer_time(model, availability, conn, (before(from, bound), answered_at));
+        let due_at = due_at(model, availability, conn, &request, from, bound);
+        if answered_at > due_at {
+            let outcome =
+                if request.answered.is_some() { "was answered only at" } else { "was unanswered at" };
+            let what = format!(
+                "{} to node {} {outcome} {}; it was sent at {} and due at {}, after its shards had been \
+                 available for {:.3} s",
+                request.kind,
+                conn.node,
+                seconds(answered_at),
+                seconds(model.at(request.sent)),
+                seconds(due_at),
+                bound.as_secs_f64()
+            );
+            let violation = Violation::at(model, request.sent, what).after(request.answered);
+            return Some(Violation { at: due_at, ..violation });
+        }
+    }
+    None
+}
+
+/// When the answer to a request is due, if the broker could begin with it at `from`.
+fn due_at(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    request: &Request,
+    from: Instant,
+    bound: Duration,
+) -> Instant {
+    let topic = published_topic(model, request.sent);
+    let shards = topic.as_ref().and_then(|_| publish_shards(model, availability, conn, request));
+    let mut excused =
+        availability.outages(conn.node, shards.as_deref().map_or(Scope::All, Scope::Shards), from);
+    excused.extend(client_delays(model, conn));
+    let due_at = deadline(from, bound, excused.clone());
+    let waiting = (model.at(request.sent), due_at);
+    let timeout = match (request.kind, topic) {
+        (RequestKind::Connect, _) if may_wait_for_yield(model, availability, conn, waiting) => YIELD_TIMEOUT,
+        (_, Some(topic)) if may_lose_confirmation(model, availability, &topic, waiting) => UNLOGGED_TIMEOUT,
+        _ => return due_at,
+    };
+    deadline(from, bound + availability.budget.timeout(timeout), excused)
+}
+
+fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {
+    match &model.record(place).what {
+        What::Sent { packet: Packet::Publish(publish), .. } => TopicName::parse(publish.topic.clone()).ok(),
+        _ => None,
+    }
+}
+
+/// The shards that a PUBLISH may wait for: those of its session, and of all publishes so far on its
+/// connection. `None` if its packet identifier may be in use in any shard.
+fn publish_shards(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    request: &Request,
+) -> Option<Vec<ShardId>> {
+    let earlier = conn.places.iter().take_while(|place| **place <= request.sent);
+    let topics = earlier.filter_map(|place| published_topic(model, *place));
+    let mut shards: Vec<ShardId> = topics.map(|topic| availability.placement.topic_shard(&topic)).collect();
+    shards.push(availability.placement.session_shard(conn.client_id()?));
+    shards.sort_unstable();
+    shards.dedup();
+    let is_qos2 = matches!(&model.record(request.sent).what,
+        What::Sent { packet: Packet::Publish(publish), .. } if publish.qos == sim::history::Qos::ExactlyOnce);
+    (!(is_qos2 && conn.resumed())).then_some(shards)
+}
+
+/// Whether the previous connection of the session may be unable to end at once.
+fn may_wait_for_yield(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    (from, until): Interval,
+) -> bool {
+    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+    let others = namesakes.into_iter().flatten().filter(|id| **id != conn.id).map(|id| &model.conns[id]);
+    let mut others = others.filter(|other| other.opened_at <= until).peekable();
+    let is_busy = |other: &Conn<'_>| {
+        let is_recent = other.closed.is_none_or(|(_, at, _)| at + YIELD_TIMEOUT >= from);
+        let is_pending = |request: &&Request| request.answered.is_none_or(|place| model.at(place) >= from);
+        is_recent && requests::of(model, other).iter().filter(is_pending).count() > 1
+    };
+    model.ground.is_cluster()
+        && others.peek().is_some()
+        && (availability.impaired(from, until).next().is_some() || others.any(is_busy))
+}
+
+/// Whether an unlogged publish to `topic` may have waited for a subscriber's gateway in vain.
+fn may_lose_confirmation(
+    model: &Model<'_>,
+    availability: &Availability,
+    topic: &TopicName,
+    (from, until): Interval,
+) -> bool {
+    let mut impairments = availability.impaired(from, until);
+    let is_clean = |conn| model.conns[conn].expiry_s().0 == 0;
+    impairments.any(|one| one.effect != Effect::Down || one.from >= before(from, availability.budget.commit))
+        && model.sessions().any(|(session, subscriptions, _)| {
+            session.conns.iter().any(is_clean) && subscriptions.iter().any(|one| one.matches(topic))
+        })
+}

@@ -1,0 +1,203 @@
+//! Tests the timing checkers on histories of a cluster with three nodes and one shard.
+
+use super::{deliveries, elections, requests, timers};
+use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use crate::checkers::{Checker, Verdict};
+use crate::model::Model;
+use broker_core::event::{Event, SessionEnd};
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::Instant;
+use sim::history::{ClientNo, Closer, Connect, NodeDown, What};
+use sim::scenario::{ClientSpec, FaultKind, Scenario};
+
+const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
+
+/// A cluster that node 2 has led for ten seconds. Clients connect to node 1.
+fn cluster() -> HistoryBuilder {
+    let mut run = HistoryBuilder::new();
+    run.scenario = Scenario::cluster("timing", 0, 3, 1, 3);
+    run.push(What::Health(Box::default()));
+    for node in NODES {
+        run.push(What::NodeUp { node });
+        for peer in NODES.into_iter().filter(|peer| *peer != node) {
+            run.push(What::PeerUp { node, peer });
+        }
+    }
+    run.wait_ms(1_000);
+    elect(&mut run, 2, 1);
+    run.wait_ms(10_000);
+    run
+}
+
+fn emit(run: &mut HistoryBuilder, node: u32, event: Event) {
+    run.push(What::Broker { node: NodeId(node), event });
+}
+
+fn elect(run: &mut HistoryBuilder, node: u32, term: u64) {
+    emit(run, node, Event::Leading { shard: ShardId(0), term });
+}
+
+fn kill(run: &mut HistoryBuilder, node: u32) {
+    run.push(What::NodeDown { node: NodeId(node), why: NodeDown::Killed });
+}
+
+/// Starts a fault that lasts until the end of the run.
+fn inject(run: &mut HistoryBuilder, kind: FaultKind) {
+    let fault = run.scenario.fault(0, 0, kind);
+    run.push(What::FaultStarted { fault });
+}
+
+/// Ends the run, and returns whether it violates the invariant of `checker`.
+fn violates(mut run: HistoryBuilder, checker: &Checker) -> bool {
+    run.push(What::Healed);
+    let check = |run: &HistoryBuilder| (checker.check)(&Model::new(&run.scenario, &run.history));
+    assert_eq!(check(&run), Verdict::Holds, "the histories of other engines are not judged");
+    run.push(What::ExactTiming);
+    check(&run).violation().is_some()
+}
+
+/// A connected client with a session expiry and a will delay of 3 s.
+fn timed_client(run: &mut HistoryBuilder) -> ClientNo {
+    let client = run.scenario.client(ClientSpec::durable("alice", sim::history::Version::V5));
+    let will = Some(run.will(client, "will", 3).1);
+    run.join_as(client, Connect { session_expiry_s: 3, will, ..run.connect_of(client) }, false);
+    run.wait_ms(1_000);
+    client
+}
+
+fn fire_timers(run: &mut HistoryBuilder) {
+    emit(run, 2, Event::WillSent { client_id: "alice".into() });
+    emit(run, 2, Event::SessionEnded { client_id: "alice".into(), why: SessionEnd::Expired });
+}
+
+#[test]
+fn an_election_is_due_only_while_a_majority_is_connected() {
+    for (has_majority, outage_ms, is_late) in
+        [(true, 3_000, false), (true, 4_000, true), (false, 16_000, false)]
+    {
+        let mut run = cluster();
+        kill(&mut run, 2);
+        if !has_majority {
+            inject(&mut run, FaultKind::PeerBlock { from: NodeId(1), to: NodeId(3) });
+        }
+        run.wait_ms(outage_ms);
+        elect(&mut run, 3, 2);
+        assert_eq!(violates(run, &elections::ELECTED_IN_TIME), is_late, "{has_majority} {outage_ms}");
+    }
+}
+
+#[test]
+fn a_leader_is_deposed_only_without_a_majority_or_by_a_transfer() {
+    for (isolated, transfers, is_violation) in [(3, false, true), (3, true, false), (2, false, false)] {
+        let mut run = cluster();
+        run.fault(FaultKind::Isolate { node: NodeId(isolated) }, 2_000);
+        if transfers {
+            emit(&mut run, 2, Event::HandingOver { shard: ShardId(0), to: NodeId(1) });
+        }
+        run.wait_ms(1_000);
+        elect(&mut run, 1, 2);
+        assert_eq!(violates(run, &elections::STABLE_LEADER), is_violation, "{isolated} {transfers}");
+    }
+}
+
+#[test]
+fn only_a_fault_on_the_path_of_a_request_excuses_its_delay() {
+    let slow_disk = |node| FaultKind::SlowSync { node: NodeId(node), extra_ms: 900 };
+    let block = |from, to| FaultKind::PeerBlock { from: NodeId(from), to: NodeId(to) };
+    for (fault, wait_ms, is_late) in [
+        (slow_disk(3), 100, false),
+        (slow_disk(3), 900, true),
+        (slow_disk(2), 900, false),
+        (block(2, 3), 900, true),
+        (block(2, 1), 900, false),
+    ] {
+        let mut run = cluster();
+        let alice = run.durable("alice");
+        inject(&mut run, fault.clone());
+        let message = run.publishes(alice, "t", QOS1, 7);
+        run.wait_ms(wait_ms);
+        run.acknowledged(alice, message);
+        assert_eq!(violates(run, &requests::SERVED_IN_TIME), is_late, "{fault:?} {wait_ms}");
+    }
+}
+
+#[test]
+fn a_request_is_due_soon_after_the_election() {
+    for (wait_ms, is_late) in [(50, false), (1_500, true)] {
+        let mut run = cluster();
+        let alice = run.durable("alice");
+        kill(&mut run, 2);
+        let message = run.publishes(alice, "t", QOS1, 7);
+        run.wait_ms(2_000);
+        elect(&mut run, 3, 2);
+        run.wait_ms(wait_ms);
+        run.acknowledged(alice, message);
+        assert_eq!(violates(run, &requests::SERVED_IN_TIME), is_late, "{wait_ms}");
+    }
+}
+
+#[test]
+fn a_message_is_due_at_a_subscriber_that_has_no_open_exchange() {
+    for (is_busy, arrives) in [(false, false), (false, true), (true, true)] {
+        let mut run = cluster();
+        let (alice, bob) = (run.durable("alice"), run.clean("bob"));
+        run.subscribes(bob, "t", QOS1);
+        kill(&mut run, 3);
+        if is_busy {
+            let earlier = run.says(alice, "t", QOS1);
+            run.hears(bob, earlier, 1);
+        }
+        let message = run.says(alice, "t", QOS1);
+        run.wait_ms(1_000);
+        if arrives {
+            run.takes(bob, message, 2);
+        }
+        run.closes(bob, Closer::Client);
+        assert_eq!(violates(run, &deliveries::DELIVERED_IN_TIME), !is_busy, "{is_busy} {arrives}");
+    }
+}
+
+#[test]
+fn timers_count_from_the_close_or_from_the_end_of_the_lease() {
+    for checker in [&timers::WILL_ON_TIME, &timers::EXPIRES_ON_TIME] {
+        for (is_gateway_lost, wait_ms, is_wrong) in [
+            (false, 2_500, true),
+            (false, 3_100, false),
+            (false, 4_500, true),
+            (true, 2_500, true),
+            (true, 13_100, false),
+            (true, 14_500, true),
+        ] {
+            let mut run = cluster();
+            let alice = timed_client(&mut run);
+            match is_gateway_lost {
+                true => run.goes_down(NodeDown::Killed, &[alice]),
+                false => run.closes(alice, Closer::Client),
+            }
+            run.wait_ms(wait_ms);
+            fire_timers(&mut run);
+            assert_eq!(violates(run, checker), is_wrong, "{} {is_gateway_lost} {wait_ms}", checker.name);
+        }
+    }
+}
+
+#[test]
+fn a_paused_gateway_is_dropped_after_its_lease() {
+    let mut run = cluster();
+    timed_client(&mut run);
+    run.fault(FaultKind::Pause { node: NodeId(1) }, 15_000);
+    assert!(violates(run, &timers::WILL_ON_TIME));
+}
+
+#[test]
+fn a_clock_fault_excuses_only_the_timers_that_it_can_affect() {
+    let mut run = cluster();
+    run.fault(FaultKind::ClockRate { node: NodeId(2), ppm: 100_000 }, 20_000);
+    run.fault(FaultKind::WallJump { node: NodeId(2), by_ms: 2_000 }, 0);
+    let model = Model::new(&run.scenario, &run.history);
+    let skew_ms = |from_s: u64, until_s: u64| {
+        let (from, until) = (Instant::from_millis(1_000 * from_s), Instant::from_millis(1_000 * until_s));
+        model.ground.clock_skew_between(from, until).as_millis()
+    };
+    assert_eq!([skew_ms(2, 10), skew_ms(15, 20), skew_ms(32, 40)], [0, 501, 0]);
+}

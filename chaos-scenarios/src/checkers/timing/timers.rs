@@ -1,0 +1,434 @@
+//! Will delays and session expiry intervals end on time, whichever way the connection ended.
+//!
+//! The broker's events show when a will was published or a session ended, so no client has to watch.
+
+use super::{client_delays, garbled_at, if_exact, seconds};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Effect, LEASE, NEVER, Scope, Target, before, deadline};
+use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER, requests};
+use broker_core::auth::Action;
+use broker_core::event::{Event, SessionEnd};
+use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::time::{Duration, Instant};
+use sim::history::{Closer, What};
+use std::collections::BTreeMap;
+
+/// Exemptions:
+/// - Those of `ExpiresOnTime`.
+/// - Connections that sent DISCONNECT with another reason than 0x04, or may have lacked the right to the
+///   will's topic.
+pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
+    number: 94,
+    name: "WillOnTime",
+    statement: "a will is published when its delay is over and no earlier; the delay starts at the close, or within the lease if the gateway is lost, silent or restarted",
+    clause: "MQTT-3.1.2-8, MQTT-3.1.3-9",
+    check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Will)),
+};
+
+/// Exemptions:
+/// - Other engines than the simulator, the federated architectures, and non-durable runs.
+/// - Connections that were not accepted or sent garbage. A timer that is not 0, if another CONNECT with
+///   the identifier may have taken effect before the deadline.
+/// - Early by 0.15 s plus the clock error of the interval. Late by that error, three commits and 0.25 s
+///   in which the session's shard is available.
+/// - A lost gateway counts as connected until a leader has not heard from it for 10 s, or for 11 s since
+///   its election, or until the restarted node has attached a session in that shard.
+/// - A new leader's clock may lag by the length of each earlier impairment of its node or links.
+/// - A missing event, if the leader failed after the earliest time for the event.
+/// - Sessions without an expiry interval on a single node, which logs them lazily.
+pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
+    number: 95,
+    name: "ExpiresOnTime",
+    statement: "a session ends when its expiry interval is over and no earlier; the interval starts at the close, or within the lease if the gateway is lost, silent or restarted",
+    clause: "MQTT-3.1.2-23, MQTT-4.1.0-2",
+    check: |model| if_exact(model, |availability| Timers::new(model, availability).check(Timer::Expiry)),
+};
+
+/// DISCONNECT 0x04: Disconnect with Will Message.
+const WITH_WILL: u8 = 0x04;
+/// Clock offsets are recorded in steps of 0.1 s, and entries carry whole milliseconds.
+const CLOCK_RESOLUTION: Duration = Duration::from_millis(150);
+/// A new leader extends all leases by this time.
+const LEASE_GRACE: Duration = Duration::from_secs(1);
+/// A gateway keeps its lease through an outage of this length: it renews every 1.5 s, for 8 s.
+const LEASE_SURVIVES: Duration = Duration::from_secs(5);
+/// An impairment may delay a timer's entry, or a follower's clock, even if it ended this long before.
+const AFTERMATH: Duration = Duration::from_secs(2);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    Will,
+    Expiry,
+}
+
+struct Timers<'m, 'a> {
+    model: &'m Model<'a>,
+    availability: &'m Availability,
+    /// The events that show that a timer has fired, by client identifier.
+    fired: BTreeMap<(Timer, &'a str), Vec<RecordIndex>>,
+    /// When each connection's gateway closed it, and with which reason code.
+    closed: BTreeMap<ConnId, (Instant, u8)>,
+}
+
+impl<'m, 'a> Timers<'m, 'a> {
+    fn new(model: &'m Model<'a>, availability: &'m Availability) -> Self {
+        let mut timers = Timers { model, availability, fired: BTreeMap::new(), closed: BTreeMap::new() };
+        for (place, record) in model.history.records.iter().enumerate() {
+            let What::Broker { event, .. } = &record.what else { continue };
+            let key = match event {
+                Event::WillSent { client_id } => (Timer::Will, &**client_id),
+                Event::SessionEnded { client_id, .. } => (Timer::Expiry, &**client_id),
+                Event::Disconnected { conn, code, .. } => {
+                    timers.closed.entry(*conn).or_insert((record.at, *code));
+                    continue;
+                }
+                _ => continue,
+            };
+            timers.fired.entry(key).or_default().push(place);
+        }
+        timers
+    }
+
+    fn check(&self, timer: Timer) -> Option<Violation> {
+        if self.model.ground.forgetful().is_some() {
+            return None;
+        }
+        let violations = self.model.conns.values().filter_map(|conn| {
+            let (shortest, longest) = self.length(timer, conn)?;
+            self.early(timer, conn, shortest).or_else(|| self.late(timer, conn, shortest, longest))
+        });
+        violations.min_by_key(|violation| violation.at)
+    }
+
+    /// The shortest and the longest length of the timer that starts when `conn` ends.
+    fn length(&self, timer: Timer, conn: &Conn<'a>) -> Option<(Duration, Duration)> {
+        conn.accepted()?;
+        let (shortest_s, longest_s) = conn.expiry_s();
+        let limit_s = match timer {
+            Timer::Expiry if longest_s == 0 && !self.model.ground.is_cluster() => return None,
+            Timer::Expiry => u32::MAX,
+            Timer::Will => {
+                let will = conn.connect?.2.will.as_ref()?;
+                let is_kept = conn.left.is_none_or(|(_, left)| left.reason == WITH_WILL);
+                (is_kept && self.model.allowed(conn, Action::Publish, &will.topic) == Some(true))
+                    .then_some(will.delay_s)?
+            }
+        };
+        let length = |expiry_s: u32| Duration::from_secs(expiry_s.min(limit_s).into());
+        garbled_at(self.model, conn).is_none().then(|| (length(shortest_s), length(longest_s)))
+    }
+
+    /// The events of `timer` for the identifier of `conn`, from its CONNECT on.
+    fn events(&self, timer: Timer, conn: &Conn<'a>) -> &[RecordIndex] {
+        let all = conn.client_id().and_then(|client_id| self.fired.get(&(timer, client_id)));
+        all.map_or(&[], |all| &all[all.partition_point(|place| *place < conn.opened)..])
+    }
+
+    fn early(&self, timer: Timer, conn: &Conn<'a>, length: Duration) -> Option<Violation> {
+        let (model, accepted) = (self.model, conn.accepted()?);
+        let place = *self.events(timer, conn).iter().find(|place| **place > accepted)?;
+        let (at, shard) = (model.at(place), self.shard(conn)?);
+        let What::Broker { node, event } = &model.record(place).what else { return None };
+        // A former leader, or a recovering node, may report an entry that it had not applied yet.
+        let mut outages = self
+            .availability
+            .outages(*node, Scope::Shards(&[shard]), before(at, CLOCK_RESOLUTION))
+            .into_iter();
+        let is_current = self.leader_at(shard, at) == Some(*node) && outages.all(|(from, _)| from > at);
+        let is_timeout = !matches!(event, Event::SessionEnded { why, .. } if *why != SessionEnd::Expired);
+        let ended_at = self.earliest_end(conn);
+        let tolerance = model.ground.clock_skew_between(ended_at.min(at), at) + CLOCK_RESOLUTION;
+        let is_early = !length.is_zero() && at + tolerance < ended_at + length;
+        (is_early && is_timeout && is_current && !self.has_rival(conn, at)).then(|| {
+            let what = format!(
+                "{} at {}, but its connection lasted until {} and its {} is {} s",
+                timer.outcome(conn, ""),
+                seconds(at),
+                seconds(ended_at.min(at)),
+                timer.name(),
+                length.as_secs()
+            );
+            self.violation(conn, place, what)
+        })
+    }
+
+    fn late(
+        &self,
+        timer: Timer,
+        conn: &Conn<'a>,
+        shortest: Duration,
+        longest: Duration,
+    ) -> Option<Violation> {
+        let (model, shard) = (self.model, self.shard(conn)?);
+        let ended_at = self.earliest_end(conn);
+        let fired = self.events(timer, conn).first().copied();
+        let fired_at = fired.map_or(model.ground.last_at, |place| model.at(place));
+        if fired_at <= ended_at + longest || (!longest.is_zero() && self.has_rival(conn, ended_at + longest))
+        {
+            return None;
+        }
+        let (detached_at, cause) = self.latest_detach(conn, shard)?;
+        let due_at = self.fires_by(shard, ended_at, detached_at + longest);
+        let is_excused = fired_at <= due_at
+            || (!longest.is_zero() && self.has_rival(conn, due_at))
+            || self.may_lose_event(shard, ended_at + shortest, due_at);
+        (!is_excused).then(|| {
+            let what = format!(
+                "{} by {}; that was due at {}, because {cause} and its {} is {} s",
+                timer.outcome(conn, " not"),
+                seconds(fired_at),
+                seconds(due_at),
+                timer.name(),
+                longest.as_secs()
+            );
+            let place = conn.closed.map_or(conn.opened, |(place, ..)| place);
+            Violation { at: due_at, ..self.violation(conn, place, what).after(fired) }
+        })
+    }
+
+    fn violation(&self, conn: &Conn<'a>, place: RecordIndex, what: String) -> Violation {
+        let violation = Violation::at(self.model, place, what).after(conn.accepted());
+        let violation = violation.after(conn.closed.map(|(place, ..)| place));
+        Violation { client: Some(conn.client), conn: Some(conn.id), ..violation }
+    }
+
+    fn shard(&self, conn: &Conn<'a>) -> Option<ShardId> {
+        Some(self.availability.placement.session_shard(conn.client_id()?))
+    }
+
+    fn leader_at(&self, shard: ShardId, at: Instant) -> Option<NodeId> {
+        match self.availability.shards.get(usize::from(shard.0)) {
+            Some(leadership) => leadership.leader_at(at),
+            None => self.model.scenario.topology.nodes.first().map(|spec| spec.node),
+        }
+    }
+
+    /// When the process that accepted `conn` ended.
+    fn gateway_exit(&self, conn: &Conn<'a>) -> Option<Instant> {
+        let mut downs = self.model.ground.downs.iter();
+        downs.find(|down| down.node == conn.node && down.at >= conn.alive_at).map(|down| down.at)
+    }
+
+    /// The earliest time at which the broker may have taken `conn` for closed.
+    fn earliest_end(&self, conn: &Conn<'a>) -> Instant {
+        let by_client = [conn.left.map(|(place, _)| self.model.at(place)), conn.closed.map(|(_, at, _)| at)];
+        let by_gateway = [self.closed.get(&conn.id).map(|(at, _)| *at), self.gateway_exit(conn)];
+        let end = by_client.into_iter().chain(by_gateway).flatten().fold(NEVER, Instant::min);
+        // A gateway that is paused or slow closes its connections only after its lease has expired.
+        let stalls = self.availability.impaired(before(end.min(self.model.ground.last_at), AFTERMATH), end);
+        let stalls = stalls.filter(|one| one.target == Target::Node(conn.node) && one.effect != Effect::Down);
+        stalls.map(|one| one.from.max(conn.alive_at)).fold(end, Instant::min)
+    }
+
+    /// Whether another CONNECT with the identifier of `conn` may have taken effect after that of `conn`, and
+    /// before `until`.
+    fn has_rival(&self, conn: &Conn<'a>, until: Instant) -> bool {
+        let model = self.model;
+        let is_rival = |other: &Conn<'a>| {
+            let is_answered = other.connack.is_some_and(|(place, ..)| place < conn.opened) && !other.put_off;
+            let is_abandoned = || {
+                other.closed.is_some_and(|(place, ..)| place < conn.opened)
+                    && client_delays(model, other)
+                        .all(|(from, end)| end < other.opened_at || from > conn.opened_at)
+                    && model
+                        .ground
+                        .delayed_until(other.client, other.node, other.opened_at, conn.opened_at)
+                        .is_none()
+            };
+            other.id != conn.id && other.opened_at <= until && !is_answered && !is_abandoned()
+        };
+        let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+        self.closed.get(&conn.id).is_some_and(|(_, code)| *code == TAKEN_OVER)
+            || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
+    }
+
+    /// The time by which the session's shard must have recorded the end of `conn`, and the reason.
+    fn latest_detach(&self, conn: &Conn<'a>, shard: ShardId) -> Option<(Instant, &'static str)> {
+        let (availability, budget) = (self.availability, &self.availability.budget);
+        let exit = self.gateway_exit(conn);
+        let mut bounds = Vec::new();
+        if let Some(closed_at) = self.closed_by(conn) {
+            // The end of a connection waits for its earlier requests.
+            let requests = requests::of(self.model, conn);
+            let pending = requests
+                .iter()
+                .filter(|one| one.answered.is_none_or(|place| self.model.at(place) >= closed_at));
+            let bound = budget.commits(3 + 3 * pending.count() as u32);
+            let recent = before(closed_at, LEASE);
+            let outages = availability.outages(conn.node, Scope::All, recent);
+            let served_at = deadline(closed_at, bound, outages.clone());
+            let mut starts = outages.iter().map(|(from, _)| *from).filter(|from| *from < served_at);
+            let keeps_lease =
+                starts.all(|from| deadline(from, bound, outages.clone()) < from + LEASE_SURVIVES);
+            if exit.is_none_or(|exit| exit > served_at) {
+                bounds.push(match keeps_lease || !self.model.ground.is_cluster() {
+                    true => (served_at, "its connection was closed"),
+                    false => (self.lease_end(shard, served_at, NEVER), "its gateway had lost its lease"),
+                });
+            }
+        }
+        if let Some(exit) = exit {
+            bounds.push((
+                self.lease_end(shard, self.last_frame(conn.node, exit), NEVER),
+                "its gateway had failed",
+            ));
+            bounds.push((self.first_request_after(conn.node, shard, exit), "its gateway had restarted"));
+        }
+        bounds.push((self.silent_lease_end(conn, shard), "its gateway had been silent for a lease"));
+        bounds.into_iter().filter(|(at, _)| *at < self.model.ground.last_at).min()
+    }
+
+    /// The time by which the gateway must have closed `conn`.
+    fn closed_by(&self, conn: &Conn<'a>) -> Option<Instant> {
+        let by_client = conn.closed.filter(|(.., by)| *by == Closer::Client).map(|(_, at, _)| {
+            let mut excused = self.availability.outages(conn.node, Scope::All, at);
+            excused.extend(client_delays(self.model, conn));
+            let pending = requests::of(self.model, conn).iter().filter(|one| one.answered.is_none()).count();
+            deadline(at, self.availability.budget.response() * (1 + pending as u32), excused)
+        });
+        by_client.into_iter().chain(self.closed.get(&conn.id).map(|(at, _)| *at)).min()
+    }
+
+    /// The time by which the frames have arrived that `node` sent before `at`.
+    fn last_frame(&self, node: NodeId, at: Instant) -> Instant {
+        let delaying = self.availability.impaired(at, at).filter(|one| {
+            matches!(one.target, Target::Link(a, b) if a == node || b == node) && one.effect != Effect::Down
+        });
+        delaying.map(|one| one.until).fold(at, Instant::max)
+    }
+
+    /// The time by which a leader must have dropped a gateway that is silent from `from` to `until`.
+    fn lease_end(&self, shard: ShardId, from: Instant, until: Instant) -> Instant {
+        let terms = self.availability.shards.get(usize::from(shard.0)).map_or(0, |shard| shard.terms.len());
+        (0..terms).find_map(|term| self.lease_end_in(shard, term, from, until)).unwrap_or(NEVER)
+    }
+
+    /// Like [`Timers::lease_end`], for the leader of one term.
+    fn lease_end_in(&self, shard: ShardId, term: usize, from: Instant, until: Instant) -> Option<Instant> {
+        let (availability, budget) = (self.availability, &self.availability.budget);
+        let leadership = &availability.shards[usize::from(shard.0)];
+        let (leader, elected_at) = (leadership.terms[term].leader, leadership.terms[term].from);
+        // A paused leader reads the gateway's last renewal when it resumes.
+        let pauses = availability.impaired(from, from).filter(|one| one.target == Target::Node(leader));
+        let from = pauses.map(|one| one.until).fold(from.max(elected_at + LEASE_GRACE), Instant::max);
+        let expired_at = from + budget.timeout(LEASE);
+        let dropped_at = deadline(expired_at, budget.commits(2), availability.shard_outages(shard).to_vec());
+        let ended_at = leadership.successor(Some(term)).map_or(NEVER, |next| next.from);
+        (dropped_at < ended_at.min(until)).then_some(dropped_at)
+    }
+
+    /// The time by which a leader must have dropped the gateway of `conn`, because that gateway was paused or
+    /// had no link to the leader.
+    fn silent_lease_end(&self, conn: &Conn<'a>, shard: ShardId) -> Instant {
+        let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else { return NEVER };
+        let accepted_at = conn.connack.map_or(NEVER, |(_, at, _)| at);
+        let ends = leadership.terms.iter().enumerate().flat_map(|(index, term)| {
+            let silences =
+                self.availability.impaired(accepted_at, NEVER).filter(move |one| match one.target {
+                    Target::Node(node) => node == conn.node && one.is_total(),
+                    // Only the leader's end of the link proves that no frame arrives.
+                    Target::Link(..) => {
+                        one.target == Target::Link(term.leader, conn.node) && one.effect == Effect::Down
+                    }
+                });
+            silences.filter_map(move |one| {
+                let from = self.last_frame(conn.node, one.from).min(one.from + 2 * AFTERMATH);
+                let from = if matches!(one.target, Target::Node(_)) { from } else { one.from };
+                self.lease_end_in(shard, index, from.max(accepted_at), one.until)
+            })
+        });
+        ends.fold(NEVER, Instant::min)
+    }
+
+    /// The time by which a later process of `node` has had a request committed in `shard`. That ends the
+    /// connections of all earlier processes.
+    fn first_request_after(&self, node: NodeId, shard: ShardId, exit: Instant) -> Instant {
+        let availability = self.availability;
+        if !self.model.ground.is_cluster() {
+            return deadline(
+                exit,
+                availability.budget.commits(2),
+                availability.outages(node, Scope::All, exit),
+            );
+        }
+        let later = self.model.conns.values().filter(|conn| conn.node == node && conn.opened_at > exit);
+        let attached = later.filter(|conn| self.shard(conn) == Some(shard)).filter_map(Conn::accepted);
+        attached.min().map_or(NEVER, |place| self.model.at(place))
+    }
+
+    /// The time by which a timer must have fired that started after `started_at` and is due at `due_at`.
+    fn fires_by(&self, shard: ShardId, started_at: Instant, due_at: Instant) -> Instant {
+        let (availability, budget) = (self.availability, &self.availability.budget);
+        let outages = match availability.shards.is_empty() {
+            true => availability.outages(self.model.scenario.topology.nodes[0].node, Scope::All, due_at),
+            false => availability.shard_outages(shard).to_vec(),
+        };
+        let bound = budget.commits(3) + budget.timeout(Duration::ZERO);
+        // A later deadline may include more leader changes and more drift.
+        let mut fires_at = due_at;
+        loop {
+            let error = self.model.ground.clock_skew_between(started_at, fires_at)
+                + self.clock_lag(shard, started_at, fires_at);
+            let later = deadline(due_at + error, bound, outages.clone());
+            if later <= fires_at + Duration::from_millis(1) {
+                return later;
+            }
+            fires_at = later;
+        }
+    }
+
+    /// How much shard time may have lost at the leader changes between two times. A follower counts from the
+    /// arrival of its last entry, so it lags by as long as that entry was delayed.
+    fn clock_lag(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
+        let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else {
+            return CLOCK_RESOLUTION;
+        };
+        let changes = leadership.terms.windows(2).filter(|pair| (from..=until).contains(&pair[1].from));
+        let lags = changes.map(|pair| {
+            let (old, new) = (&pair[0], &pair[1]);
+            let delays = self.availability.impaired(before(from, AFTERMATH), new.from).filter(|one| {
+                let has_recovered = one.until <= new.from || one.effect == Effect::Slow;
+                has_recovered && one.target.is_on_path(old.leader, new.leader)
+            });
+            let longest = delays.map(|one| one.until.min(new.from).saturating_since(one.from)).max();
+            longest.unwrap_or_default() + self.availability.budget.commit + CLOCK_RESOLUTION
+        });
+        lags.sum()
+    }
+
+    /// Whether a leader may have committed a timer's entry between two times, and failed before it applied
+    /// that entry. No node then reports the event.
+    fn may_lose_event(&self, shard: ShardId, from: Instant, until: Instant) -> bool {
+        let Some(leadership) = self.availability.shards.get(usize::from(shard.0)) else {
+            return self.model.ground.downs.iter().any(|down| from < down.at && down.at <= until);
+        };
+        leadership.terms.windows(2).filter(|pair| (from..=until).contains(&pair[1].from)).any(|pair| {
+            let mut impairments = self.availability.impaired(from, from);
+            !impairments.any(|one| {
+                let lasts = one.effect == Effect::Down || one.until >= pair[1].from;
+                one.target == Target::Node(pair[0].leader)
+                    && one.is_total()
+                    && one.from > pair[0].from
+                    && lasts
+            })
+        })
+    }
+}
+
+impl Timer {
+    fn name(self) -> &'static str {
+        match self {
+            Timer::Will => "delay",
+            Timer::Expiry => "expiry interval",
+        }
+    }
+
+    /// The statement that the timer of `conn` has fired, with `negation` inserted.
+    fn outcome(self, conn: &Conn<'_>, negation: &str) -> String {
+        let (client_id, node) = (conn.client_id().unwrap_or_default(), conn.node);
+        match self {
+            Timer::Will => format!("the will of '{client_id}' at node {node} was{negation} published"),
+            Timer::Expiry => format!("the session of '{client_id}' at node {node} was{negation} ended"),
+        }
+    }
+}

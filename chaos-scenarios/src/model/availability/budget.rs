@@ -1,0 +1,93 @@
+//! Time bounds that follow from a run's latencies and the broker's documented timeouts.
+//!
+//! The timeouts are restated here, so that a changed constant in the broker is a violation.
+
+use crate::model::Model;
+use broker_core::time::Duration;
+use sim::scenario::FaultKind;
+
+/// The period of the broker's timers.
+const TICK: Duration = Duration::from_millis(100);
+/// The interval between a leader's heartbeats.
+pub(super) const HEARTBEAT: Duration = Duration::from_millis(200);
+/// The shortest election timeout, and the interval of a leader's quorum check.
+pub(super) const ELECTION_MIN: Duration = Duration::from_secs(1);
+/// The longest election timeout.
+pub(super) const ELECTION_MAX: Duration = Duration::from_secs(2);
+/// A silent link is closed after this time.
+pub(super) const LINK_TIMEOUT: Duration = Duration::from_secs(3);
+/// A leader drops a silent gateway after this time.
+pub(crate) const LEASE: Duration = Duration::from_secs(10);
+/// The most terms that one election may take. Each split vote costs a term.
+const TERMS_MAX: u64 = 5;
+
+/// The time that the broker may take while no fault affects an operation.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budget {
+    /// A round trip between a client and its node.
+    pub(crate) client_round_trip: Duration,
+    /// One request to a shard: a round trip to the leader, one to its followers, and two syncs.
+    pub(crate) commit: Duration,
+    /// One check of credentials.
+    pub(crate) authentication: Duration,
+    /// The delay of a non-urgent write, and the transmission of the largest messages.
+    batching: Duration,
+    /// The slowest rate of a node's monotonic clock, in parts per million.
+    clock_rate_ppm: u32,
+}
+
+impl Budget {
+    pub(crate) fn new(model: &Model<'_>) -> Self {
+        let topology = &model.scenario.topology;
+        let slowest =
+            |of: fn(&sim::scenario::NodeSpec) -> u64| topology.nodes.iter().map(of).max().unwrap_or(0);
+        let has_links = model.scenario.nodes_have_links();
+        let link_us = if has_links { topology.peers.latency_us.max } else { 0 };
+        let burst_bytes = if has_links { 64 * model.payload_bytes_max } else { 0 };
+        let transmission_us = 1_000 * burst_bytes / topology.peers.bytes_per_ms.max(1);
+        let lags = model.ground.windows.iter().map(|window| match window.kind {
+            FaultKind::ClockRate { ppm: ppm @ ..0, .. } => u64::from(ppm.unsigned_abs()),
+            _ => 0,
+        });
+        Budget {
+            client_round_trip: Duration::from_micros(2 * topology.latency_us.max),
+            commit: Duration::from_micros(4 * link_us + 2 * slowest(|node| node.sync_us.max) + 500),
+            authentication: Duration::from_micros(slowest(|node| node.auth_us.max)),
+            batching: Duration::from_micros(1_000 * slowest(|node| node.lazy_sync_ms) + transmission_us),
+            clock_rate_ppm: 1_000_000 - lags.sum::<u64>().min(500_000) as u32,
+        }
+    }
+
+    /// The longest that a timeout of the broker lasts, including the tick that notices it.
+    pub(crate) fn timeout(&self, nominal: Duration) -> Duration {
+        (nominal + TICK) * 1_000_000 / self.clock_rate_ppm
+    }
+
+    /// The bound for the broker's part of an operation that needs `commits` requests in sequence.
+    pub(crate) fn commits(&self, commits: u32) -> Duration {
+        self.commit * commits + self.batching + self.timeout(Duration::ZERO)
+    }
+
+    /// The bound for a response or a delivery, as the client measures it.
+    pub(crate) fn response(&self) -> Duration {
+        self.client_round_trip + self.commits(3)
+    }
+
+    /// The bound for a CONNACK: a probe, the end of the previous connection, the attach, the
+    /// previous will, and one retry after a concurrent attach.
+    pub(crate) fn connack(&self) -> Duration {
+        self.client_round_trip * 2 + self.authentication + self.commits(6)
+    }
+
+    /// The time in which a leader finds out which entries a returned follower lacks, and sends them.
+    pub(super) fn catch_up(&self) -> Duration {
+        self.timeout(HEARTBEAT) + self.commit * 2
+    }
+
+    /// The bound for an election that takes `terms` terms. The best candidate's first pre-vote may be
+    /// rejected, because the other voters have heard from the old leader more recently.
+    pub(crate) fn election(&self, terms: u64) -> Duration {
+        let rounds = terms.clamp(1, TERMS_MAX) as u32;
+        self.timeout(ELECTION_MIN + HEARTBEAT) + (self.timeout(ELECTION_MAX) + self.commit * 3) * rounds
+    }
+}

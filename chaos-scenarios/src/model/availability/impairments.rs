@@ -1,0 +1,264 @@
+//! The ground truth about nodes and links. It comes from the injected faults and from the simulator's
+//! records of processes and links.
+
+use super::budget::{Budget, ELECTION_MAX, LINK_TIMEOUT};
+use crate::model::{Model, Window};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use sim::history::{NodeDown, What};
+use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
+
+/// The end of an interval that lasts beyond the run.
+pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX / 2);
+
+/// A clock that deviates more than this may cause elections.
+const TOLERATED_DRIFT_PPM: u32 = 200_000;
+/// A node notices free disk space within this time, and tells its peers.
+const SPACE_CHECK: Duration = Duration::from_millis(1_500);
+
+/// The part of the system that an impairment affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Node(NodeId),
+    /// Both directions between two nodes.
+    Link(NodeId, NodeId),
+}
+
+impl Target {
+    /// Whether the traffic between two nodes passes through the target.
+    pub(crate) fn is_on_path(self, one: NodeId, other: NodeId) -> bool {
+        match self {
+            Target::Node(node) => node == one || node == other,
+            Target::Link(a, b) => (a, b) == (one, other) || (a, b) == (other, one),
+        }
+    }
+}
+
+/// The effect of an impairment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// The target may work, without a bound on its delay.
+    Slow,
+    /// The target does not work, and its peers may not know that.
+    Silent,
+    /// The target does not work, and its peers know that.
+    Down,
+    /// The node is not a member.
+    Absent,
+}
+
+/// An interval in which a node or a link does not work properly.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Impairment {
+    pub(crate) target: Target,
+    pub(crate) effect: Effect,
+    pub(crate) from: Instant,
+    pub(crate) until: Instant,
+}
+
+impl Impairment {
+    pub(crate) fn overlaps(&self, from: Instant, until: Instant) -> bool {
+        self.from <= until && from <= self.until
+    }
+
+    /// Whether the target certainly does not work.
+    pub(crate) fn is_total(&self) -> bool {
+        self.effect != Effect::Slow
+    }
+}
+
+/// All impairments of a run, unordered.
+pub(super) fn read(model: &Model<'_>, budget: &Budget) -> Vec<Impairment> {
+    let nodes = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    let mut reader = Reader { model, budget, nodes, found: Vec::new() };
+    reader.read_processes();
+    reader.read_links();
+    for window in &model.ground.windows {
+        reader.read_fault(window);
+    }
+    reader.found
+}
+
+struct Reader<'m, 'a> {
+    model: &'m Model<'a>,
+    budget: &'m Budget,
+    nodes: Vec<NodeId>,
+    found: Vec<Impairment>,
+}
+
+impl Reader<'_, '_> {
+    fn add(&mut self, target: Target, effect: Effect, from: Instant, until: Instant) {
+        self.found.push(Impairment { target, effect, from, until });
+    }
+
+    fn links(&self) -> Vec<(NodeId, NodeId)> {
+        let pairs = self.nodes.iter().flat_map(|a| self.nodes.iter().map(move |b| (*a, *b)));
+        pairs.filter(|(a, b)| a < b && self.model.scenario.nodes_have_links()).collect()
+    }
+
+    /// The times before a node's first start, during its graceful shutdowns, and while it was down.
+    fn read_processes(&mut self) {
+        let model = self.model;
+        for spec in &model.scenario.topology.nodes {
+            let (node, target) = (spec.node, Target::Node(spec.node));
+            let start_after = |after| {
+                let start = model.ground.ups.iter().find(|(place, up)| *up == node && *place >= after);
+                start.map_or(NEVER, |(place, _)| model.at(*place))
+            };
+            let mut started_at = start_after(0);
+            self.add(target, Effect::Down, Instant::ZERO, started_at);
+            if spec.joins {
+                self.read_join(node);
+            }
+            for down in model.ground.downs.iter().filter(|down| down.node == node) {
+                let is_stopped = *down.why == NodeDown::Stopped;
+                let began_at = self.shutdown_requests(node).filter(|at| {
+                    started_at < *at && *at <= down.at && (is_stopped || down.at <= *at + 2 * ELECTION_MAX)
+                });
+                if let Some(began_at) = began_at.min() {
+                    self.add(target, Effect::Slow, began_at, down.at);
+                }
+                started_at = start_after(down.place);
+                let effect = match down.why {
+                    NodeDown::PowerLost => Effect::Silent,
+                    NodeDown::Stopped if started_at == NEVER && model.ground.is_gone_for_good(node) => {
+                        Effect::Absent
+                    }
+                    _ => Effect::Down,
+                };
+                self.add(target, effect, down.at, started_at);
+            }
+        }
+    }
+
+    /// The times at which a node may have been asked to shut down gracefully.
+    fn shutdown_requests(&self, node: NodeId) -> impl Iterator<Item = Instant> {
+        let stops = self.model.ground.windows.iter().filter(move |window| {
+            let stops =
+                matches!(window.kind, FaultKind::Stop { .. }) || window.kind.upgrades_from().is_some();
+            stops && window.kind.node() == Some(node)
+        });
+        stops.flat_map(|window| [window.from, window.until])
+    }
+
+    /// A new node is absent until the operator adds it, and serves once it knows that it is a member.
+    fn read_join(&mut self, node: NodeId) {
+        let added = self.model.ground.windows.iter().find(|window| {
+            matches!(window.kind, FaultKind::Join { node: new } | FaultKind::Replace { new, .. } if *new == node)
+        });
+        let added_at = added.map_or(NEVER, |window| window.from);
+        let mut records = self.model.history.records.iter();
+        let joined =
+            records.find(|record| matches!(record.what, What::Cluster { node: at, .. } if at == node));
+        self.add(Target::Node(node), Effect::Absent, Instant::ZERO, added_at);
+        self.add(Target::Node(node), Effect::Slow, added_at, joined.map_or(NEVER, |record| record.at));
+    }
+
+    /// The times during which either end of a link had no connection.
+    fn read_links(&mut self) {
+        let ends = self.links().into_iter().flat_map(|(a, b)| [(a, b), (b, a)]);
+        let mut down_since: BTreeMap<(NodeId, NodeId), Instant> =
+            ends.map(|end| (end, Instant::ZERO)).collect();
+        for record in &self.model.history.records {
+            match record.what {
+                What::PeerDown { node, peer } => drop(down_since.entry((node, peer)).or_insert(record.at)),
+                What::NodeDown { node, .. } => {
+                    for peer in self.nodes.iter().filter(|peer| **peer != node) {
+                        down_since.entry((node, *peer)).or_insert(record.at);
+                    }
+                }
+                What::PeerUp { node, peer } => {
+                    if let Some(from) = down_since.remove(&(node, peer)) {
+                        self.add(Target::Link(node, peer), Effect::Down, from, record.at);
+                    }
+                }
+                _ => {}
+            }
+        }
+        for ((node, peer), from) in down_since {
+            self.add(Target::Link(node, peer), Effect::Down, from, NEVER);
+        }
+    }
+
+    fn read_fault(&mut self, window: &Window<'_>) {
+        let Window { kind, from, until } = *window;
+        let after = |extra_ms: u64| until + Duration::from_millis(2 * extra_ms);
+        match *kind {
+            // The records of processes and links show the whole effect of these faults.
+            FaultKind::Kill { .. }
+            | FaultKind::PowerLoss { .. }
+            | FaultKind::CrashLeader { .. }
+            | FaultKind::CrashAtDiskOp { .. }
+            | FaultKind::CrashInRecovery { .. }
+            | FaultKind::PermanentFailure { .. }
+            | FaultKind::FailSync { .. }
+            | FaultKind::FailWrite { .. }
+            | FaultKind::Stop { .. }
+            | FaultKind::Upgrade { .. }
+            | FaultKind::UpgradeFrom { .. }
+            | FaultKind::PeerReset { .. }
+            | FaultKind::Flap { .. }
+            // These faults impair no node and no link.
+            | FaultKind::WallJump { .. }
+            | FaultKind::Join { .. }
+            | FaultKind::Drain { .. }
+            | FaultKind::SetReplicas { .. } => {}
+            FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
+            FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),
+            FaultKind::SlowSync { node, extra_ms } => {
+                self.add(Target::Node(node), Effect::Slow, from, after(extra_ms));
+            }
+            FaultKind::DiskFull { node } => self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK),
+            FaultKind::SmallDisk { node, .. }
+            | FaultKind::BitRot { node, .. }
+            | FaultKind::Wipe { node }
+            | FaultKind::Leave { node }
+            | FaultKind::Replace { old: node, .. } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
+            FaultKind::PeerLatency { from: a, to: b, extra_ms } => {
+                self.add(Target::Link(a, b), Effect::Slow, from, after(extra_ms));
+            }
+            FaultKind::PeerBandwidth { from: a, to: b, .. } | FaultKind::PacketLoss { from: a, to: b, .. } => {
+                self.add(Target::Link(a, b), Effect::Slow, from, until);
+            }
+            FaultKind::PeerBlock { .. }
+            | FaultKind::Partition { .. }
+            | FaultKind::Isolate { .. }
+            | FaultKind::Bridge { .. }
+            | FaultKind::MajoritiesRing { .. } => self.cut(window, |a, b| kind.cuts(a, b) || kind.cuts(b, a)),
+            FaultKind::Clog { node } => self.cut(window, |a, b| a == node || b == node),
+            FaultKind::IsolateLeader { shard, otherwise } => {
+                let earlier = self.model.history.events().take_while(|(at, ..)| *at <= from);
+                let elected = earlier
+                    .filter(|(.., event)| matches!(event, Event::Leading { shard: led, .. } if *led == shard));
+                let node = elected.last().map_or(otherwise, |(_, node, _)| node);
+                self.cut(window, |a, b| a == node || b == node);
+            }
+            _ if kind.client().is_some() => {}
+            // Any other fault makes its node slow, or else all nodes.
+            _ => {
+                for node in kind.node().map_or_else(|| self.nodes.clone(), |node| vec![node]) {
+                    self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK);
+                }
+            }
+        }
+    }
+
+    /// Adds the links that a fault cuts. A connection whose state a router has dropped stays dead after
+    /// the fault, until it times out or is reset.
+    fn cut(&mut self, window: &Window<'_>, is_cut: impl Fn(NodeId, NodeId) -> bool) {
+        let timeout_at = window.from + LINK_TIMEOUT + self.budget.commit;
+        for (a, b) in self.links().into_iter().filter(|(a, b)| is_cut(*a, *b)) {
+            let closed = self.found.iter().filter(|other| {
+                let is_link = other.target == Target::Link(a, b) || other.target == Target::Link(b, a);
+                is_link && other.effect == Effect::Down && (window.from..=timeout_at).contains(&other.from)
+            });
+            let closed_at = closed.map(|other| other.from).min();
+            self.add(Target::Link(a, b), Effect::Silent, window.from, window.until);
+            if let Some(closed_at) = closed_at.filter(|closed_at| *closed_at > window.until) {
+                self.add(Target::Link(a, b), Effect::Slow, window.until, closed_at);
+            }
+        }
+    }
+}

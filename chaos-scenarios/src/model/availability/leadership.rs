@@ -1,0 +1,245 @@
+//! The terms of one shard: when its leader could commit, and when an election was due.
+
+use super::budget::{Budget, ELECTION_MAX, ELECTION_MIN};
+use super::connectivity::{Quorum, Segment, members};
+use super::{Interval, extend};
+use crate::model::RecordIndex;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+
+/// A term in which a leader served.
+#[derive(Clone, Debug)]
+pub(crate) struct Term {
+    pub(crate) number: u64,
+    pub(crate) leader: NodeId,
+    /// The record of the leader's first applied entry.
+    pub(crate) place: RecordIndex,
+    pub(crate) from: Instant,
+    /// When the leader's process ended, if it did.
+    pub(crate) exited_at: Option<Instant>,
+    /// The leadership transfers that the leader began.
+    pub(crate) transfers: Vec<RecordIndex>,
+}
+
+/// An interval in which the shard needed a new leader and could elect one: the old leader had certainly
+/// lost its quorum, a majority of the voters was healthy and connected, and no voter or link changed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Vacancy {
+    /// The index of the term whose leader is gone. `None` before the first election.
+    pub(crate) term: Option<usize>,
+    pub(crate) from: Instant,
+    pub(crate) until: Instant,
+    /// Whether the old leader could commit until the interval began, and is cut off from all nodes.
+    pub(crate) is_fresh: bool,
+    /// The longest time that the election may take.
+    pub(crate) bound: Duration,
+}
+
+/// The leadership of one shard during a run.
+#[derive(Debug, Default)]
+pub(crate) struct Leadership {
+    /// In rising order.
+    pub(crate) terms: Vec<Term>,
+    pub(crate) vacancies: Vec<Vacancy>,
+    /// The indexes of the terms that replaced a healthy leader without any reason.
+    pub(crate) usurpers: Vec<usize>,
+    /// The intervals in which the shard may have been unable to commit. Unordered.
+    pub(super) outages: Vec<Interval>,
+}
+
+/// The inputs of [`Leadership::analyze`].
+pub(super) struct Conditions<'c> {
+    pub(super) nodes: &'c [NodeId],
+    pub(super) segments: &'c [Segment],
+    pub(super) budget: &'c Budget,
+    /// From this time on, the voters are unknown.
+    pub(super) reconfigured_at: Instant,
+    pub(super) quorum: &'c dyn Fn(&Segment) -> Quorum,
+    pub(super) time_of: &'c dyn Fn(RecordIndex) -> Instant,
+}
+
+impl Conditions<'_> {
+    fn index(&self, node: NodeId) -> usize {
+        self.nodes.iter().position(|known| *known == node).expect("a node of the topology")
+    }
+
+    fn between(&self, from: Instant, until: Instant) -> &[Segment] {
+        let first = self.segments.partition_point(|segment| segment.until <= from);
+        let rest = &self.segments[first..];
+        &rest[..rest.partition_point(|segment| segment.from < until)]
+    }
+
+    /// Whether all voters are healthy and connected to each other.
+    fn is_intact(&self, segment: &Segment) -> bool {
+        let voters = (self.quorum)(segment).voters;
+        segment.healthy.has_clique(voters, voters.count_ones())
+    }
+}
+
+impl Leadership {
+    /// The index of the latest term that began at or before `at`.
+    pub(crate) fn term_at(&self, at: Instant) -> Option<usize> {
+        self.terms.partition_point(|term| term.from <= at).checked_sub(1)
+    }
+
+    /// The node that leads at `at`, if its process still runs.
+    pub(crate) fn leader_at(&self, at: Instant) -> Option<NodeId> {
+        let term = &self.terms[self.term_at(at)?];
+        term.exited_at.is_none_or(|exited_at| at < exited_at).then_some(term.leader)
+    }
+
+    /// The term after the one with index `term`.
+    pub(crate) fn successor(&self, term: Option<usize>) -> Option<&Term> {
+        self.terms.get(term.map_or(0, |term| term + 1))
+    }
+
+    /// The bound for the election that ends the term with index `term`.
+    fn election_bound(&self, term: Option<usize>, budget: &Budget) -> Duration {
+        let number = term.map_or(0, |term| self.terms[term].number);
+        budget.election(self.successor(term).map_or(1, |next| next.number - number))
+    }
+
+    /// Derives the outages, the vacancies and the usurpers from the terms.
+    pub(super) fn analyze(&mut self, conditions: &Conditions<'_>) {
+        let mut without_quorum = Vec::new();
+        let mut previous: Option<&Segment> = None;
+        for segment in conditions.segments {
+            let quorum = (conditions.quorum)(segment);
+            let leader = self.leader_at(segment.from).map(|leader| conditions.index(leader));
+            if !leader.is_some_and(|leader| quorum.is_reached_by(&segment.healthy, leader)) {
+                extend(&mut without_quorum, segment.from, segment.until);
+                self.note_vacancy(conditions, previous, segment, leader);
+            }
+            previous = Some(segment);
+        }
+        self.outages.clone_from(&without_quorum);
+        self.add_aftermaths(conditions, &without_quorum);
+        for term in 0..self.terms.len() {
+            self.add_transfers(conditions, term);
+            self.add_deposition(conditions, term, &without_quorum);
+        }
+    }
+
+    fn note_vacancy(
+        &mut self,
+        conditions: &Conditions<'_>,
+        previous: Option<&Segment>,
+        segment: &Segment,
+        leader: Option<usize>,
+    ) {
+        let (quorum, budget) = ((conditions.quorum)(segment), conditions.budget);
+        let has_lost_quorum = leader.is_none_or(|leader| match segment.from < conditions.reconfigured_at {
+            true => !quorum.is_reached_by(&segment.possible, leader),
+            false => segment.possible.peers(leader) & !(1 << leader) == 0,
+        });
+        // A slow voter may win the election, and then take any time to commit its first entry.
+        let has_slow_voter = !segment.healthy.agrees_with(&segment.possible, quorum.voters);
+        if !has_lost_quorum || has_slow_voter || !segment.healthy.has_clique(quorum.voters, quorum.size) {
+            return;
+        }
+        let term = self.term_at(segment.from);
+        let is_unchanged =
+            previous.is_some_and(|previous| previous.healthy.agrees_with(&segment.healthy, quorum.voters));
+        match self.vacancies.last_mut() {
+            Some(last) if is_unchanged && (last.term, last.until) == (term, segment.from) => {
+                last.until = segment.until;
+            }
+            _ => {
+                // Followers that still hear the old leader reject pre-votes until its quorum check fails.
+                // A founder waits for the other founders for as long.
+                let may_be_heard =
+                    leader.is_some_and(|leader| segment.possible.peers(leader) & !(1 << leader) != 0);
+                let delay = if may_be_heard || term.is_none() {
+                    budget.timeout(ELECTION_MAX)
+                } else {
+                    Duration::ZERO
+                };
+                let bound = self.election_bound(term, budget) + delay;
+                let old = term.map(|term| conditions.index(self.terms[term].leader));
+                let is_fresh = old.zip(previous).is_some_and(|(old, previous)| {
+                    quorum.is_reached_by(&previous.healthy, old)
+                        && segment.possible.peers(old) & !(1 << old) == 0
+                });
+                self.vacancies.push(Vacancy {
+                    term,
+                    from: segment.from,
+                    until: segment.until,
+                    is_fresh,
+                    bound,
+                });
+            }
+        }
+    }
+
+    /// A leader that regains its quorum may have stepped down, or an election may have begun. The outage
+    /// then lasts until the next term. A further outage hides whether that is the case.
+    fn add_aftermaths(&mut self, conditions: &Conditions<'_>, without_quorum: &[Interval]) {
+        for (index, &(began_at, ended_at)) in without_quorum.iter().enumerate() {
+            let Some(term) = self.term_at(ended_at).filter(|term| self.terms[*term].from < ended_at) else {
+                continue;
+            };
+            let next_term = self.successor(Some(term)).map(|next| next.from);
+            let next_outage = without_quorum.get(index + 1).map(|(from, _)| *from);
+            let limit = ended_at + self.election_bound(Some(term), conditions.budget) + ELECTION_MIN;
+            if let Some(until) = next_term.into_iter().chain(next_outage).min().filter(|at| *at <= limit) {
+                self.outages.push((began_at, until));
+            }
+        }
+    }
+
+    /// A leader accepts no requests during a transfer. Among healthy voters, that takes a few commits.
+    /// Otherwise the transfer may time out, or cause an election.
+    fn add_transfers(&mut self, conditions: &Conditions<'_>, term: usize) {
+        let budget = conditions.budget;
+        for at in self.terms[term].transfers.iter().map(|place| (conditions.time_of)(*place)) {
+            let done_at = at + budget.commits(4);
+            let is_smooth = done_at < conditions.reconfigured_at
+                && conditions.between(at, done_at).iter().all(|segment| conditions.is_intact(segment));
+            let next_term = self.successor(Some(term)).map(|next| next.from);
+            let until = match is_smooth {
+                true => next_term.map_or(done_at, |next_term| next_term.min(done_at)),
+                false => next_term
+                    .filter(|next_term| *next_term <= done_at + self.election_bound(Some(term), budget))
+                    .unwrap_or(done_at + budget.timeout(ELECTION_MIN)),
+            };
+            self.outages.push((at, until));
+        }
+    }
+
+    /// Raft lets a voter with a higher term depose a leader that has a quorum. A voter gets such a term
+    /// only while the leader lacks a quorum, and the leader learns of it as soon as both are connected.
+    /// From then on, any deposition needs a fault or a transfer.
+    fn add_deposition(&mut self, conditions: &Conditions<'_>, term: usize, without_quorum: &[Interval]) {
+        let Some(deposed_at) = self.successor(Some(term)).map(|next| next.from) else { return };
+        let Term { from, transfers, .. } = &self.terms[term];
+        let bound = self.election_bound(Some(term), conditions.budget);
+        let outage_ends =
+            without_quorum.iter().filter(|(from, _)| *from < deposed_at).map(|(_, until)| *until);
+        let transfer_times = transfers.iter().map(|place| (conditions.time_of)(*place));
+        if transfer_times.clone().any(|at| deposed_at <= at + bound) {
+            return;
+        }
+        let stable_from = outage_ends.chain(transfer_times).fold(*from, Instant::max);
+        if stable_from >= deposed_at {
+            return;
+        }
+        let leader = conditions.index(self.terms[term].leader);
+        let mut with_all_voters = Vec::new();
+        for segment in conditions.between(stable_from, deposed_at) {
+            if members((conditions.quorum)(segment).voters)
+                .all(|voter| segment.healthy.connects(leader, voter))
+            {
+                extend(&mut with_all_voters, segment.from.max(stable_from), segment.until);
+            }
+        }
+        let contact = conditions.budget.timeout(ELECTION_MIN);
+        let knows_all_terms = with_all_voters
+            .iter()
+            .any(|&(from, until)| from + contact <= until && from + contact + bound < deposed_at);
+        if knows_all_terms && deposed_at < conditions.reconfigured_at {
+            self.usurpers.push(term + 1);
+        } else {
+            self.outages.push((stable_from.max(super::before(deposed_at, bound)), deposed_at));
+        }
+    }
+}

@@ -1,0 +1,245 @@
+//! When each shard had to serve each gateway, derived from the injected faults.
+//!
+//! ```text
+//!   faults, process and link records ──► impairments ──► segments: who is connected to whom
+//!                                                              │
+//!   `Leading` events: which node won each election ────────────┤
+//!                                                              ▼
+//!                                       outages of each shard, and of each path to its leader
+//! ```
+//! Outside these outages, an operation is bounded by the run's [`Budget`]. The broker's events only
+//! name the leader. A false or missing event excuses nothing: elections have their own bound.
+
+mod budget;
+mod connectivity;
+mod impairments;
+mod leadership;
+
+pub(crate) use budget::{Budget, LEASE};
+pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
+pub(crate) use leadership::{Leadership, Term};
+
+use super::Model;
+use broker_core::event::Event;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::{Directory, Placement};
+use broker_core::time::{Duration, Instant};
+use connectivity::{NodeSet, Quorum, Segment};
+use leadership::Conditions;
+use sim::history::What;
+use sim::scenario::{Architecture, FaultKind};
+
+/// A start and an end.
+pub(crate) type Interval = (Instant, Instant);
+
+/// The time `span` before `at`, or the start of the run.
+pub(crate) fn before(at: Instant, span: Duration) -> Instant {
+    Instant::from_nanos(at.as_nanos().saturating_sub(span.as_nanos() as u64))
+}
+
+/// Appends an interval to an ordered list, or extends the last interval if they touch.
+fn extend(intervals: &mut Vec<Interval>, from: Instant, until: Instant) {
+    match intervals.last_mut() {
+        Some((_, end)) if from <= *end => *end = until.max(*end),
+        _ => intervals.push((from, until)),
+    }
+}
+
+/// The first time at which `length` has passed since `from` without any of the `excused` intervals.
+pub(crate) fn deadline(mut from: Instant, length: Duration, mut excused: Vec<Interval>) -> Instant {
+    excused.sort_unstable();
+    for (begin, end) in excused {
+        if begin >= from + length {
+            break;
+        }
+        from = from.max(end);
+    }
+    from + length
+}
+
+/// The shards that an operation needs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Scope<'s> {
+    /// These shards, independently of each other.
+    Shards(&'s [ShardId]),
+    /// All shards, and the links between their leaders.
+    All,
+}
+
+/// The availability of a run's shards.
+#[derive(Debug)]
+pub(crate) struct Availability {
+    pub(crate) budget: Budget,
+    pub(crate) placement: Placement,
+    pub(crate) impairments: Vec<Impairment>,
+    /// By shard. Empty for a single node.
+    pub(crate) shards: Vec<Leadership>,
+    /// When the operator first changed the membership.
+    pub(crate) reconfigured_at: Instant,
+    nodes: Vec<NodeId>,
+    /// By node and shard: when the node, or its link to the shard's leader, was not healthy.
+    unreachable: Vec<Vec<Vec<Interval>>>,
+    /// When the leaders of two shards were not connected.
+    leaders_apart: Vec<Interval>,
+}
+
+impl Availability {
+    /// `None` unless the simulator ran a single node or a replicated cluster. Other engines add delays
+    /// that the scenario does not name, and federated nodes have no quorums.
+    pub(crate) fn new(model: &Model<'_>) -> Option<Self> {
+        let nodes: Vec<NodeId> = model.scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+        let is_supported = match model.scenario.architecture {
+            Architecture::Centralized => true,
+            Architecture::Ownership { .. } => {
+                model.history.records.iter().any(|record| matches!(record.what, What::Health(_)))
+            }
+            Architecture::Federated(_) => false,
+        };
+        if !is_supported || !model.ground.has_exact_timing() || nodes.len() > NodeSet::BITS as usize {
+            return None;
+        }
+        let budget = Budget::new(model);
+        let changes = model.ground.windows.iter().filter(|window| window.changes_membership());
+        let mut availability = Availability {
+            budget,
+            placement: Placement::new(u16::try_from(model.scenario.shards()).ok()?),
+            impairments: impairments::read(model, &budget),
+            shards: read_terms(model),
+            reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),
+            nodes,
+            unreachable: Vec::new(),
+            leaders_apart: Vec::new(),
+        };
+        let terms = availability.shards.iter().flat_map(|shard| &shard.terms);
+        let splits = terms.map(|term| term.from).chain([availability.reconfigured_at]);
+        let (nodes, impairments) = (&availability.nodes, &availability.impairments);
+        let catch_up = if model.ground.is_cluster() { budget.catch_up() } else { budget.commit };
+        let segments = connectivity::segments(nodes, impairments, catch_up, splits, model.ground.last_at);
+        availability.analyze_shards(model, &segments);
+        availability.analyze_paths(&segments);
+        Some(availability)
+    }
+
+    /// The intervals that end after `from`, and in which `gateway` may have been unable to use the shards
+    /// of `scope`.
+    pub(crate) fn outages(&self, gateway: NodeId, scope: Scope<'_>, from: Instant) -> Vec<Interval> {
+        let index = self.nodes.iter().position(|node| *node == gateway).expect("a node of the topology");
+        let (shards, apart): (Vec<ShardId>, &[Interval]) = match scope {
+            Scope::Shards(shards) => (shards.to_vec(), &[]),
+            Scope::All => (self.placement.all().collect(), &self.leaders_apart),
+        };
+        let of_shards = shards.iter().flat_map(|shard| {
+            self.shard_outages(*shard).iter().chain(&self.unreachable[index][usize::from(shard.0)])
+        });
+        of_shards.chain(apart).copied().filter(|(_, until)| *until > from).collect()
+    }
+
+    /// The intervals in which a shard of a cluster may have been unable to commit.
+    pub(crate) fn shard_outages(&self, shard: ShardId) -> &[Interval] {
+        self.shards.get(usize::from(shard.0)).map_or(&[], |shard| &shard.outages)
+    }
+
+    /// The impairments of members and their links that overlap an interval.
+    pub(crate) fn impaired(&self, from: Instant, until: Instant) -> impl Iterator<Item = &Impairment> {
+        self.impairments.iter().filter(move |one| one.effect != Effect::Absent && one.overlaps(from, until))
+    }
+
+    fn analyze_shards(&mut self, model: &Model<'_>, segments: &[Segment]) {
+        let founder = model.scenario.topology.nodes.iter().find(|spec| !spec.joins);
+        let Some(setup) = founder.and_then(|spec| model.scenario.cluster_setup(spec)) else { return };
+        let counts = model.ground.windows.iter().filter_map(|window| match window.kind {
+            FaultKind::SetReplicas { replicas } => Some(*replicas),
+            _ => None,
+        });
+        let fewest_replicas = counts.fold(setup.replicas, u8::min).max(1).into();
+        let founders = setup.founders.len() as u32;
+        let directory = Directory::bootstrap(setup.shards, setup.replicas, setup.founders);
+        let (nodes, reconfigured_at) = (&self.nodes, self.reconfigured_at);
+        let set_of = |replicas: &[NodeId]| {
+            nodes
+                .iter()
+                .enumerate()
+                .filter(|(_, node)| replicas.contains(node))
+                .map(|(index, _)| 1 << index)
+                .sum()
+        };
+        let everyone: NodeSet = set_of(nodes);
+        for (shard, leadership) in self.placement.all().zip(&mut self.shards) {
+            let assigned: NodeSet = set_of(&directory.assignments()[&shard].replicas);
+            let quorum = |segment: &Segment| {
+                if segment.from < reconfigured_at {
+                    return Quorum { voters: assigned, size: assigned.count_ones() / 2 + 1 };
+                }
+                // Any member may be a voter now, so all failures count against the smallest group.
+                let voters = everyone & !segment.absent;
+                let replicas = founders.min(fewest_replicas).min(voters.count_ones());
+                Quorum { voters, size: voters.count_ones() - replicas.saturating_sub(1) / 2 }
+            };
+            let (budget, time_of) = (&self.budget, &|place| model.at(place));
+            leadership.analyze(&Conditions {
+                nodes,
+                segments,
+                budget,
+                reconfigured_at,
+                quorum: &quorum,
+                time_of,
+            });
+        }
+    }
+
+    fn analyze_paths(&mut self, segments: &[Segment]) {
+        self.unreachable = vec![vec![Vec::new(); usize::from(self.placement.shards())]; self.nodes.len()];
+        for segment in segments {
+            let leader = |shard: &Leadership| {
+                let leader = shard.leader_at(segment.from)?;
+                self.nodes.iter().position(|node| *node == leader)
+            };
+            let leaders: Vec<Option<usize>> = self.shards.iter().map(leader).collect();
+            for (gateway, by_shard) in self.unreachable.iter_mut().enumerate() {
+                for (shard, intervals) in by_shard.iter_mut().enumerate() {
+                    if !segment
+                        .healthy
+                        .connects(gateway, leaders.get(shard).copied().flatten().unwrap_or(gateway))
+                    {
+                        extend(intervals, segment.from, segment.until);
+                    }
+                }
+            }
+            let leading = leaders.iter().flatten().fold(0, |set: NodeSet, leader| set | 1 << leader);
+            if !segment.healthy.has_clique(leading, leading.count_ones()) {
+                extend(&mut self.leaders_apart, segment.from, segment.until);
+            }
+        }
+    }
+}
+
+/// The terms of each shard.
+fn read_terms(model: &Model<'_>) -> Vec<Leadership> {
+    let count = if model.scenario.has_leaders() { model.scenario.shards() } else { 0 };
+    let mut shards: Vec<Leadership> = (0..count).map(|_| Leadership::default()).collect();
+    for (place, record) in model.history.records.iter().enumerate() {
+        match record.what {
+            What::Broker { node, event: Event::Leading { shard, term: number } } => {
+                let Some(Leadership { terms, .. }) = shards.get_mut(usize::from(shard.0)) else { continue };
+                if terms.last().is_none_or(|last| last.number < number) {
+                    let (from, transfers) = (record.at, Vec::new());
+                    terms.push(Term { number, leader: node, place, from, exited_at: None, transfers });
+                }
+            }
+            What::Broker { node, event: Event::HandingOver { shard, .. } } => {
+                let term = shards.get_mut(usize::from(shard.0)).and_then(|shard| shard.terms.last_mut());
+                if let Some(term) = term.filter(|term| term.leader == node) {
+                    term.transfers.push(place);
+                }
+            }
+            What::NodeDown { node, .. } => {
+                let current = shards.iter_mut().filter_map(|shard| shard.terms.last_mut());
+                for term in current.filter(|term| term.leader == node) {
+                    term.exited_at.get_or_insert(record.at);
+                }
+            }
+            _ => {}
+        }
+    }
+    shards
+}
