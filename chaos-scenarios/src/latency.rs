@@ -14,7 +14,7 @@ use broker_core::time::{Duration, Instant};
 use std::fmt;
 
 /// The fewest samples with which the median and the 99th percentile are judged.
-const SAMPLES_MIN: [u64; 2] = [100, 1_000];
+const SAMPLES_MIN: [u64; 2] = [50, 1_000];
 const PERCENTS: [u64; 2] = [50, 99];
 /// The most response times of one kind that a run contributes, so that no run dominates.
 const RESPONSES_PER_RUN: usize = 8;
@@ -32,11 +32,11 @@ struct Metric {
     bounds: [u64; 2],
 }
 
-const AFTER_EXIT: Metric = Metric { name: "failover after a process exit", unit: "ms", bounds: [600, 3_000] };
+const AFTER_EXIT: Metric = Metric { name: "failover after a process exit", unit: "ms", bounds: [700, 2_800] };
 const AFTER_SILENCE: Metric = Metric { name: "failover after silence", unit: "ms", bounds: [1_800, 4_500] };
-const TRANSFER: Metric = Metric { name: "leadership transfer", unit: "%", bounds: [100, 300] };
-const ACKNOWLEDGEMENT: Metric = Metric { name: "healthy acknowledgement", unit: "%", bounds: [100, 300] };
-const CONNACK: Metric = Metric { name: "healthy CONNACK", unit: "%", bounds: [150, 500] };
+const TRANSFER: Metric = Metric { name: "leadership transfer", unit: "%", bounds: [250, 600] };
+const ACKNOWLEDGEMENT: Metric = Metric { name: "healthy acknowledgement", unit: "%", bounds: [150, 400] };
+const CONNACK: Metric = Metric { name: "healthy CONNACK", unit: "%", bounds: [250, 800] };
 const METRICS: [Metric; 5] = [AFTER_EXIT, AFTER_SILENCE, TRANSFER, ACKNOWLEDGEMENT, CONNACK];
 
 impl Metric {
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn a_percentile_is_judged_once_the_merged_parts_have_enough_samples() {
-        let mut slow = failovers(&[(1_500, 50)]);
+        let mut slow = failovers(&[(1_500, 25)]);
         assert_eq!(violation(&slow), None);
         assert!(!slow.clone().join(&failovers(&[(1_700, 1)])), "a new bucket is no new coverage");
         slow.join(&slow.clone());

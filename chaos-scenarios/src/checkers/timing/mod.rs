@@ -73,7 +73,13 @@ fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
 /// Until when the client could expect answers and messages on `conn`.
 fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
     let disconnects = [conn.left, conn.dismissed].into_iter().flatten().map(|(place, _)| model.at(place));
-    disconnects.chain(garbled_at(model, conn)).fold(conn.kept_until, Instant::min)
+    // A client learns nothing when its node loses power, or had no power when the connection was opened.
+    let mut downs = model.ground.downs.iter();
+    let exit = downs.find(|down| down.node == conn.node && down.place > conn.opened).map(|down| down.at);
+    let is_unheard =
+        conn.connack.is_none() && !model.ground.is_up_throughout(conn.node, conn.opened_at, conn.opened_at);
+    let ends = [garbled_at(model, conn), exit, is_unheard.then_some(conn.opened_at)].into_iter().flatten();
+    disconnects.chain(ends).fold(conn.kept_until, Instant::min)
 }
 
 /// A time in seconds, for messages.

@@ -16,9 +16,10 @@ use sim::history::{Packet, What};
 ///   the client, and at the answer to an earlier request. A PUBLISH needs the shards of its session and
 ///   of its connection's topics. Any other request needs all shards.
 /// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
-///   requests or any node or link is impaired.
+///   requests or any node or link is impaired. It waits four commits for each competing CONNECT.
 /// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
-/// - The time after a DISCONNECT, after garbage, and after the client's next connection.
+/// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
+///   of the node's process.
 /// - A refusal and a close count as answers.
 pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
     number: 92,
@@ -50,6 +51,12 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
             continue;
         }
         let bound = bound + transfer_time(model, availability, conn, (before(from, bound), answered_at));
+        let rivals = if request.kind == RequestKind::Connect {
+            competing_connects(model, conn, answered_at)
+        } else {
+            0
+        };
+        let bound = bound + budget.commit * 4 * rivals;
         let due_at = due_at(model, availability, conn, &request, from, bound);
         if answered_at > due_at {
             let outcome =
@@ -93,6 +100,20 @@ fn due_at(
         _ => return due_at,
     };
     deadline(from, bound + availability.budget.timeout(timeout), excused)
+}
+
+/// The number of other CONNECTs with the same identifier that may be pending between the opening of `conn`
+/// and `until`. The broker attaches one after the other, even if their clients have left.
+fn competing_connects(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> u32 {
+    let timeouts = model.scenario.topology.nodes.iter().map(|spec| spec.limits.connect_timeout_ms);
+    let timeout = Duration::from_millis(timeouts.max().unwrap_or(0).into());
+    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+    let others = namesakes.into_iter().flatten().filter(|id| **id != conn.id).map(|id| &model.conns[id]);
+    let pending = others.filter(|other| {
+        let decided_at = other.connack.map_or(other.opened_at + timeout, |(_, at, _)| at);
+        other.opened_at <= until && conn.opened_at <= decided_at
+    });
+    pending.count() as u32
 }
 
 fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {

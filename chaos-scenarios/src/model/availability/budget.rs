@@ -4,7 +4,7 @@
 
 use crate::model::Model;
 use broker_core::time::Duration;
-use sim::scenario::FaultKind;
+use sim::scenario::{BuggifyPoint, FaultKind};
 
 /// The period of the broker's timers.
 const TICK: Duration = Duration::from_millis(100);
@@ -49,9 +49,15 @@ impl Budget {
             FaultKind::ClockRate { ppm: ppm @ ..0, .. } => u64::from(ppm.unsigned_abs()),
             _ => 0,
         });
+        let mut kinds = model.ground.windows.iter().map(|window| window.kind);
+        let defers_syncs =
+            kinds.any(|kind| matches!(kind, FaultKind::Buggify { point: BuggifyPoint::DeferredSync, .. }));
+        let deferral_us = if defers_syncs { 1_000 * slowest(|node| node.lazy_sync_ms) } else { 0 };
         Budget {
             client_round_trip: Duration::from_micros(2 * topology.latency_us.max),
-            commit: Duration::from_micros(4 * link_us + 2 * slowest(|node| node.sync_us.max) + 500),
+            commit: Duration::from_micros(
+                4 * link_us + 2 * slowest(|node| node.sync_us.max) + deferral_us + 500,
+            ),
             authentication: Duration::from_micros(slowest(|node| node.auth_us.max)),
             batching: Duration::from_micros(1_000 * slowest(|node| node.lazy_sync_ms) + transmission_us),
             clock_rate_ppm: 1_000_000 - lags.sum::<u64>().min(500_000) as u32,

@@ -7,7 +7,7 @@ use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use sim::history::{NodeDown, What};
-use sim::scenario::FaultKind;
+use sim::scenario::{BuggifyPoint, FaultKind};
 use std::collections::BTreeMap;
 
 /// The end of an interval that lasts beyond the run.
@@ -17,6 +17,9 @@ pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX / 2);
 const TOLERATED_DRIFT_PPM: u32 = 200_000;
 /// A node notices free disk space within this time, and tells its peers.
 const SPACE_CHECK: Duration = Duration::from_millis(1_500);
+
+/// The bound for the transfer of a snapshot, including one retry after a timeout of 2 s.
+const SNAPSHOT_TRANSFER: Duration = Duration::from_secs(3);
 
 /// The part of the system that an impairment affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +81,7 @@ pub(super) fn read(model: &Model<'_>, budget: &Budget) -> Vec<Impairment> {
     for window in &model.ground.windows {
         reader.read_fault(window);
     }
+    reader.read_snapshots();
     reader.found
 }
 
@@ -235,6 +239,9 @@ impl Reader<'_, '_> {
                 let node = elected.last().map_or(otherwise, |(_, node, _)| node);
                 self.cut(window, |a, b| a == node || b == node);
             }
+            // Only these points delay requests without a bound.
+            FaultKind::Buggify { point, .. }
+                if !matches!(point, BuggifyPoint::RefuseProposal | BuggifyPoint::SmallOutboxWindow) => {}
             _ if kind.client().is_some() => {}
             // Any other fault makes its node slow, or else all nodes.
             _ => {
@@ -242,6 +249,32 @@ impl Reader<'_, '_> {
                     self.add(Target::Node(node), Effect::Slow, from, until + SPACE_CHECK);
                 }
             }
+        }
+    }
+
+    /// A replica that has fallen behind the leader's log is slow until it has installed a snapshot.
+    fn read_snapshots(&mut self) {
+        let is_hindered = self.model.ground.windows.iter().any(|window| {
+            matches!(
+                window.kind,
+                FaultKind::Buggify {
+                    point: BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::SlowSnapshotEncoding,
+                    ..
+                }
+            )
+        });
+        let mut transfers = Vec::new();
+        for (at, node, event) in self.model.history.events() {
+            let Event::StateTaken { from: leader, .. } = event else { continue };
+            let earlier =
+                self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
+            let returned_at = earlier.map(|one| one.until).max().unwrap_or(at);
+            if is_hindered || at <= returned_at + SNAPSHOT_TRANSFER {
+                transfers.push((node, returned_at, at));
+            }
+        }
+        for (node, from, until) in transfers {
+            self.add(Target::Node(node), Effect::Slow, from, until);
         }
     }
 
