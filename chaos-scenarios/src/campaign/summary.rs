@@ -1,8 +1,8 @@
 //! The results of a campaign.
 
 use crate::coverage::Coverage;
-use crate::situations;
 use crate::latency::Distribution;
+use crate::situations;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -3,13 +3,14 @@
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Conn, Copy, Delivery, Model, Published, SessionLifetime};
 use broker_core::time::{Duration, Instant};
-use sim::history::Qos;
+use sim::history::{Packet, What};
 
 /// Exemptions:
 /// - The clock error without its pauses, plus 1 s, or plus the healthy delay if the simulator's nodes
 ///   were undisturbed. The interval, for clients of MQTT 3.1.1.
-/// - Only the wait from the acknowledgement to the subscriber's CONNECT counts. Messages without an
-///   acknowledgement, and the wait of a connected subscriber, are not judged.
+/// - The wait counts from the acknowledgement; messages without one are not judged. It ends at the
+///   subscriber's CONNECT, or at the delivery if the simulator's run was calm and the connection had
+///   no backlog.
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
 ///   connection of the client may have been sent.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
@@ -37,6 +38,9 @@ pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
 
 /// The tolerance for noisy time, and for the lag of a new leader's clock.
 const MARGIN: Duration = Duration::from_secs(1);
+
+/// A client that receives fewer bytes within [`MARGIN`] has no backlog in its connection.
+const BACKLOG_BYTES: usize = 16 << 10;
 
 fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     for delivery in model.deliveries_of(life.no) {
@@ -109,9 +113,32 @@ fn waited(
         !ended_before(model, other, sent_at)
             && other.connect.is_some_and(|(place, _, _)| place < delivery.place)
     });
-    let certain = delivery.copy == Copy::First && !shared && message.acknowledged? < asked;
-    let pending = delivery.publish.qos != Qos::AtMostOnce || !earlier_conn;
-    (certain && pending && !earlier_conn).then(|| asked_at.saturating_since(accepted_at))
+    if delivery.copy != Copy::First || shared || earlier_conn {
+        return None;
+    }
+    let until_connect = (message.acknowledged? < asked).then(|| asked_at.saturating_since(accepted_at));
+    until_connect.max(until_transmission(model, conn, delivery, accepted_at))
+}
+
+/// The time from `from` until the broker wrote `delivery`, if nothing can have delayed those bytes.
+fn until_transmission(
+    model: &Model<'_>,
+    conn: &Conn<'_>,
+    delivery: &Delivery<'_>,
+    from: Instant,
+) -> Option<Duration> {
+    let (ground, at) = (&model.ground, model.at(delivery.place));
+    let waited = at.saturating_since(from).checked_sub(ground.healthy_delay())?;
+    let is_faultless = ground.has_exact_timing() && ground.calm(from, at);
+    let earlier = conn.places[..conn.places.partition_point(|place| *place <= delivery.place)].iter().rev();
+    let recent = earlier.map(|place| model.record(*place)).take_while(|record| record.at + MARGIN >= at);
+    let sizes = recent.map(|record| match &record.what {
+        What::Received { packet: Packet::Publish(publish), .. } => {
+            publish.topic.len() + publish.payload.len()
+        }
+        _ => 0,
+    });
+    (is_faultless && sizes.sum::<usize>() < BACKLOG_BYTES).then_some(waited)
 }
 
 /// Whether the broker had surely noticed the end of `conn` before `at`.

@@ -9,10 +9,11 @@ const HEADING: &str = "/// Exemptions:\n";
 /// The exemptions of all checkers, as Markdown. Panics if a checker has no list.
 pub(crate) fn markdown() -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/checkers");
-    let paths = [folder.join("causes"), folder.join("client"), folder.join("state"), folder]
-        .into_iter()
-        .flat_map(|folder| std::fs::read_dir(folder).expect("the folder is there"))
-        .map(|entry| entry.expect("readable").path());
+    let paths =
+        [folder.join("causes"), folder.join("client"), folder.join("state"), folder.join("timing"), folder]
+            .into_iter()
+            .flat_map(|folder| std::fs::read_dir(folder).expect("the folder is there"))
+            .map(|entry| entry.expect("readable").path());
     let files: Vec<String> = paths
         .filter(|path| path.is_file())
         .map(|path| std::fs::read_to_string(path).expect("readable"))

@@ -5,6 +5,7 @@ use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
+use broker_core::event::Event;
 use broker_core::time::Instant;
 use sim::history::{Packet, Qos, Tag, What};
 use std::cell::LazyCell;
@@ -14,26 +15,21 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
 /// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
 ///   message that the client receives, and when it has completed all its exchanges.
-/// - Wills, messages without an acknowledgement, and topics that a shared subscription of the session
-///   matches.
+/// - Wills that never arrive, other messages without an acknowledgement, and topics that a shared
+///   subscription of the session matches.
 /// - A message that never arrives, if it may expire, has a recorded reason, or may be forbidden or too
 ///   large, or if the session was not surely subscribed with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 93,
     name: "DeliveredInTime",
-    statement: "while the shards are available, an acknowledged message reaches a connected, idle subscriber within a round trip, three commits and 0.15 s, whatever other faults persist",
+    statement: "while the shards are available, an acknowledged message or a published will reaches a connected, idle subscriber within a round trip, three commits and 0.15 s, whatever other faults persist",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
             if model.ground.forgetful().is_some() {
                 return None;
             }
-            let mut acknowledged: Vec<Acknowledged<'_, '_>> = model
-                .published
-                .values()
-                .filter_map(|message| Some((message.acknowledged?, message)))
-                .collect();
-            acknowledged.sort_unstable_by_key(|(place, _)| *place);
+            let acknowledged = acknowledged(model);
             let late = model
                 .lives
                 .iter()
@@ -45,6 +41,38 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 
 /// A message and the record of its acknowledgement.
 type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
+
+/// The messages that the broker has accepted, in that order. A will that arrived counts from the last
+/// report of a will of its client before the first arrival.
+fn acknowledged<'m, 'a>(model: &'m Model<'a>) -> Vec<Acknowledged<'m, 'a>> {
+    let messages = model.published.values();
+    let mut acknowledged: Vec<_> =
+        messages.filter_map(|message| Some((message.acknowledged?, message))).collect();
+    let mut reports: BTreeMap<&str, RecordIndex> = BTreeMap::new();
+    let mut arrived: BTreeSet<Tag> = BTreeSet::new();
+    let wills: BTreeMap<Tag, &Published<'a>> = model
+        .published
+        .values()
+        .filter(|message| message.will_of.is_some())
+        .map(|will| (will.tag, will))
+        .collect();
+    for (place, record) in model.history.records.iter().enumerate().filter(|_| !wills.is_empty()) {
+        match &record.what {
+            What::Broker { event: Event::WillSent { client_id }, .. } => _ = reports.insert(client_id, place),
+            What::Received { packet: Packet::Publish(publish), .. } if !reports.is_empty() => {
+                let will =
+                    publish.tag().and_then(|tag| wills.get(&tag)).filter(|will| arrived.insert(will.tag));
+                acknowledged.extend(will.and_then(|will| {
+                    let report = *reports.get(will.client_id?)?;
+                    (report > model.conns[&will.will_of?].accepted()?).then_some((report, *will))
+                }));
+            }
+            _ => {}
+        }
+    }
+    acknowledged.sort_unstable_by_key(|(place, message)| (*place, message.tag));
+    acknowledged
+}
 
 fn late_delivery(
     model: &Model<'_>,
@@ -92,7 +120,7 @@ fn late_delivery(
                 deadline(from, bound + transfer_time(model, availability, conn, (until, until)), excused);
             if due_at < until {
                 let what = format!(
-                    "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was acknowledged at {} \
+                    "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was accepted at {} \
                      and due at {}, after the shards had been available for {:.3} s",
                     message.tag,
                     message.topic,
@@ -129,11 +157,9 @@ fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
             What::Received { packet: Packet::Publish(publish), .. } => {
                 open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
             }
-            What::Received { packet: Packet::PubRel(release), .. } => drop(open.insert(release.id)),
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
-                drop(open.remove(&ack.id))
-            }
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => drop(open.remove(&ack.id)),
+            What::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
+            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => _ = open.remove(&ack.id),
+            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
             _ => continue,
         }
         intervals.extend(idle_since.map(|from| (from, record.at)));

@@ -18,6 +18,7 @@ use sim::history::{Packet, What};
 /// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
 ///   requests or any node or link is impaired. It waits four commits for each competing CONNECT.
 /// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
+///   Any other PUBLISH waits 0.25 s for a second set of voters while a node or link is impaired.
 /// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
 ///   of the node's process.
 /// - A refusal and a close count as answers.
@@ -36,6 +37,8 @@ pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
 
 /// A leader waits this long for the gateway of a session's previous connection.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
+/// A leader asks all voters to confirm an unlogged publish after 50 ms, and may skip an idle tick.
+const ASK_ALL_VOTERS: Duration = Duration::from_millis(150);
 /// A gateway retries an unlogged publish through the log after this time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -97,6 +100,7 @@ fn due_at(
     let timeout = match (request.kind, topic) {
         (RequestKind::Connect, _) if may_wait_for_yield(model, availability, conn, waiting) => YIELD_TIMEOUT,
         (_, Some(topic)) if may_lose_confirmation(model, availability, &topic, waiting) => UNLOGGED_TIMEOUT,
+        (_, Some(_)) if availability.impaired(waiting.0, waiting.1).next().is_some() => ASK_ALL_VOTERS,
         _ => return due_at,
     };
     deadline(from, bound + availability.budget.timeout(timeout), excused)

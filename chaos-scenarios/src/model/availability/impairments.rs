@@ -167,7 +167,7 @@ impl Reader<'_, '_> {
             ends.map(|end| (end, Instant::ZERO)).collect();
         for record in &self.model.history.records {
             match record.what {
-                What::PeerDown { node, peer } => drop(down_since.entry((node, peer)).or_insert(record.at)),
+                What::PeerDown { node, peer } => _ = down_since.entry((node, peer)).or_insert(record.at),
                 What::NodeDown { node, .. } => {
                     for peer in self.nodes.iter().filter(|peer| **peer != node) {
                         down_since.entry((node, *peer)).or_insert(record.at);
@@ -203,7 +203,6 @@ impl Reader<'_, '_> {
             | FaultKind::Upgrade { .. }
             | FaultKind::UpgradeFrom { .. }
             | FaultKind::PeerReset { .. }
-            | FaultKind::Flap { .. }
             // These faults impair no node and no link.
             | FaultKind::WallJump { .. }
             | FaultKind::Join { .. }
@@ -231,6 +230,10 @@ impl Reader<'_, '_> {
             | FaultKind::Isolate { .. }
             | FaultKind::Bridge { .. }
             | FaultKind::MajoritiesRing { .. } => self.cut(window, |a, b| kind.cuts(a, b) || kind.cuts(b, a)),
+            FaultKind::Flap { a, b, .. } => {
+                let closed_at = self.closed_between(a, b, until, until + LINK_TIMEOUT);
+                self.add(Target::Link(a, b), Effect::Slow, from, closed_at.unwrap_or(until));
+            }
             FaultKind::Clog { node } => self.cut(window, |a, b| a == node || b == node),
             FaultKind::IsolateLeader { shard, otherwise } => {
                 let earlier = self.model.history.events().take_while(|(at, ..)| *at <= from);
@@ -263,19 +266,23 @@ impl Reader<'_, '_> {
                 }
             )
         });
-        let mut transfers = Vec::new();
         for (at, node, event) in self.model.history.events() {
             let Event::StateTaken { from: leader, .. } = event else { continue };
             let earlier =
                 self.found.iter().filter(|one| one.target.is_on_path(node, *leader) && one.until <= at);
-            let returned_at = earlier.map(|one| one.until).max().unwrap_or(at);
-            if is_hindered || at <= returned_at + SNAPSHOT_TRANSFER {
-                transfers.push((node, returned_at, at));
-            }
+            let limit = if is_hindered { Instant::ZERO } else { super::before(at, SNAPSHOT_TRANSFER) };
+            let from = earlier.map(|one| one.until).fold(limit, Instant::max);
+            self.add(Target::Node(node), Effect::Slow, from, at);
         }
-        for (node, from, until) in transfers {
-            self.add(Target::Node(node), Effect::Slow, from, until);
-        }
+    }
+
+    /// The first time in an interval at which either end closed a link.
+    fn closed_between(&self, a: NodeId, b: NodeId, from: Instant, until: Instant) -> Option<Instant> {
+        let closed = self.found.iter().filter(|one| {
+            let is_link = one.target == Target::Link(a, b) || one.target == Target::Link(b, a);
+            is_link && one.effect == Effect::Down && (from..=until).contains(&one.from)
+        });
+        closed.map(|one| one.from).min()
     }
 
     /// Adds the links that a fault cuts. A connection whose state a router has dropped stays dead after
@@ -283,11 +290,7 @@ impl Reader<'_, '_> {
     fn cut(&mut self, window: &Window<'_>, is_cut: impl Fn(NodeId, NodeId) -> bool) {
         let timeout_at = window.from + LINK_TIMEOUT + self.budget.commit;
         for (a, b) in self.links().into_iter().filter(|(a, b)| is_cut(*a, *b)) {
-            let closed = self.found.iter().filter(|other| {
-                let is_link = other.target == Target::Link(a, b) || other.target == Target::Link(b, a);
-                is_link && other.effect == Effect::Down && (window.from..=timeout_at).contains(&other.from)
-            });
-            let closed_at = closed.map(|other| other.from).min();
+            let closed_at = self.closed_between(a, b, window.from, timeout_at);
             self.add(Target::Link(a, b), Effect::Silent, window.from, window.until);
             if let Some(closed_at) = closed_at.filter(|closed_at| *closed_at > window.until) {
                 self.add(Target::Link(a, b), Effect::Slow, window.until, closed_at);
