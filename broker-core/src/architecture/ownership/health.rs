@@ -107,7 +107,10 @@ impl Ownership {
         let mut health = GroupHealth::new(group, voters, outgoing, |voter| linked.contains(&voter));
         // A leader without a quorum cannot commit, even before it steps down.
         let has_quorum = health.state != GroupState::NoQuorum;
-        let serves = match self.raft_group(group).filter(|_| status.is_none()).map(RaftGroup::role) {
+        // Only a voter notices that its leader is gone: a learner never starts an election.
+        let is_voter = |own: &&RaftGroup| own.members().voting().any(|voter| voter == self.node);
+        let voter = self.raft_group(group).filter(is_voter);
+        let serves = match voter.filter(|_| status.is_none()).map(RaftGroup::role) {
             Some(Role::Follower { leader: Some(followed), .. }) if Some(followed) == leader => true,
             Some(Role::Candidate { .. }) => false,
             _ => has_quorum,
