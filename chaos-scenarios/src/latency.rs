@@ -7,10 +7,11 @@
 //! therefore merged and saved with the coverage, in the released format.
 
 use crate::coverage::{Coverage, HISTOGRAM_PREFIX};
-use crate::model::availability::{Availability, Effect, Leadership, Target, Term, before};
+use crate::model::availability::{Availability, Effect, Leadership, Scope, Target, Term, before};
 use crate::model::requests::{self, RequestKind};
 use crate::model::{Conn, Model};
 use broker_core::time::{Duration, Instant};
+use sim::scenario::FaultKind;
 use std::fmt;
 
 /// The fewest samples with which the median and the 99th percentile are judged.
@@ -162,7 +163,7 @@ fn is_healthy(
     let from = before(from, QUIET);
     let mut windows =
         model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
-    let outages = availability.outages(conn.node, crate::model::availability::Scope::All, from);
+    let outages = availability.outages(conn.node, Scope::All, from);
     model.payload_bytes_max < 16 << 10
         && windows.all(|window| window.kind.client().is_some_and(|client| client != conn.client))
         && availability.impaired(from, until).next().is_none()
@@ -190,25 +191,24 @@ fn leader_change(
         let mut of_nodes = windows.filter(|window| window.kind.client().is_none());
         let is_orderly = of_nodes.all(|window| {
             window.from <= began_at
-                && (matches!(window.kind, sim::scenario::FaultKind::Stop { .. })
-                    || window.kind.upgrades_from().is_some())
+                && (matches!(window.kind, FaultKind::Stop { .. }) || window.kind.upgrades_from().is_some())
         });
         return (is_alone && is_orderly)
             .then(|| (TRANSFER, percent(new.from.saturating_since(began_at), commit)));
     }
-    let vacancy =
-        leadership.vacancies.iter().find(|vacancy| vacancy.from > old.from && vacancy.until == new.from)?;
-    let has_exited = |effect| {
-        let mut impairments = availability.impaired(vacancy.from, vacancy.from);
-        impairments
-            .any(|one| (one.target, one.effect, one.from) == (Target::Node(old.leader), effect, vacancy.from))
-    };
-    let metric = match (has_exited(Effect::Down), vacancy.is_fresh) {
-        (true, _) => AFTER_EXIT,
-        (false, true) => AFTER_SILENCE,
-        (false, false) => return None,
-    };
-    (commit <= COMMIT_MAX).then(|| (metric, new.from.saturating_since(vacancy.from).as_millis()))
+    let vacancy = leadership.vacancies.iter().find(|vacancy| (old.from..new.from).contains(&vacancy.from))?;
+    let mut new_faults = availability.impaired(vacancy.from, new.from).filter(|one| one.from > vacancy.from);
+    let is_alone = new_faults.all(|one| match one.target {
+        Target::Node(_) => false,
+        Target::Link(a, b) => a == old.leader || b == old.leader,
+    });
+    let mut causes = availability.impaired(vacancy.from, vacancy.from);
+    let has_exited = causes.any(|one| (one.target, one.effect) == (Target::Node(old.leader), Effect::Down));
+    // A leader that was only silent may go on when it returns. A restarted process must be elected again.
+    let needs_election = vacancy.until == new.from || old.exited_at == Some(vacancy.from);
+    let metric = if has_exited { AFTER_EXIT } else { AFTER_SILENCE };
+    (vacancy.is_fresh && is_alone && needs_election && commit <= COMMIT_MAX)
+        .then(|| (metric, new.from.saturating_since(vacancy.from).as_millis()))
 }
 
 #[cfg(test)]
