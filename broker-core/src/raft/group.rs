@@ -23,7 +23,6 @@ use bytes::Bytes;
 use raft::eraftpb::{Entry, Message};
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
-use std::fmt;
 
 /// A raft-rs `Ready` whose WAL records may not be synced yet.
 #[derive(Debug)]
@@ -55,6 +54,8 @@ pub struct RaftGroup {
     /// The hard state last appended to the WAL.
     pub(super) hard: HardState,
     pub(super) recorded: Lsn,
+    /// The WAL record that last changed the term or the vote.
+    vote_record: Lsn,
     pub(super) unsynced: VecDeque<Unsynced>,
     pub(super) commits: VecDeque<PendingCommit>,
     /// The first and last index of each append since `take_appended`; appends may overwrite
@@ -141,6 +142,7 @@ impl RaftGroup {
             raw: raw.expect("the configuration is valid and the log storage cannot fail"),
             hard,
             recorded,
+            vote_record: Lsn(0),
             unsynced: VecDeque::new(),
             commits,
             appended: Vec::new(),
@@ -437,12 +439,19 @@ impl RaftGroup {
         let snapshot = if ready.snapshot().is_empty() { None } else { self.install(log) };
         let reconfigures = commits_configuration(&ready);
         self.record(&mut ready, snapshot.is_some() || reconfigures, log);
-        self.send_before_fsync(ready.take_messages(), out);
+        let mut messages = ready.take_persisted_messages();
+        // A sole voter leads before its term is synced. If its learners received entries now, a crash
+        // could make it lead the same term again, with other entries.
+        if log.durable() < self.vote_record {
+            messages.extend(ready.take_messages());
+        } else {
+            self.send_before_fsync(ready.take_messages(), out);
+        }
         self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
         self.unsynced.push_back(Unsynced {
             ready: ready.number(),
             needs: self.recorded,
-            messages: ready.take_persisted_messages(),
+            messages,
             snapshot,
             reconfigures,
         });
@@ -467,6 +476,9 @@ impl RaftGroup {
         }
         let recorded: Vec<LogEntry> = entries.iter().cloned().map(entry_of_raft).collect();
         self.recorded = log.append_update(self.setup.group, hard, first, &recorded);
+        if voted {
+            self.vote_record = self.recorded;
+        }
         self.raw.mut_store().append(entries);
     }
 
@@ -484,15 +496,5 @@ impl RaftGroup {
                 self.send(message, out);
             }
         }
-    }
-}
-
-impl fmt::Debug for RaftGroup {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RaftGroup")
-            .field("group", &self.setup.group)
-            .field("role", &self.role())
-            .field("applied", &self.applied)
-            .finish_non_exhaustive()
     }
 }

@@ -1,10 +1,11 @@
-//! Read-only access to a replica's Raft state and messages, for the simulator's state monitor.
+//! Read-only access to a replica's Raft state and messages, for debugging and the simulator.
 
 use super::convert::{members_of, node_of};
 use super::group::RaftGroup;
 use super::wire::Wire;
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::configuration::Configuration;
+use std::fmt;
 
 /// The variant index of [`Wire::Append`], which postcard writes first.
 const APPEND: u8 = 0;
@@ -55,6 +56,16 @@ impl<'a> RaftView<'a> {
     /// The membership with which raft-rs counts quorums.
     pub fn quorum_members(self) -> Configuration {
         members_of(&self.0.raw.raft.prs().conf().to_conf_state(), self.0.members().epoch)
+    }
+}
+
+impl fmt::Debug for RaftGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RaftGroup")
+            .field("group", &self.setup.group)
+            .field("role", &self.role())
+            .field("applied", &self.applied())
+            .finish_non_exhaustive()
     }
 }
 

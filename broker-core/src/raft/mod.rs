@@ -9,7 +9,8 @@
 //! - The election timeout, the only randomness in raft-rs, is set from the seed before every tick.
 //! - Append batching in raft-rs stays off: over links that reorder messages, it can produce an
 //!   append whose entries do not follow its previous index. Proposals are batched instead.
-//! - Messages are sent only after the state they depend on is synced, except a leader's appends.
+//! - Messages are sent only after the state they depend on is synced, except a leader's appends,
+//!   which wait only for its term.
 //! - No entry is applied before it is synced to the local disk.
 //! - raft-rs panics on messages that contradict its state, so messages are validated first.
 

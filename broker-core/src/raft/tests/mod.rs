@@ -12,7 +12,7 @@ use crate::base::limits::GroupLimits;
 use crate::base::time::Instant;
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use crate::replication::node_log::NodeLog;
-use crate::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
+use crate::replication::replica::{EntryKind, LogEntry, Replica, SnapshotMeta};
 use bytes::Bytes;
 
 const GROUP: ShardId = ShardId(5);
@@ -168,6 +168,25 @@ fn vote_is_synced_before_it_is_sent() {
         })
         .collect();
     assert_eq!(votes, [(NodeId(2), true), (NodeId(3), false)]);
+}
+
+#[test]
+fn sole_voter_syncs_its_term_before_it_replicates_to_a_learner() {
+    let mut base = SnapshotMeta::of_new_group(&[NodeId(1)]);
+    base.members.learners.push(NodeId(2));
+    let mut subject = TestReplica::new(1);
+    subject.group = RaftGroup::open(setup(1), Replica::at(base, Vec::new()), &subject.log);
+    for _ in 0..100 {
+        subject.group.tick();
+        subject.turn(false);
+        if subject.group.role() == (Role::Leader { term: Term(2) }) {
+            break;
+        }
+    }
+    assert_eq!(subject.group.role(), Role::Leader { term: Term(2) });
+    assert_eq!(subject.sent(), []);
+    subject.turn(true);
+    assert_eq!(sent_entries(&subject.sent(), NodeId(2)), [(Index(1), 1)]);
 }
 
 #[test]
