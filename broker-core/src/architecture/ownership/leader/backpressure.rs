@@ -9,6 +9,9 @@
 //! the limit. Otherwise small requests would starve large ones. A gateway's requests that follow a
 //! refused one are not appended either: the shard would reject each as out of order, which triggers
 //! a full resend, and the resends would keep the log at its limit forever.
+//!
+//! The refused senders take turns to resend one tick before the others. Otherwise the nearest gateway
+//! would refill the log each time, and starve the other gateways and the outboxes of other shards.
 
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
@@ -30,6 +33,19 @@ pub(super) struct Refused {
     all: bool,
     /// Whether requests can be accepted again, and the gateways have yet to be notified.
     over: bool,
+    /// Whether an entry of another shard's outbox was refused since requests were last resumed.
+    has_forward: bool,
+    /// The sender that last had a head start.
+    favoured: Option<Sender>,
+    /// Whether only `favoured` was told to resend, and the others wait for the next tick.
+    others_wait: bool,
+}
+
+/// A source of refused entries.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Sender {
+    OtherShards,
+    Gateway(GatewayId),
 }
 
 impl Refused {
@@ -51,7 +67,7 @@ impl Refused {
 
     /// Records that an entry of another shard's outbox was refused.
     pub(super) fn note_forward(&mut self) {
-        self.all = true;
+        (self.all, self.has_forward) = (true, true);
     }
 
     /// Records that a gateway's request was refused.
@@ -68,13 +84,26 @@ impl Refused {
     }
 
     /// Starts accepting requests again. Returns the sequence number from which each gateway must
-    /// resend its refused requests.
+    /// resend its refused requests now.
     fn resume(&mut self) -> BTreeMap<GatewayId, u64> {
+        // After a failed transfer the log has room for all senders.
+        let takes_turns = self.over && !self.others_wait;
         (self.all, self.over) = (false, false);
         let mut resend_from = self.first.clone();
         for (gateway, sequence) in std::mem::take(&mut self.resend_from) {
             let lowest = resend_from.entry(gateway).or_insert(sequence);
             *lowest = sequence.min(*lowest);
+        }
+        let shards = std::mem::take(&mut self.has_forward).then_some(Sender::OtherShards);
+        let senders: Vec<Sender> =
+            shards.into_iter().chain(resend_from.keys().copied().map(Sender::Gateway)).collect();
+        self.others_wait = takes_turns && senders.len() > 1;
+        if self.others_wait {
+            let next = senders.iter().find(|sender| Some(**sender) > self.favoured);
+            let favoured = *next.unwrap_or(&senders[0]);
+            self.favoured = Some(favoured);
+            (resend_from, self.resend_from) =
+                resend_from.into_iter().partition(|(gateway, _)| Sender::Gateway(*gateway) == favoured);
         }
         resend_from
     }
@@ -89,7 +118,8 @@ impl Refused {
     /// Checks whether requests can be accepted again. This happens only once per tick. Otherwise
     /// requests could be resent and refused endlessly within one event-loop turn.
     pub(super) fn on_timer(&mut self, group: &RaftGroup) {
-        self.over |= self.all && group.transfer_target().is_none() && group.has_capacity();
+        self.over |=
+            (self.all || self.others_wait) && group.transfer_target().is_none() && group.has_capacity();
     }
 
     /// Whether requests can be accepted again, and the gateways must be notified.
@@ -116,5 +146,27 @@ impl ShardLeader {
         if self.serves {
             self.announce(context, out);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GatewayId, Refused};
+    use crate::base::ids::NodeId;
+
+    #[test]
+    fn refused_senders_take_turns_to_resend_first() {
+        let mut refused = Refused::default();
+        let mut round = |is_backpressure| {
+            for node in [1, 2] {
+                refused.note(GatewayId { node: NodeId(node), ..GatewayId::default() }, 7);
+            }
+            refused.note_forward();
+            refused.over = is_backpressure;
+            refused.resume().into_keys().map(|gateway| gateway.node.0).collect::<Vec<_>>()
+        };
+        assert_eq!(round(false), [1, 2], "a failed transfer resumes all senders");
+        let rounds: Vec<_> = (0..7).map(|_| round(true)).collect();
+        assert_eq!(rounds, [vec![], vec![1, 2], vec![1], vec![1, 2], vec![2], vec![1, 2], vec![]]);
     }
 }
