@@ -155,6 +155,13 @@ impl ConnectedClient {
     }
 }
 
+impl ConnectedClient {
+    /// The number of subscriptions of a clean session.
+    pub(crate) fn clean_subscriptions(&self) -> usize {
+        self.subscriptions.len() + self.cold.shared_filters.len()
+    }
+}
+
 /// The rarely used fields of a [`ConnectedClient`]. They are allocated on first use, so they take
 /// only one pointer for most clients.
 #[derive(Debug, Default)]
@@ -165,6 +172,9 @@ pub(crate) struct ColdState {
     pub(crate) sys_filters: LazyBox<Vec<TopicFilter>>,
     /// The filters in `sys_filters` that have not received their initial values yet.
     pub(crate) new_sys_filters: LazyBox<Vec<TopicFilter>>,
+    /// The shared subscriptions of a clean session. Its shard stores them and the gateway stores the
+    /// others, so only the gateway can limit their sum.
+    pub(crate) shared_filters: LazyBox<Vec<TopicFilter>>,
     /// The rate limiter state, allocated only if rate limits are set.
     pub(crate) rate_limiter: LazyBox<RateLimiter>,
     /// QoS 0 messages that wait for space in the send buffer.
@@ -181,6 +191,7 @@ impl Empty for ColdState {
         aliases_out: LazyBox::empty(),
         sys_filters: LazyBox::empty(),
         new_sys_filters: LazyBox::empty(),
+        shared_filters: LazyBox::empty(),
         rate_limiter: LazyBox::empty(),
         qos0_backlog: LazyBox::empty(),
         retained_barrier: LazyBox::empty(),

@@ -72,6 +72,21 @@ fn subscribe_refuses_filters_individually() {
     assert_snapshot!(harness.timeline());
 }
 
+#[test]
+fn shared_and_other_subscriptions_of_a_clean_session_share_one_quota() {
+    for filters in [["$share/g/a", "b"], ["b", "$share/g/a"]] {
+        let mut harness = Harness::with_limits(Limits { subscriptions_max: 1, ..Limits::default() });
+        harness.records_events = true;
+        harness.connect("clean", clean("a"));
+        for filter in [filters[0], filters[0], filters[1]] {
+            harness.send("clean", subscribe(filter, QOS1));
+            harness.sync();
+        }
+        let timeline = harness.timeline();
+        assert_eq!(timeline.matches("reaches subscriptions_max").count(), 1, "{timeline}");
+    }
+}
+
 fn of_user(user: &'static str, mut connect: Connect) -> Connect {
     connect.user_name = Some(user.into());
     connect

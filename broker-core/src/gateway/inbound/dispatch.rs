@@ -201,6 +201,7 @@ impl Client<'_> {
         let mut filters = Vec::with_capacity(subscribe.filters.len());
         for requested in subscribe.filters {
             let filter = self.validate_filter(&parse_filter(&requested.filter)?, &requested.filter);
+            let filter = filter.and_then(|filter| self.count_shared(filter));
             let mut options = requested.options;
             if self.conn.dialect.is_bridge && self.connected().version == Version::V3 {
                 // Enable No Local and Retain As Published for an MQTT 3 bridge, which cannot
@@ -227,6 +228,21 @@ impl Client<'_> {
         };
         self.shared.intents.push_back(intent);
         Ok(())
+    }
+
+    /// Counts a clean session's shared subscription against `subscriptions_max`.
+    fn count_shared(&mut self, filter: TopicFilter) -> Result<TopicFilter, ReasonCode> {
+        let subscriptions_max = self.limits.subscriptions_max as usize;
+        let is_counted = filter.share().is_some() && !self.conn.is_peer;
+        let connected = self.connected();
+        if is_counted && !connected.durable && !connected.cold.shared_filters.contains(&filter) {
+            if connected.clean_subscriptions() >= subscriptions_max {
+                self.limit_reached("subscriptions_max");
+                return Err(ReasonCode::QuotaExceeded);
+            }
+            connected.cold.shared_filters.push(filter.clone());
+        }
+        Ok(filter)
     }
 
     fn subscribe_to_sys(&mut self, filter: &TopicFilter) {
@@ -271,6 +287,9 @@ impl Client<'_> {
         let connected = self.connected();
         if !connected.cold.sys_filters.is_empty() {
             connected.cold.sys_filters.retain(|other| !filters.contains(&Ok(other.clone())));
+        }
+        if !connected.cold.shared_filters.is_empty() {
+            connected.cold.shared_filters.retain(|other| !filters.contains(&Ok(other.clone())));
         }
         let intent = Intent::Unsubscribe {
             session: connected.session,

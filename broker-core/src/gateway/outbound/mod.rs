@@ -60,7 +60,7 @@ impl Gateway {
             return Err(ReasonCode::UnspecifiedError);
         };
         let new = !connected.subscriptions.contains_key(filter);
-        if new && connected.subscriptions.len() >= subscriptions_max && !is_node(&connected.client_id) {
+        if new && connected.clean_subscriptions() >= subscriptions_max && !is_node(&connected.client_id) {
             let client_id = Some(connected.client_id.clone());
             self.event(Event::LimitReached { limit: "subscriptions_max", client_id });
             return Err(ReasonCode::QuotaExceeded);
