@@ -404,6 +404,14 @@ pub trait Broker {
     fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
         let _ = (now, memory);
     }
+    /// Replaces the per-client rate limits.
+    fn set_rate_limits(&mut self, rates: RateLimits) {
+        let _ = rates;
+    }
+    /// Replaces the enhanced authentication methods that clients may use. \[MQTT-4.12\]
+    fn set_auth_methods(&mut self, methods: &[&'static str]) {
+        let _ = methods;
+    }
     /// Returns the time and reason of the next [`Input::Wake`].
     fn deadline(&self) -> Option<(Instant, TimerKind)>;
     /// Reports the disk space left for the WAL, after subtracting all drained writes. Call this at

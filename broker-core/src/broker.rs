@@ -402,6 +402,14 @@ impl Broker for Node {
         self.gateway.set_memory(memory);
     }
 
+    fn set_rate_limits(&mut self, rates: RateLimits) {
+        self.limit_rates(rates);
+    }
+
+    fn set_auth_methods(&mut self, methods: &[&'static str]) {
+        self.offer_auth_methods(methods);
+    }
+
     fn snapshot_given_up(&mut self, _: Instant, _: Lsn) {
         self.routing.on_snapshot(false);
     }

@@ -7,8 +7,8 @@ use broker_core::membership::Directory;
 use broker_core::time::{Instant, WallTime};
 use broker_core::wal::{DiskSpace, Recovered};
 use broker_core::{
-    Broker, Connected, FeatureLevel, Federation, Input, MemoryPressure, Output, RoutingPolicy, Setup,
-    TimerKind,
+    Broker, Connected, FeatureLevel, Federation, Input, MemoryPressure, Output, RateLimits, RoutingPolicy,
+    Setup, TimerKind,
 };
 use serde::{Deserialize, Serialize};
 use sim::{Opener, Production};
@@ -156,6 +156,14 @@ impl Broker for EarlyAckBroker {
 
     fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
         self.core.set_permissions(conn, permissions);
+    }
+
+    fn set_rate_limits(&mut self, rates: RateLimits) {
+        self.core.set_rate_limits(rates);
+    }
+
+    fn set_auth_methods(&mut self, methods: &[&'static str]) {
+        self.core.set_auth_methods(methods);
     }
 
     fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {

@@ -29,6 +29,9 @@ use sans_io_sim::rng::RngStream;
 use std::collections::{BTreeMap, VecDeque};
 use workload::Work;
 
+/// The longest reconnect backoff after the heal. A client with a longer backoff stays away until then.
+const HEALED_BACKOFF_MS_MAX: u64 = 3_000;
+
 /// A simulated MQTT client.
 #[derive(Debug)]
 pub(crate) struct Client {
@@ -238,6 +241,7 @@ impl Client {
         self.spec.conduct.refuse_percent = 0;
         self.spec.conduct.double_pubrel_percent = 0;
         self.spec.conduct.ack_ms = Span::exactly(0);
+        self.spec.conduct.backoff.max_ms = self.spec.conduct.backoff.max_ms.min(HEALED_BACKOFF_MS_MAX);
         self.spec.clean_start = CleanStart::Never;
         if resumes_session && (self.wants_connection || (self.connects > 0 && self.spec.keeps_session())) {
             if !self.owns(cx.store) {

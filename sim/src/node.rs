@@ -2,10 +2,15 @@
 //! them.
 
 mod context;
+mod directory_copy;
+mod enhanced_auth;
 mod group_commit;
 mod health;
 mod permissions;
 mod process;
+mod protection;
 
 pub(crate) use context::NodeContext;
+pub(crate) use directory_copy::DirectoryCopy;
+pub(crate) use enhanced_auth::AUTH_METHOD;
 pub(crate) use process::Process;

@@ -9,7 +9,7 @@ use crate::history::{ClientNo, Closer, What};
 use crate::markers::CoreHooks;
 use crate::monitor::{Monitor, RunningNode};
 use crate::nemesis::Nemesis;
-use crate::node::{NodeContext, Process};
+use crate::node::{DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
 use crate::operator::{self, Operator};
 use crate::scenario::{FaultKind, Scenario};
@@ -37,6 +37,12 @@ pub(crate) struct BrokerSystem<'a> {
     pub(crate) hooks: Rc<CoreHooks>,
     /// Present in a guided run.
     pub(crate) nemesis: Option<Nemesis>,
+    /// The active faults that concern the overload protection of a node.
+    overloads: BTreeMap<FaultId, FaultKind>,
+    /// The copies of data directories whose faults are active.
+    copies: BTreeMap<FaultId, DirectoryCopy>,
+    /// The copy from which each node starts next.
+    restores: BTreeMap<NodeId, DirectoryCopy>,
     /// A buffer that is empty between events.
     outputs: Vec<Output>,
     /// The number of frames between nodes.
@@ -56,11 +62,17 @@ impl<'a> System for BrokerSystem<'a> {
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
         self.hooks.enter(self.id(node));
-        let process = Process::open(
+        let id = self.id(node);
+        if let Some(copy) = self.restores.get(&id) {
+            copy.restore(&world.host_mut(node).0.disk).map_err(|error| Exit::Error(error.to_string()))?;
+            self.restores.remove(&id);
+        }
+        let mut process = Process::open(
             &mut node_context(world, self.scenario, &mut self.view, &mut self.monitor, node),
             self.opener,
             program,
         )?;
+        process.set_faults(self.overloads.values().filter(|kind| kind.node() == Some(id)));
         self.processes[node.0] = Some(Box::new(process));
         Ok(())
     }
@@ -184,6 +196,7 @@ impl<'a> System for BrokerSystem<'a> {
         {
             self.retire(world, engine_node(self.scenario, node), StopReason::PowerLost);
         }
+        self.on_node_fault(world, id, kind, phase);
         if self.operator.on_fault(kind, phase) {
             self.send_operator_request(world);
         }
@@ -213,6 +226,9 @@ impl<'a> BrokerSystem<'a> {
             operator: Operator::default(),
             hooks: Rc::default(),
             nemesis: None,
+            overloads: BTreeMap::new(),
+            copies: BTreeMap::new(),
+            restores: BTreeMap::new(),
             outputs: Vec::new(),
             frames: 0,
             frame_bytes: 0,
@@ -322,6 +338,32 @@ impl<'a> BrokerSystem<'a> {
             Output::Persist { .. } | Output::Snapshot(_) | Output::Authenticate { .. } | Output::Event(_) => {
                 unreachable!("the process handles {output:?} itself")
             }
+        }
+    }
+
+    /// Injects the node faults that the engine does not know.
+    fn on_node_fault(&mut self, world: &mut World<Self>, id: FaultId, kind: &FaultKind, phase: FaultPhase) {
+        let has_started = phase == FaultPhase::Started;
+        match *kind {
+            FaultKind::MemoryPressure { node, .. } | FaultKind::RateLimit { node, .. } => {
+                match has_started {
+                    true => self.overloads.insert(id, kind.clone()),
+                    false => self.overloads.remove(&id),
+                };
+                let host = engine_node(self.scenario, node);
+                if let Some(process) = &mut self.processes[host.0] {
+                    process.set_faults(self.overloads.values().filter(|kind| kind.node() == Some(node)));
+                }
+                self.with_process(world, host, Process::schedule_turn);
+            }
+            FaultKind::RestoreCopy { node } if has_started => {
+                let (host, _) = world.host_mut(engine_node(self.scenario, node));
+                self.copies.insert(id, DirectoryCopy::take(&host.disk));
+            }
+            FaultKind::RestoreCopy { node } => {
+                self.restores.extend(self.copies.remove(&id).map(|copy| (node, copy)))
+            }
+            _ => {}
         }
     }
 

@@ -56,6 +56,10 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::Replace { .. } => &[Process],
         FaultKind::Buggify { .. }
         | FaultKind::ClockRate { .. }
+        | FaultKind::MemoryPressure { .. }
+        | FaultKind::RateLimit { .. }
+        | FaultKind::EnhancedAuth { .. }
+        | FaultKind::RestoreCopy { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -246,6 +246,7 @@ impl<'a> FaultTimeline<'a> {
             | FaultKind::ClientStall { client: whom } => *whom == client,
             FaultKind::Pause { node: which }
             | FaultKind::SlowSync { node: which, .. }
+            | FaultKind::RateLimit { node: which, .. }
             | FaultKind::ClockRate { node: which, .. } => *which == node,
             _ => false,
         });

@@ -55,6 +55,9 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("small-disk", FaultKind::SmallDisk { node, bytes: 0 }),
         ("bit-rot", FaultKind::BitRot { node, bits: 1 }),
         ("wipe", FaultKind::Wipe { node }),
+        ("restore-copy", FaultKind::RestoreCopy { node }),
+        ("memory-pressure", FaultKind::MemoryPressure { node, exhausted: false }),
+        ("rate-limit", FaultKind::RateLimit { node, publishes_per_s: 0, bytes_per_s: 0 }),
         ("clock-jump", FaultKind::WallJump { node, by_ms: 0 }),
         ("clock-rate", FaultKind::ClockRate { node, ppm: 0 }),
         ("partition", FaultKind::Partition { groups: Vec::new() }),
@@ -79,6 +82,7 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("client-pause", FaultKind::ClientStall { client }),
         ("late-ack", FaultKind::LateAck { client, extra_ms }),
         ("no-ack", FaultKind::NoAck { client }),
+        ("enhanced-auth", FaultKind::EnhancedAuth { client }),
         ("other-user", FaultKind::Stranger { client }),
         ("join", FaultKind::Join { node }),
         ("leave", FaultKind::Leave { node }),
@@ -207,6 +211,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         | FaultKind::FailWrite { node }
         | FaultKind::DiskFull { node }
         | FaultKind::Wipe { node }
+        | FaultKind::RestoreCopy { node }
         | FaultKind::Isolate { node }
         | FaultKind::Clog { node }
         | FaultKind::Join { node }
@@ -234,6 +239,15 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         FaultKind::SmallDisk { node, bytes } => {
             visit_node(fields, node, nodes);
             fields.required("capacity", bytes, &BYTES.at_most(1 << 40));
+        }
+        FaultKind::MemoryPressure { node, exhausted } => {
+            visit_node(fields, node, nodes);
+            fields.optional("exhausted", exhausted, false, &Flag);
+        }
+        FaultKind::RateLimit { node, publishes_per_s, bytes_per_s } => {
+            visit_node(fields, node, nodes);
+            fields.optional("publishes_per_second", publishes_per_s, 0, &COUNT);
+            fields.optional("bytes_per_second", bytes_per_s, 0, &BYTES);
         }
         FaultKind::BitRot { node, bits } => {
             visit_node(fields, node, nodes);
@@ -282,6 +296,7 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         | FaultKind::ClientCrash { client }
         | FaultKind::ClientStall { client }
         | FaultKind::NoAck { client }
+        | FaultKind::EnhancedAuth { client }
         | FaultKind::Stranger { client } => fields.required("client", client, &clients),
         FaultKind::Latency { client, extra_ms } | FaultKind::LateAck { client, extra_ms } => {
             fields.required("client", client, &clients);

@@ -9,7 +9,9 @@ use broker_core::event::Event;
 use broker_core::ids::{ConnId, Lsn, NodeId, ShardId};
 use broker_core::time::{Instant, WallTime};
 use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{Broker, Connected, FeatureLevel, Input, MemoryPressure, Output, Setup, TimerKind};
+use broker_core::{
+    Broker, Connected, FeatureLevel, Input, MemoryPressure, Output, RateLimits, Setup, TimerKind,
+};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sim::Opener;
@@ -191,6 +193,14 @@ impl Broker for Hub {
 
     fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
         self.broker.set_permissions(conn, permissions);
+    }
+
+    fn set_rate_limits(&mut self, rates: RateLimits) {
+        self.broker.set_rate_limits(rates);
+    }
+
+    fn set_auth_methods(&mut self, methods: &[&'static str]) {
+        self.broker.set_auth_methods(methods);
     }
 
     fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {

@@ -10,6 +10,13 @@ use std::collections::BTreeMap;
 
 use super::request::Request;
 
+/// The progress of enhanced authentication on one connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AuthState {
+    InProgress,
+    Done,
+}
+
 /// The client's state of one network connection.
 #[derive(Debug)]
 pub(super) struct OpenConnection {
@@ -17,6 +24,8 @@ pub(super) struct OpenConnection {
     pub(super) reader: Reader,
     /// Whether CONNACK was received.
     pub(super) open: bool,
+    /// The progress of enhanced authentication. `None` if the client sent a password.
+    pub(super) auth: Option<AuthState>,
     /// The step that opened the connection.
     pub(super) step: Option<StepId>,
     /// The broker's Receive Maximum: how many QoS 1 and 2 publishes it accepts at once.
@@ -54,6 +63,7 @@ impl OpenConnection {
             conn,
             reader: Reader::new(version),
             open: false,
+            auth: None,
             step,
             receive_max: u16::MAX,
             packet_bytes_max: None,
@@ -87,6 +97,7 @@ impl OpenConnection {
         uses_aliases: bool,
     ) {
         self.open = true;
+        self.auth = self.auth.and(Some(AuthState::Done));
         self.response_deadline = None;
         self.receive_max = connack.receive_max;
         self.packet_bytes_max = connack.packet_bytes_max;

@@ -30,6 +30,8 @@ pub(crate) struct ClientFaults {
     pub(super) ack_delay: Duration,
     /// The client sends no acknowledgements.
     pub(super) withholds_acks: bool,
+    /// The client uses enhanced authentication.
+    pub(super) sends_auth: bool,
 }
 
 impl ClientFaults {
@@ -40,6 +42,7 @@ impl ClientFaults {
                 FaultKind::ClientStall { .. } => faults.stalled = true,
                 FaultKind::LateAck { extra_ms, .. } => faults.ack_delay += Duration::from_millis(*extra_ms),
                 FaultKind::NoAck { .. } => faults.withholds_acks = true,
+                FaultKind::EnhancedAuth { .. } => faults.sends_auth = true,
                 _ => {}
             }
         }

@@ -1,5 +1,6 @@
 //! How a client handles the packets that it receives.
 
+use super::connection::AuthState;
 use super::store::Resend;
 use super::{Client, ClientContext, Command};
 use crate::history::{Ack, Closer, ConnAck, Packet, Publish, Qos, Version, What};
@@ -14,6 +15,8 @@ const REFUSED: u8 = 0x83;
 const REDIRECT_REASONS: [u8; 4] = [0x89, 0x8b, 0x9c, 0x9d];
 /// Packet Identifier not found.
 const UNKNOWN_ID: u8 = 0x92;
+/// The reason code of an AUTH with a challenge or a response.
+const CONTINUE_AUTHENTICATION: u8 = 0x18;
 
 impl Client {
     /// Handles bytes that arrived on one of the client's connections.
@@ -96,6 +99,12 @@ impl Client {
             Packet::Disconnect(disconnect) => {
                 self.rejected |= REDIRECT_REASONS.contains(&disconnect.reason);
                 self.close(cx, true, Closer::Broker);
+            }
+            Packet::Auth { reason: CONTINUE_AUTHENTICATION } => {
+                self.send(cx, Packet::Auth { reason: CONTINUE_AUTHENTICATION });
+            }
+            Packet::Auth { .. } => {
+                self.connection.iter_mut().for_each(|open| open.auth = open.auth.and(Some(AuthState::Done)));
             }
             // A broker may not send any other packet. The checkers see it in the history.
             _ => {}

@@ -1,6 +1,6 @@
 //! How a client connects, disconnects and reconnects.
 
-use super::connection::OpenConnection;
+use super::connection::{AuthState, OpenConnection};
 use super::{Client, ClientContext, Command, Store};
 use crate::history::{Closer, Connect, Disconnect, Packet, Version, What, Will};
 use crate::scenario::{CleanStart, Milestone, Roams, StepId};
@@ -29,7 +29,12 @@ impl Client {
         self.last_conn = Some(conn);
         cx.store.connects(cx.now(), conn, clean_start, packet.session_expiry_s);
         let response_deadline = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
-        self.connection = Some(OpenConnection::new(conn, self.spec.version, step, response_deadline));
+        let mut connection = OpenConnection::new(conn, self.spec.version, step, response_deadline);
+        // A client may send nothing but AUTH before CONNACK. [MQTT-3.1.2-30]
+        let sends_auth =
+            self.faults.sends_auth && self.spec.version == Version::V5 && !self.pipelines_connect();
+        connection.auth = sends_auth.then_some(AuthState::InProgress);
+        self.connection = Some(connection);
         cx.record(What::Opened { client: self.number, conn, node: self.node });
         cx.commands.push(Command::Open(conn));
         self.send(cx, Packet::Connect(packet));

@@ -1,5 +1,6 @@
 //! How a client sends packets.
 
+use super::connection::AuthState;
 use super::request::{Kind, Request};
 use super::wire::Login;
 use super::{Client, ClientContext, Command, wire};
@@ -11,6 +12,9 @@ use bytes::Bytes;
 /// The number of publishes that a client queues while it cannot send. At this limit, its workload
 /// skips further publishes.
 pub(super) const PENDING_MAX: usize = 64;
+
+/// The reason code of an AUTH that begins a re-authentication.
+const REAUTHENTICATE: u8 = 0x19;
 
 impl Client {
     /// Queues a publish until a connection and send quota are available.
@@ -125,6 +129,10 @@ impl Client {
         let response_deadline = cx.now() + Duration::from_millis(self.spec.conduct.patience_ms);
         if let Some(connection) = &mut self.connection {
             connection.response_deadline.get_or_insert(response_deadline);
+            if connection.auth == Some(AuthState::Done) && self.faults.sends_auth {
+                connection.auth = Some(AuthState::InProgress);
+                self.send(cx, Packet::Auth { reason: REAUTHENTICATE });
+            }
         }
     }
 
@@ -147,7 +155,8 @@ impl Client {
         let number = self.number.to_string();
         // Clients that share an identifier log in as one user, unless the scenario overrides that.
         let user = if self.other_user { &number } else { &self.spec.client_id };
-        let bytes = wire::encode(self.spec.version, &packet, Login { user, password: &number });
+        let is_enhanced = self.connection.as_ref().is_some_and(|connection| connection.auth.is_some());
+        let bytes = wire::encode(self.spec.version, &packet, Login { user, password: &number, is_enhanced });
         self.send_raw(cx, packet, bytes);
     }
 

@@ -18,9 +18,11 @@ use bytes::{Buf, Bytes, BytesMut};
 pub(crate) struct Login<'a> {
     pub(crate) user: &'a str,
     pub(crate) password: &'a str,
+    /// Whether the credentials travel as authentication data, in CONNECT and AUTH.
+    pub(crate) is_enhanced: bool,
 }
 
-/// Encodes `packet`. Only CONNECT uses `login`.
+/// Encodes `packet`. Only CONNECT and AUTH use `login`.
 ///
 /// # Panics
 /// If this version cannot express the packet, or if it is not a packet ([`Packet::Garbage`]).
@@ -154,7 +156,8 @@ mod tests {
         for version in [Version::V311, Version::V5] {
             let mut reader = Reader::new(version);
             for packet in samples(version) {
-                let bytes = encode(version, &packet, Login { user: "me", password: "me" });
+                let bytes =
+                    encode(version, &packet, Login { user: "me", password: "me", is_enhanced: false });
                 let (last, head) = bytes.split_last().expect("no packet is empty");
                 for byte in head {
                     reader.push(&[*byte]);

@@ -78,7 +78,9 @@ impl Monitor {
 
     /// Notes a fault that may take synced data from a disk.
     pub(crate) fn on_fault(&mut self, kind: &FaultKind) {
-        if let FaultKind::Wipe { node } | FaultKind::BitRot { node, .. } = *kind {
+        if let FaultKind::Wipe { node } | FaultKind::BitRot { node, .. } | FaultKind::RestoreCopy { node } =
+            *kind
+        {
             self.damaged.push(node);
         }
     }

@@ -19,17 +19,17 @@ pub(super) struct Permissions {
 
 impl Permissions {
     /// Authenticates a client. Simulated clients identify themselves by their password: `c` and
-    /// their number.
+    /// their number. `proven` is the password from an enhanced authentication.
     pub(super) fn decide(
         &mut self,
         conn: ConnId,
-        credentials: &Credentials,
+        (credentials, proven): (&Credentials, Option<&str>),
         scenario: &Scenario,
         now: Instant,
     ) -> Decision {
         let password =
             credentials.password.as_ref().and_then(|password| str::from_utf8(password.reveal()).ok());
-        let number = password.and_then(|password| password.strip_prefix('c')?.parse().ok());
+        let number = password.or(proven).and_then(|password| password.strip_prefix('c')?.parse().ok());
         match number.map(ClientNo) {
             Some(client) if client.index() < scenario.clients.len() => {
                 self.clients.insert(conn, client);

@@ -1,15 +1,17 @@
 //! Drives the broker core and its write-ahead log, as the real runtime does.
 
 use super::context::NodeContext;
+use super::enhanced_auth::{AUTH_METHOD, EnhancedAuth};
 use super::group_commit::{GroupCommit, Next};
 use super::health::HealthSampler;
 use super::permissions::Permissions;
+use super::protection::Protection;
 use crate::context::{NodeEvent, SimContext};
 use crate::disk::SimDisk;
 use crate::history::What;
 use crate::monitor::RunningNode;
 use crate::opener::Opener;
-use crate::scenario::{Architecture, NodeSpec};
+use crate::scenario::{Architecture, FaultKind, NodeSpec};
 use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
@@ -39,7 +41,9 @@ pub(crate) struct Process {
     snapshot: Option<Snapshot>,
     /// The credentials that are being verified.
     authenticating: BTreeMap<ConnId, Credentials>,
+    enhanced_auth: EnhancedAuth,
     permissions: Permissions,
+    protection: Protection,
     /// The version of the cluster directory that was last recorded.
     directory_version: u64,
     health: HealthSampler,
@@ -83,7 +87,8 @@ impl Process {
             Architecture::Federated(federation) => opener.open_federated(federation, setup, recovered, now),
             _ => opener.open_as(program, setup, recovered, now),
         });
-        let broker = broker?.map_err(Exit::Refused)?;
+        let mut broker = broker?.map_err(Exit::Refused)?;
+        broker.set_auth_methods(&[AUTH_METHOD]);
         let wal = found.repair().map_err(recovery_error)?;
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, spec, &monitored, &*broker);
@@ -106,12 +111,19 @@ impl Process {
             commit: GroupCommit::default(),
             snapshot: None,
             authenticating: BTreeMap::new(),
+            enhanced_auth: EnhancedAuth::default(),
             permissions: Permissions::default(),
+            protection: Protection::default(),
             directory_version: 0,
             health: HealthSampler::default(),
             wake_at: None,
             outputs: Vec::new(),
         })
+    }
+
+    /// Applies the node's active faults to its overload protection, from the next turn on.
+    pub(crate) fn set_faults<'a>(&mut self, active: impl Iterator<Item = &'a FaultKind>) {
+        self.protection.set(active);
     }
 
     /// Queues an input for the next turn.
@@ -154,8 +166,12 @@ impl Process {
             }
             NodeEvent::SnapshotDone => self.snapshot_done(cx)?,
             NodeEvent::Authenticated(conn) => {
-                if let Some(credentials) = self.authenticating.remove(&conn) {
-                    let decision = self.permissions.decide(conn, &credentials, cx.scenario, cx.now());
+                if let Some(answer) = self.enhanced_auth.finish_step(conn) {
+                    guarded(|| self.broker.answer_auth(cx.local_now(), conn, answer))?;
+                } else if let Some(credentials) = self.authenticating.remove(&conn) {
+                    let proven = self.enhanced_auth.take_password(conn);
+                    let login = (&credentials, proven.as_deref());
+                    let decision = self.permissions.decide(conn, login, cx.scenario, cx.now());
                     self.inbox.push_back(Input::Authenticated { conn, decision });
                 }
             }
@@ -205,6 +221,7 @@ impl Process {
         let (now, wall, index) = (cx.local_now(), cx.wall_now(), cx.index());
         self.inbox.iter().for_each(|input| trace_input(cx.context, index, input));
         guarded(|| {
+            self.protection.report(&mut *self.broker, now);
             self.inbox.drain(..).for_each(|input| self.broker.handle(now, input));
             self.broker.set_wall(now, wall);
             self.broker.drain(&mut self.outputs);
@@ -215,6 +232,11 @@ impl Process {
             self.handle_output(cx, output, network)?;
         }
         self.outputs = outputs;
+        for request in self.broker.take_auth_requests() {
+            let duration = cx.host.rng.micros(cx.spec.auth_us);
+            cx.schedule_in(duration, NodeEvent::Authenticated(request.conn));
+            self.enhanced_auth.begin_step(request);
+        }
         self.record_directory(cx);
         guarded(|| self.health.sample(&*self.broker, cx.context))?;
         self.report_disk_space(now)?;

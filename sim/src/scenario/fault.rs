@@ -384,4 +384,33 @@ pub enum FaultKind {
         /// The core takes the rare path one in this many times, at least 1.
         one_in: u32,
     },
+    /// The node is low on memory, and sheds load.
+    MemoryPressure {
+        /// The node.
+        node: NodeId,
+        /// Whether memory is exhausted, so that the node also refuses messages and disconnects
+        /// clients with a backlog. If not, it refuses only new sessions and subscriptions.
+        exhausted: bool,
+    },
+    /// The node throttles each client that exceeds these rates. A rate of 0 is unlimited.
+    RateLimit {
+        /// The node.
+        node: NodeId,
+        /// PUBLISH packets per second.
+        publishes_per_s: u32,
+        /// Bytes per second.
+        bytes_per_s: u32,
+    },
+    /// An MQTT 5.0 client connects with a challenge and a response in AUTH packets, in place of its
+    /// password. On such a connection, it authenticates again with each ping.
+    EnhancedAuth {
+        /// The client.
+        client: ClientNo,
+    },
+    /// The node's data directory is copied at the start. The copy replaces the directory when the node
+    /// next starts after the end, so another fault must take the node down.
+    RestoreCopy {
+        /// The node.
+        node: NodeId,
+    },
 }

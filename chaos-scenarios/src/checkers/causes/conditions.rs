@@ -242,6 +242,13 @@ impl<'m, 'a> Conditions<'m, 'a> {
         drifts.sum()
     }
 
+    /// Whether `node` was low on memory in `period`. With `is_exhausted`, only exhausted memory counts.
+    pub(super) fn is_short_of_memory(&self, node: NodeId, period: Period, is_exhausted: bool) -> bool {
+        self.has_fault(period.since(self.transit), |kind| {
+            matches!(*kind, FaultKind::MemoryPressure { node: short, exhausted } if short == node && exhausted >= is_exhausted)
+        })
+    }
+
     /// Whether a disk that a request at `node` depends on may have lacked space in `period`.
     pub(super) fn lacks_disk_space_for(&self, node: NodeId, period: Period) -> bool {
         let mut nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
@@ -342,7 +349,8 @@ impl<'m, 'a> Conditions<'m, 'a> {
                 _ => period,
             };
             let delays = match window.kind {
-                FaultKind::Pause { node } => *node == conn.node,
+                FaultKind::Pause { node } | FaultKind::RateLimit { node, .. } => *node == conn.node,
+                FaultKind::EnhancedAuth { .. } => false,
                 FaultKind::LateAck { .. } | FaultKind::NoAck { .. } | FaultKind::Stranger { .. } => false,
                 FaultKind::Reset { .. } | FaultKind::ClientCrash { .. } => false,
                 kind => kind.client() == Some(conn.client),
@@ -386,6 +394,8 @@ fn disruption(window: &Window<'_>, last_at: Instant) -> Option<(Period, Impact)>
         | FaultKind::FailSync { .. }
         | FaultKind::FailWrite { .. }
         | FaultKind::PermanentFailure { .. }
+        | FaultKind::MemoryPressure { .. }
+        | FaultKind::RateLimit { .. }
         | FaultKind::WallJump { .. } => return None,
         ref kind if kind.client().is_some() => return None,
         _ => Impact::Outage,

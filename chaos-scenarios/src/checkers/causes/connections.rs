@@ -26,7 +26,10 @@ const REFUSALS: [Rule; 9] = [
         end.has_denied_will() || end.has_foreign_session()
     }),
     (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
-    (0x89, "a CONNECT that timed out during a fault", |end| end.has_timed_out()),
+    (0x89, "a CONNECT that timed out during a fault, or a clean start with low memory", |end| {
+        end.has_timed_out()
+            || (end.connect.clean_start && end.cx.is_short_of_memory(end.conn.node, end.lifetime(), false))
+    }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
     (0x90, "a will topic beyond the topic limits", |end| {
         end.connect.will.as_ref().is_some_and(|will| end.cx.exceeds_topic_limits(&will.topic))
@@ -64,10 +67,11 @@ const DISCONNECTS: [Rule; 11] = [
         end.conn.is_v5() && end.exchanges.in_flight_max as u64 > receive_max
     }),
     (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
-    (0x97, "an MQTT 3.1.1 publish to a full disk", |end| {
-        !end.conn.is_v5()
-            && end.has_unanswered_publish()
-            && end.cx.lacks_disk_space_for(end.conn.node, end.since_request())
+    (0x97, "exhausted memory, or an MQTT 3.1.1 publish to a full disk", |end| {
+        end.cx.is_short_of_memory(end.conn.node, end.since_request(), true)
+            || (!end.conn.is_v5()
+                && end.has_unanswered_publish()
+                && end.cx.lacks_disk_space_for(end.conn.node, end.since_request()))
     }),
     (0x9C, "a node that is being drained", |end| end.cx.is_draining(end.conn.node, end.period)),
 ];
@@ -281,7 +285,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             });
             exchange.is_refused()
                 || (is_hidden
-                    && (cx.lacks_disk_space_for(self.conn.node, period) || refuses_in_partition(cx, period)))
+                    && (cx.lacks_disk_space_for(self.conn.node, period)
+                        || cx.is_short_of_memory(self.conn.node, period, true)
+                        || refuses_in_partition(cx, period)))
         };
         list.iter().enumerate().filter(|(_, exchange)| may_be_refused(exchange)).any(|(index, exchange)| {
             let Some(refused) = exchange.publish() else { return false };

@@ -73,7 +73,9 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 "the retained store was below its limits at that time",
             ),
             DropReason::NoRoom => {
-                unless(cx.lacks_disk_space_for(self.node, self.period), "no disk was full at that time")
+                let is_full = cx.lacks_disk_space_for(self.node, self.period)
+                    || cx.is_short_of_memory(self.node, self.period, true);
+                unless(is_full, "no disk was full at that time")
             }
             DropReason::Apart => {
                 unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")

@@ -167,6 +167,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
             QUOTA_EXCEEDED => {
                 let is_retained = publish.retain && !publish.payload.is_empty();
                 let is_full = cx.lacks_disk_space_for(conn.node, period)
+                    || cx.is_short_of_memory(conn.node, period, true)
                     || (is_retained && occupancy::retained_store_is_full(cx, &publish.topic, places));
                 (is_full, "neither a disk nor the retained store was full at that time")
             }
@@ -191,6 +192,7 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         let is_denied =
             filter.is_some_and(|filter| cx.denies(conn.client, period, |rules| rules.allows_filter(&filter)));
         let is_full = cx.lacks_disk_space_for(conn.node, period)
+            || (!conn.resumed() && cx.is_short_of_memory(conn.node, period, false))
             || occupancy::subscriptions_are_full(cx, conn, &options.filter, places);
         let causes = [
             (NOT_AUTHORIZED, is_denied, ALLOWED),

@@ -217,6 +217,7 @@ impl Reader<'_, '_> {
             FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
+            | FaultKind::RestoreCopy { node }
             | FaultKind::Leave { node }
             | FaultKind::Replace { old: node, .. } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
             FaultKind::PeerLatency { from: a, to: b, extra_ms } => {

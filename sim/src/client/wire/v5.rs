@@ -5,6 +5,7 @@ use crate::history::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Unsubscribe,
     Version, Will,
 };
+use crate::node::AUTH_METHOD;
 use bytes::Bytes;
 use bytestring::ByteString;
 use mqtt_proto::{Pid, Protocol, QoS, QosPid, TopicFilter, TopicName, v5};
@@ -39,6 +40,13 @@ pub(super) fn encode(packet: &Packet, login: Login<'_>) -> Bytes {
             let reason = v5::DisconnectReasonCode::from_u8(disconnect.reason).expect(WELL_FORMED);
             let mut out = v5::Disconnect::new(reason);
             out.properties.session_expiry_interval = disconnect.session_expiry_s;
+            out.into()
+        }
+        Packet::Auth { reason } => {
+            let mut out = v5::Auth::new_success();
+            out.reason_code = v5::AuthReasonCode::from_u8(*reason).expect(WELL_FORMED);
+            (out.properties.auth_method, out.properties.auth_data) =
+                (Some(AUTH_METHOD.into()), Some(auth_data(login)));
             out.into()
         }
         other => panic!("a 5.0 client does not send {other:?}"),
@@ -101,12 +109,18 @@ fn several_subscription_ids(frame: &Bytes) -> Result<Packet, String> {
     }
 }
 
+fn auth_data(login: Login<'_>) -> Bytes {
+    format!("{} {}", login.password, login.user).into()
+}
+
 fn connect_to(connect: &Connect, login: Login<'_>) -> v5::Connect {
     let properties = v5::ConnectProperties {
         session_expiry_interval: (connect.session_expiry_s != 0).then_some(connect.session_expiry_s),
         receive_max: (connect.receive_max != u16::MAX).then_some(connect.receive_max),
         max_packet_size: connect.packet_bytes_max,
         topic_alias_max: (connect.topic_alias_max != 0).then_some(connect.topic_alias_max),
+        auth_method: login.is_enhanced.then(|| AUTH_METHOD.into()),
+        auth_data: login.is_enhanced.then(|| auth_data(login)),
         ..v5::ConnectProperties::default()
     };
     v5::Connect {
@@ -117,7 +131,7 @@ fn connect_to(connect: &Connect, login: Login<'_>) -> v5::Connect {
         client_id: Arc::from(&connect.client_id[..]),
         last_will: connect.will.as_ref().map(will_to),
         username: Some(Arc::from(login.user)),
-        password: Some(Bytes::copy_from_slice(login.password.as_bytes())),
+        password: (!login.is_enhanced).then(|| Bytes::copy_from_slice(login.password.as_bytes())),
     }
 }
 

@@ -108,6 +108,10 @@ impl FaultKind {
             | FaultKind::LateAck { .. }
             | FaultKind::NoAck { .. }
             | FaultKind::Buggify { .. }
+            | FaultKind::MemoryPressure { .. }
+            | FaultKind::RateLimit { .. }
+            | FaultKind::EnhancedAuth { .. }
+            | FaultKind::RestoreCopy { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }
     }

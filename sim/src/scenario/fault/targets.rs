@@ -21,6 +21,7 @@ impl FaultKind {
         "crash in recovery",
         "crash of a leader",
         "drained node",
+        "enhanced authentication",
         "failing sync",
         "failing write",
         "flapping link between nodes",
@@ -34,6 +35,7 @@ impl FaultKind {
         "latency",
         "latency between nodes",
         "lost node that is replaced",
+        "memory pressure",
         "narrow road between nodes",
         "no acknowledgements",
         "node that joins",
@@ -43,10 +45,12 @@ impl FaultKind {
         "pause",
         "permanent failure",
         "power loss",
+        "rate limit",
         "replaced node",
         "replica count change",
         "reset",
         "reset between nodes",
+        "restored copy",
         "ring of majorities",
         "slow reader",
         "slow sync",
@@ -107,6 +111,10 @@ impl FaultKind {
             FaultKind::Replace { lost: true, .. } => "lost node that is replaced",
             FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => "upgrade",
             FaultKind::Stranger { .. } => "stranger",
+            FaultKind::MemoryPressure { .. } => "memory pressure",
+            FaultKind::RateLimit { .. } => "rate limit",
+            FaultKind::EnhancedAuth { .. } => "enhanced authentication",
+            FaultKind::RestoreCopy { .. } => "restored copy",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -159,6 +167,10 @@ impl FaultKind {
             FaultKind::Replace { .. } => "a node is to take the place of a member",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
             FaultKind::PermanentFailure { .. } => "a member has lost power, and never comes back",
+            FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
+            FaultKind::RateLimit { .. } => "a node throttles clients that exceed a rate",
+            FaultKind::EnhancedAuth { .. } => "a client authenticates with AUTH packets",
+            FaultKind::RestoreCopy { .. } => "a node restarts from an earlier copy of its data directory",
             FaultKind::LateAck { .. } => "a client answers late",
             FaultKind::NoAck { .. } => "a client does not answer",
             FaultKind::PeerLatency { .. } => "frames from one node to another take longer",
@@ -200,6 +212,9 @@ impl FaultKind {
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
+            | FaultKind::MemoryPressure { node, .. }
+            | FaultKind::RateLimit { node, .. }
+            | FaultKind::RestoreCopy { node }
             | FaultKind::WallJump { node, .. }
             | FaultKind::ClockRate { node, .. }
             | FaultKind::UpgradeFrom { node, .. }
@@ -234,6 +249,9 @@ impl FaultKind {
             | FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
+            | FaultKind::MemoryPressure { node, .. }
+            | FaultKind::RateLimit { node, .. }
+            | FaultKind::RestoreCopy { node }
             | FaultKind::WallJump { node, .. }
             | FaultKind::ClockRate { node, .. }
             | FaultKind::Isolate { node }
@@ -257,6 +275,7 @@ impl FaultKind {
             | FaultKind::Fragment { client, .. }
             | FaultKind::ClientCrash { client }
             | FaultKind::ClientStall { client }
+            | FaultKind::EnhancedAuth { client }
             | FaultKind::LateAck { client, .. }
             | FaultKind::NoAck { client } => *client = other,
             _ => {}
@@ -348,6 +367,7 @@ impl FaultKind {
             | FaultKind::Fragment { client, .. }
             | FaultKind::ClientCrash { client }
             | FaultKind::ClientStall { client }
+            | FaultKind::EnhancedAuth { client }
             | FaultKind::LateAck { client, .. }
             | FaultKind::NoAck { client }
             | FaultKind::Stranger { client } => Some(*client),

@@ -1,0 +1,44 @@
+//! A two-step enhanced authentication method with the message flow of SCRAM, without its cryptography.
+//!
+//! Each step of a client carries its credentials: its password, a space and its user name.
+
+use broker_core::auth::{AuthAnswer, AuthRequest};
+use broker_core::ids::ConnId;
+use bytes::Bytes;
+use std::collections::BTreeMap;
+
+/// The name of the method.
+pub(crate) const AUTH_METHOD: &str = "SIM-CHALLENGE";
+
+/// The exchanges of one process.
+#[derive(Debug, Default)]
+pub(super) struct EnhancedAuth {
+    /// The steps that are being verified.
+    steps: BTreeMap<ConnId, AuthRequest>,
+    /// The password that each connection has proven.
+    passwords: BTreeMap<ConnId, String>,
+}
+
+impl EnhancedAuth {
+    pub(super) fn begin_step(&mut self, request: AuthRequest) {
+        self.steps.insert(request.conn, request);
+    }
+
+    /// Verifies the pending step of `conn`, if there is one.
+    pub(super) fn finish_step(&mut self, conn: ConnId) -> Option<AuthAnswer> {
+        let request = self.steps.remove(&conn)?;
+        let credentials = str::from_utf8(&request.data).ok().and_then(|text| text.split_once(' '));
+        Some(match credentials {
+            None => AuthAnswer::Refused("the authentication data is malformed".to_owned()),
+            Some(_) if request.is_first => AuthAnswer::Continue(Bytes::from_static(b"challenge")),
+            Some((password, user)) => {
+                self.passwords.insert(conn, password.to_owned());
+                AuthAnswer::Proven { user: user.into(), data: Bytes::from_static(b"signature") }
+            }
+        })
+    }
+
+    pub(super) fn take_password(&mut self, conn: ConnId) -> Option<String> {
+        self.passwords.remove(&conn)
+    }
+}
