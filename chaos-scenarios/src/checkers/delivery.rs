@@ -1,8 +1,9 @@
 //! Acknowledged messages arrive (checkers 1 and 2).
 //!
-//! Checkers 4, 5, 21, 24 and 25 judge the same promise in the places where it is easiest to break.
+//! Checkers 4, 5, 21, 24 and 25 check the same invariant where it is most fragile.
 //! Checkers 45 and 47 judge clients that do not wait for answers.
 
+use super::messages::may_drop_unseen;
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Conn, LifetimeId, Missing, Model, Owed, Published, Sub};
 use broker_core::auth::Action;
@@ -13,14 +14,14 @@ use std::collections::BTreeSet;
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Messages that are not owed, or that have a recorded reason. Checker 2 judges the reason.
-/// - Messages with an expiry interval.
-/// - Sessions with a connection that set a Maximum Packet Size, or may have lacked the right to the
-///   topic.
+/// - Messages that are not owed. `NoGap` covers sessions that end or unsubscribe.
+/// - Messages with a recorded reason or an expiry interval, and sessions that set a Maximum Packet
+///   Size or may have lacked the right to the topic: the broker may drop these. Checker 2 requires
+///   a true reason for each.
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
     name: "AckOwned",
-    statement: "an acknowledged QoS 1 or 2 message reaches every session that was surely subscribed before it was sent, through any crash",
+    statement: "an acknowledged QoS 1 or 2 message reaches every session whose subscription was granted before the publish, despite any crash",
     clause: "MQTT-4.3.2-4, MQTT-4.3.3-8, MQTT-4.5.0-1",
     check: |model| if_durable(model, || lost(model, |_| true)),
 };
@@ -57,7 +58,7 @@ pub(super) const NO_SILENT_DROP: Checker = Checker {
 pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
     number: 4,
     name: "Qos2NewAfterComp",
-    statement: "a packet identifier used again after PUBCOMP names a new message, which is not swallowed",
+    statement: "a PUBLISH that reuses a packet identifier after PUBCOMP is a new message, and is delivered",
     clause: "MQTT-4.3.3-12",
     check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::ExactlyOnce))),
 };
@@ -67,7 +68,7 @@ pub(super) const QOS2_NEW_AFTER_COMP: Checker = Checker {
 pub(super) const QOS1_NEW_AFTER_ACK: Checker = Checker {
     number: 5,
     name: "Qos1NewAfterAck",
-    statement: "a packet identifier used again after PUBACK names a new message, whatever DUP says",
+    statement: "a PUBLISH that reuses a packet identifier after PUBACK is a new message, regardless of DUP",
     clause: "MQTT-4.3.2-5",
     check: |model| if_durable(model, || lost(model, |owed| reuses_id(model, owed, Qos::AtLeastOnce))),
 };
@@ -91,16 +92,19 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 /// Exemptions:
 /// - Those of checker 1.
 /// - QoS 0 unless the run was calm from 2 s before to 2 s after the publish, and both connections
-///   stayed open for 2 s.
+///   stayed open for 2 s: QoS 0 is never resent. `NoGap` needs neither.
 /// - QoS 0 that was refused, sent twice, may expire, has a recorded reason, or whose publisher or
-///   subscriber may have lacked the right. Wills.
-/// - QoS 0 for shared subscriptions, subscriptions that were ever given up, a session's own
-///   messages if it has any No Local, and subscribers that are half-open, set a Maximum Packet Size
-///   or were still receiving in the last second.
+///   subscriber may have lacked the right. Wills, which checker 29 judges.
+/// - QoS 0 for shared subscriptions, which another member may get; for subscriptions that were
+///   removed later; and a session's own messages if it has any No Local.
+/// - QoS 0 for subscribers that are half-open or were still receiving in the last second, and for
+///   sessions not at rest whose overlapping subscription raises the QoS: the message may be on its
+///   way.
+/// - A subscriber with a Maximum Packet Size, in histories without the broker's events.
 pub(super) const SUBACK_EFFECTIVE: Checker = Checker {
     number: 24,
     name: "SubackEffective",
-    statement: "from SUBACK on, matching messages are delivered (QoS 0 while nothing is at fault)",
+    statement: "from SUBACK on, matching messages are delivered; QoS 0 while no fault is active",
     clause: "MQTT-3.8.4-1",
     check: |model| {
         if_durable(model, || {
@@ -129,7 +133,7 @@ pub(super) const RESUBSCRIBE_NO_LOSS: Checker = Checker {
 pub(super) const PACKETS_IN_TURN: Checker = Checker {
     number: 45,
     name: "PacketsInTurn",
-    statement: "what a client publishes behind its own SUBSCRIBE, or before its own UNSUBSCRIBE, comes back to it, also if it waits for no answer",
+    statement: "a client receives the messages that it publishes after its own SUBSCRIBE and before its own UNSUBSCRIBE, even if it pipelines these packets",
     clause: "MQTT-3.8.4-1, MQTT-4.6.0-6; ours for different topics",
     check: |model| if_durable(model, || out_of_turn(model)),
 };
@@ -142,20 +146,20 @@ pub(super) const PACKETS_IN_TURN: Checker = Checker {
 pub(super) const HEARD_OUT: Checker = Checker {
     number: 47,
     name: "HeardOut",
-    statement: "what a client sends before it says goodbye is taken in, also if it waits for no answer, not even for CONNACK",
+    statement: "the broker processes all packets that precede a DISCONNECT, even if the client did not wait for CONNACK",
     clause: "MQTT-3.1.2-22, MQTT-3.14.4-1; ours",
-    check: |model| if_durable(model, || missed(model, was_heard_out, |_, _, _| true)),
+    check: |model| if_durable(model, || missed(model, was_read_before_disconnect, |_, _, _| true)),
 };
 
 /// The first message that did not come back to its own connection, although the connection had
-/// subscribed before it sent the message, and nothing was at fault.
+/// subscribed before it sent the message, and no fault was active.
 fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
     let arrived = LazyCell::new(|| arrivals(model));
     let sent_once = |message: &&Published<'_>| message.will_of.is_none() && message.sent.len() == 1;
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
         let conn = &model.conns[&first.conn];
-        if !was_taken_in(model, message, conn, sent_at) || !reachable(model, message, conn) {
+        if !was_accepted(model, message, conn, sent_at) || !reachable(model, message, conn) {
             continue;
         }
         let Some(life) = model.lives.iter().find(|life| life.conns.contains(&conn.id)) else { continue };
@@ -191,10 +195,10 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
 /// The first owed message that is missing without an excuse, among those that `concerned` picks.
 fn lost(model: &Model<'_>, concerned: impl Fn(&Owed) -> bool) -> Option<Violation> {
     let missing = model.owed.iter().filter(|owed| owed.missing == Missing::Silently && !owed.excusable);
-    missing.into_iter().find(|owed| concerned(owed)).map(|owed| tell(model, owed))
+    missing.into_iter().find(|owed| concerned(owed)).map(|owed| report(model, owed))
 }
 
-fn tell(model: &Model<'_>, owed: &Owed) -> Violation {
+fn report(model: &Model<'_>, owed: &Owed) -> Violation {
     let life = model.life(owed.life);
     let sub = &model.subs_of(owed.life)[owed.sub];
     let message = &model.published[&owed.tag];
@@ -243,21 +247,21 @@ fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
 /// How long a QoS 0 message may take where nothing is at fault.
 const CALM: Duration = Duration::from_secs(2);
 
-/// The first QoS 0 message that did not reach a subscription although nothing was at fault.
+/// The first QoS 0 message that did not reach a subscription although no fault was active.
 /// `concerned` picks the subscriptions.
 fn lost_at_most_once(
     model: &Model<'_>,
     concerned: impl Fn(&Conn<'_>, &Sub<'_>) -> bool,
 ) -> Option<Violation> {
-    missed(model, was_taken_in, |conn, sub, qos| qos == Qos::AtMostOnce && concerned(conn, sub))
+    missed(model, was_accepted, |conn, sub, qos| qos == Qos::AtMostOnce && concerned(conn, sub))
 }
 
 /// The first message that did not reach a connected client, although the broker surely accepted it
-/// and nothing was at fault. `taken_in` says whether the broker accepted the message. `concerned`
+/// and no fault was active. `accepted` says whether the broker accepted the message. `concerned`
 /// picks the subscriptions, also by the QoS that the delivery would have had.
 fn missed(
     model: &Model<'_>,
-    taken_in: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
+    accepted: impl Fn(&Model<'_>, &Published<'_>, &Conn<'_>, Instant) -> bool,
     concerned: impl Fn(&Conn<'_>, &Sub<'_>, Qos) -> bool,
 ) -> Option<Violation> {
     let arrived = LazyCell::new(|| arrivals(model));
@@ -265,7 +269,7 @@ fn missed(
     for message in model.published.values().filter(sent_once) {
         let (first, sent_at) = (message.first(), model.at(message.first().place));
         let publisher = &model.conns[&first.conn];
-        if !taken_in(model, message, publisher, sent_at) {
+        if !accepted(model, message, publisher, sent_at) {
             continue;
         }
         for life in &model.lives {
@@ -285,6 +289,14 @@ fn missed(
                         .is_some_and(|granted| concerned(conn, sub, granted.min(message.qos)))
             });
             let Some(sub) = sure else { continue };
+            // An overlapping subscription raises the QoS, and the message then waits for the client's
+            // earlier acknowledgements.
+            let is_queued = |other: &Sub<'_>| {
+                other.options.qos.min(message.qos) > sub.options.qos && other.matches(&message.topic)
+            };
+            if !life.at_rest && subs.iter().any(is_queued) {
+                continue;
+            }
             if !arrived.contains(&(life.no, message.tag))
                 && model.reasons(life.client_id, message.tag).next().is_none()
             {
@@ -302,21 +314,31 @@ fn missed(
 }
 
 /// Whether the broker surely accepted a message: it was allowed, its connection stayed open, and
-/// nothing was at fault.
-fn was_taken_in(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
+/// no fault was active.
+fn was_accepted(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
     let taken = message.qos == Qos::AtMostOnce || message.acknowledged.is_some();
-    taken && stays(model, publisher, sent_at) && is_welcome(model, message, publisher, sent_at)
+    taken && stays(model, publisher, sent_at) && is_deliverable(model, message, publisher, sent_at)
 }
 
 /// Whether the broker surely read everything that the publisher sent, up to its DISCONNECT.
-fn was_heard_out(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
-    let let_in = publisher.connack.is_none_or(|(_, _, connack)| connack.reason == 0);
-    let_in && publisher.goodbye_heard && is_welcome(model, message, publisher, sent_at)
+fn was_read_before_disconnect(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    publisher: &Conn<'_>,
+    sent_at: Instant,
+) -> bool {
+    let is_admitted = publisher.connack.is_none_or(|(_, _, connack)| connack.reason == 0);
+    is_admitted && publisher.goodbye_heard && is_deliverable(model, message, publisher, sent_at)
 }
 
 /// Whether nothing was at fault when the message was sent, and no rule keeps it from its
 /// subscribers.
-fn is_welcome(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, sent_at: Instant) -> bool {
+fn is_deliverable(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    publisher: &Conn<'_>,
+    sent_at: Instant,
+) -> bool {
     let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(CALM.as_nanos() as u64));
     message.refused.is_none()
         && message.expiry_s.is_none()
@@ -325,7 +347,7 @@ fn is_welcome(model: &Model<'_>, message: &Published<'_>, publisher: &Conn<'_>, 
 }
 
 fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
-    let small = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
+    let small = may_drop_unseen(model, conn);
     let heard = !model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
     let drained = !conn.hears_until_the_end(&model.ground);
     heard && drained && !small && model.may(conn, Action::Subscribe, &message.topic) == Some(true)
@@ -336,7 +358,7 @@ fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
     model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + CALM
 }
 
-/// Which life has received which message.
+/// The messages that each session has received.
 fn arrivals(model: &Model<'_>) -> BTreeSet<(LifetimeId, Tag)> {
     let of_lives = model.sessions().flat_map(|(life, _, deliveries)| {
         deliveries.iter().filter_map(|delivery| Some((life.no, delivery.tag?)))
@@ -353,6 +375,6 @@ fn no_silent_drop(model: &Model<'_>) -> Verdict {
     }
     if_durable(model, || {
         let silent = model.owed.iter().find(|owed| owed.missing == Missing::Silently);
-        silent.map(|owed| tell(model, owed))
+        silent.map(|owed| report(model, owed))
     })
 }

@@ -101,7 +101,12 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let silent = silences.chain([(last_sent, until)]).find(|(from, until)| {
         // A client whose requests wait for a quorum does not count as silent.
         let waits = model.ground.disturbed(model.at(*from), *until);
-        until.saturating_since(model.at(*from)) > limit + slack && up_from(model, *from, *until) && !waits
+        // A client does not notice that its node has lost power.
+        let is_held = model.ground.is_up_throughout(conn.node, model.at(accepted), model.at(*from));
+        until.saturating_since(model.at(*from)) > limit + slack
+            && up_from(model, *from, *until)
+            && !waits
+            && is_held
     });
     let (from, until) = silent?;
     let silent_s = until.saturating_since(model.at(from)).as_secs_f64();

@@ -17,6 +17,7 @@ mod health;
 mod levels;
 mod liveness;
 mod memory;
+mod messages;
 mod order;
 mod qos2;
 mod reports;
@@ -167,6 +168,8 @@ pub const ALL: &[Checker] = &[
     state::MEMBERSHIP_AGREES,
     state::REPLICAS_CATCH_UP,
     state::NO_LEAK,
+    messages::NO_GAP,
+    messages::NO_EXTRA_DELIVERY,
     timing::elections::ELECTED_IN_TIME,
     timing::elections::STABLE_LEADER,
     timing::requests::SERVED_IN_TIME,

@@ -8,17 +8,21 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Wills, copies after the first, and topics that a shared subscription of the session matches.
-/// - Messages that differ in the QoS of their publish or of their delivery.
-/// - A retained message is compared only with messages that were published with RETAIN.
+/// - Wills, which the broker publishes at a time of its own, and copies after the first.
+/// - Topics that a shared subscription of the session matches: a group passes messages on late.
+/// - Messages that differ in the QoS of their publish or of their delivery: MQTT orders only within
+///   a QoS.
+/// - A retained message is compared only with messages that were published with RETAIN, because the
+///   others do not replace it.
 /// - A message that was sent again after the later one, or last sent on another connection that got
-///   no CONNACK. It counts nevertheless if both were first sent on one connection, unless it
-///   expires, a drop of it is on record (refusals by access rules and retained limits are drops), the
-///   subscription was not surely in force, or it has QoS 1 in a federated architecture.
+///   no CONNACK: the broker cannot know the order. It counts nevertheless if both were first sent
+///   on one connection, unless it expires, a drop of it is on record (refusals by access rules and
+///   retained limits are drops), the subscription was not surely in force, or it has QoS 1 in a
+///   federated architecture.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
     name: "Order",
-    statement: "first deliveries keep the order of sending per publisher, topic and quality of service, and no retained message comes behind a later one",
+    statement: "first deliveries keep the publish order for each publisher, topic and QoS, and no retained message follows a later one",
     clause: "MQTT-4.6.0-5, MQTT-4.6.0-6",
     check: |model| if_durable(model, || order(model)),
 };

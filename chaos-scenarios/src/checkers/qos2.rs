@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 /// Exemptions:
 /// - Non-durable runs.
 /// - A message that its publisher sent in more than one session, or on a connection that was not
-///   accepted.
-/// - One further copy for each matching shared subscription. Copies with RETAIN, which checker 28
-///   counts.
+///   accepted: packet identifiers end with their session.
+/// - One further copy for each matching shared subscription, which MQTT requires. Copies with
+///   RETAIN, which checker 28 counts.
 pub(super) const QOS2_NO_DUPLICATE: Checker = Checker {
     number: 3,
     name: "Qos2NoDuplicate",
-    statement: "a QoS 2 message is not delivered twice to a session, however often it was replayed",
+    statement: "a QoS 2 message is delivered to a session at most once, however often it is retransmitted",
     clause: "MQTT-4.3.3-10",
     check: |model| if_durable(model, || no_duplicate(model)),
 };
@@ -33,12 +33,12 @@ pub(super) const NO_PUBLISH_AFTER_REL: Checker = Checker {
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Sessions that are not at rest.
+/// - Sessions that are not at rest: the PUBREL may still come.
 /// - Exchanges that the client refused or completed, or whose identifier was used again.
 pub(super) const OWED_PUBREL: Checker = Checker {
     number: 7,
     name: "OwedPubrel",
-    statement: "a PUBREL that is owed after a reconnect is sent with its identifier",
+    statement: "an outstanding PUBREL is sent after a reconnect, with its packet identifier",
     clause: "MQTT-4.4.0-1",
     check: |model| if_durable(model, || unfinished(model, |_| true)),
 };

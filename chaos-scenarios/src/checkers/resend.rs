@@ -1,4 +1,4 @@
-//! What the broker must send again, and what it must not (checkers 8 to 11).
+//! Required and forbidden retransmissions (checkers 8 to 11).
 
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime};
@@ -8,16 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - A missing resend is found only on the last connection of a session at rest.
+/// - A missing resend is found only on the last connection of a session at rest, because an earlier
+///   connection may have ended first.
 /// - A message that the client answered on the new connection before its resend, or that has a
 ///   recorded reason.
 /// - A new identifier, if the session got the message more than once, has any shared subscription,
-///   or the publisher sent it again.
-/// - Order is compared only within one topic and QoS.
+///   or the publisher sent it again: it may be another copy.
+/// - Order is compared only within one topic and QoS, as MQTT defines it.
 pub(super) const RESEND_UNACKED: Checker = Checker {
     number: 8,
     name: "ResendUnacked",
-    statement: "after a reconnect what was not acknowledged is sent again: same identifier, DUP=1, in the original order",
+    statement: "after a reconnect, unacknowledged messages are resent with the same identifier, with DUP=1 and in the original order",
     clause: "MQTT-4.4.0-1, MQTT-3.3.1-1",
     check: |model| if_durable(model, || resend_unacked(model, |_| true)),
 };
@@ -28,7 +29,7 @@ pub(super) const RESEND_UNACKED: Checker = Checker {
 pub(super) const NO_OTHER_RESEND: Checker = Checker {
     number: 9,
     name: "NoOtherResend",
-    statement: "nothing is sent again while the connection stays up",
+    statement: "no packet is resent within one connection",
     clause: "MQTT-4.4.0-1",
     check: |model| Verdict::first(model.conns.values().find_map(|conn| no_other_resend(model, conn))),
 };
@@ -52,7 +53,7 @@ pub(super) const DUP_NOT_PROPAGATED: Checker = Checker {
 pub(super) const FIRST_SEND_DUP0: Checker = Checker {
     number: 11,
     name: "FirstSendDup0",
-    statement: "what is sent for the first time has DUP=0, and QoS 0 always",
+    statement: "a first transmission has DUP=0, and so has every QoS 0 message",
     clause: "MQTT-4.3.2-2, MQTT-4.3.3-2, MQTT-3.3.1-2",
     check: |model| Verdict::first(dup_at_most_once(model).or_else(|| first_with_dup(model, |_| true))),
 };
@@ -86,7 +87,7 @@ pub(super) fn resend_unacked(model: &Model<'_>, concerned: impl Fn(Tag) -> bool)
     })
 }
 
-/// Adds what `conn` received, removes what its client answered.
+/// Adds the deliveries of `conn`, and removes those that its client acknowledged.
 fn note_deliveries<'a>(
     model: &Model<'a>,
     conn: &Conn<'a>,
@@ -123,14 +124,14 @@ fn resends_on(
     concerned: &impl Fn(Tag) -> bool,
 ) -> Option<Violation> {
     let accepted = conn.accepted()?;
-    let mut answered_blindly: BTreeSet<u16> = BTreeSet::new();
+    let mut answered_early: BTreeSet<u16> = BTreeSet::new();
     let mut again: BTreeSet<RecordIndex> = BTreeSet::new();
     let mut last: BTreeMap<(&str, Qos), &Unanswered<'_>> = BTreeMap::new();
     for &place in &conn.places {
         let publish = match &model.record(place).what {
             What::Received { packet: Packet::Publish(publish), .. } => publish,
             What::Sent { packet: Packet::PubAck(ack) | Packet::PubRec(ack), .. } => {
-                answered_blindly.insert(ack.id);
+                answered_early.insert(ack.id);
                 continue;
             }
             _ => continue,
@@ -140,7 +141,7 @@ fn resends_on(
         };
         let Some(open) = unanswered.iter().filter(|open| concerned(open.tag)).find(fits) else { continue };
         if again.contains(&open.place)
-            || (publish.id != open.publish.id && by_several_ways(model, life, open))
+            || (publish.id != open.publish.id && has_several_routes(model, life, open))
         {
             continue;
         }
@@ -168,7 +169,7 @@ fn resends_on(
     let forgotten =
         unanswered.iter().filter(|open| concerned(open.tag) && open.place < accepted).find(|open| {
             let excused = model.reasons(life.client_id, open.tag).next().is_some();
-            !again.contains(&open.place) && !answered_blindly.contains(&open.publish.id) && !excused
+            !again.contains(&open.place) && !answered_early.contains(&open.publish.id) && !excused
         })?;
     let what = format!(
         "{} was not answered and, after the reconnect, PUBLISH {} was not sent again",
@@ -177,8 +178,8 @@ fn resends_on(
     Some(Violation::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
 }
 
-/// Whether a message may reach the life in several ways at once, each with its own identifier.
-fn by_several_ways(model: &Model<'_>, life: &SessionLifetime<'_>, open: &Unanswered<'_>) -> bool {
+/// Whether a message may reach the session by several routes at once, each with its own identifier.
+fn has_several_routes(model: &Model<'_>, life: &SessionLifetime<'_>, open: &Unanswered<'_>) -> bool {
     let copies = model
         .deliveries_of(life.no)
         .iter()

@@ -1,5 +1,6 @@
 //! Retained messages (checkers 27 and 28).
 
+use super::messages::{has_ordered_topics, may_drop_unseen, observed_writes};
 use super::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
@@ -10,27 +11,35 @@ use std::collections::BTreeMap;
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - An old message, unless a newer write was acknowledged before every SUBSCRIBE that may have
-///   asked for it. QoS 0 writes and wills are never acknowledged, and a will is never known to be
-///   old.
-/// - An old message for a session with Retain As Published on the topic, and copies after the
-///   first.
-/// - A missing message for a subscription that is shared, was ever given up, is inherited by an
-///   uncertain session, or has Retain Handling 1 after any earlier request for the filter.
-/// - A missing message if the client set a Maximum Packet Size, may have lacked the right, or has
-///   No Local and wrote it, or if any write of the topic has a recorded reason.
+/// - An old message, unless a newer write was complete before every SUBSCRIBE that may have asked
+///   for it. A write is complete once it is acknowledged, is delivered to any client, or precedes
+///   an acknowledged publish on its connection and topic. Only the acknowledgement counts for other
+///   brokers, federated architectures, resent writes and low retained quotas.
+/// - An old message for a session with Retain As Published on the topic, which may be a live copy,
+///   and copies after the first.
+/// - A missing message for a subscription that is shared, was removed later, is inherited by an
+///   uncertain session, or has Retain Handling 1 after any earlier request for the filter: MQTT
+///   does not require it.
+/// - A missing message if the client may have lacked the right, or has No Local and wrote it, or if
+///   a write that may be the latest has a recorded reason. Without the broker's events, also if the
+///   client set a Maximum Packet Size.
 /// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
 ///   after SUBACK.
-/// - A missing message with QoS 0 or for a session not at rest, unless the run was calm and the
-///   connection open from SUBSCRIBE until 2 s after SUBACK.
+/// - A missing message for a session not at rest, or with QoS 0 for a durable session, unless the
+///   run was calm and the connection open from SUBSCRIBE until 2 s after SUBACK: it may be on its
+///   way or lost.
 pub(super) const RETAINED_LATEST: Checker = Checker {
     number: 27,
     name: "RetainedLatest",
-    statement: "a new subscription is given the last retained message that was acknowledged, and none after a delete",
+    statement: "a new subscription receives the latest retained message that was acknowledged or observed, and none after a delete; readers agree on the order of concurrent writes",
     clause: "MQTT-3.3.1-5, MQTT-3.3.1-6, MQTT-3.3.1-7",
     check: |model| {
         if_durable(model, || {
-            model.lives.iter().find_map(|life| stale(model, life).or_else(|| absent(model, life)))
+            let writes = observed_writes(model);
+            let mut sessions = model.lives.iter();
+            sessions
+                .find_map(|life| stale(model, &writes, life).or_else(|| absent(model, &writes, life)))
+                .or_else(|| disagreement(model, &writes))
         })
     },
 };
@@ -57,39 +66,75 @@ pub(super) const RETAIN_HANDLING: Checker = Checker {
     },
 };
 
+/// The writes of each topic's retained message.
+type Writes<'a> = BTreeMap<&'a str, Vec<Write>>;
+
 /// The first retained message that was delivered although it had surely been replaced or deleted
 /// before any subscription asked for it.
-fn stale(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
-    let subs = model.subs_of(life.no);
-    let retained = model.deliveries_of(life.no).iter().filter(|delivery| delivery.retained);
-    for delivery in retained {
-        let (Some(tag), Ok(topic)) = (delivery.tag, TopicName::parse(delivery.publish.topic.clone())) else {
-            continue;
+fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    reads(model, writes, life).find_map(|Read { topic, tag, write, requested, delivered }| {
+        let precedes = |other: &Write| {
+            write.surely_before(other) || write.acknowledged.is_some_and(|done| done < other.first())
         };
-        let asking: Vec<&Sub<'_>> = asking(subs, &topic, delivery.place).collect();
-        let as_published = subs.iter().any(|sub| sub.options.retain_as_published && sub.matches(&topic));
-        let Some(writes) = model.writes.get(topic.as_str()).filter(|_| !as_published && !asking.is_empty())
-        else {
-            continue;
-        };
-        let Some(write) = writes.iter().find(|write| write.tag == Some(tag)) else { continue };
-        let replaced =
-            |by: RecordIndex| writes.iter().find(|other| write.surely_before(other) && other.surely_done(by));
-        let newer = asking.iter().map(|sub| replaced(sub.requested)).collect::<Option<Vec<_>>>();
-        if let Some(newer) = newer.as_ref().and_then(|newer| newer.first())
-            && delivery.copy == Copy::First
-        {
-            let how = newer.tag.map_or("deleted".to_owned(), |newer| format!("replaced by {newer}"));
-            let what =
-                format!("{tag} on '{topic}' was given as the retained message after it had been {how}");
-            return Some(
-                Violation::at(model, delivery.place, what)
-                    .about(tag)
-                    .after([asking[0].requested, newer.first()]),
+        let newer = writes[topic].iter().find(|other| precedes(other) && other.surely_done(requested))?;
+        let how = newer.tag.map_or("deleted".to_owned(), |newer| format!("replaced by {newer}"));
+        let what = format!("{tag} on '{topic}' was given as the retained message after it had been {how}");
+        Some(Violation::at(model, delivered, what).about(tag).after([requested, newer.first()]))
+    })
+}
+
+/// Two subscriptions that read different retained messages of a topic, although both messages were
+/// written before either subscription was requested.
+fn disagreement(model: &Model<'_>, writes: &Writes<'_>) -> Option<Violation> {
+    let mut earlier: BTreeMap<&str, Vec<Read<'_>>> = BTreeMap::new();
+    let all = model.lives.iter().flat_map(|life| reads(model, writes, life));
+    for read in all.filter(|read| read.write.surely_done(read.requested)) {
+        let others = earlier.entry(read.topic).or_default();
+        let conflict = others.iter().find(|other| {
+            other.tag != read.tag
+                && other.write.surely_done(read.requested)
+                && read.write.surely_done(other.requested)
+        });
+        if let Some(other) = conflict {
+            let what = format!(
+                "two subscriptions read {} and {} as the retained message of '{}', although both writes were complete",
+                other.tag, read.tag, read.topic
             );
+            let causes =
+                [read.requested, other.requested, other.delivered, read.write.first(), other.write.first()];
+            return Some(Violation::at(model, read.delivered, what).about(read.tag).after(causes));
         }
+        others.push(read);
     }
     None
+}
+
+/// The delivery of a retained message to a new subscription.
+struct Read<'w> {
+    topic: &'w str,
+    tag: Tag,
+    write: &'w Write,
+    /// The earliest SUBSCRIBE that may have asked for the message.
+    requested: RecordIndex,
+    delivered: RecordIndex,
+}
+
+/// The first copies with RETAIN that a session received, except those that may be live messages.
+fn reads<'w>(
+    model: &'w Model<'_>,
+    writes: &'w Writes<'_>,
+    life: &SessionLifetime<'_>,
+) -> impl Iterator<Item = Read<'w>> {
+    let subs = model.subs_of(life.no);
+    let retained = model.deliveries_of(life.no).iter().filter(|delivery| delivery.retained);
+    retained.filter(|delivery| delivery.copy == Copy::First).filter_map(move |delivery| {
+        let (tag, name) = (delivery.tag?, TopicName::parse(delivery.publish.topic.clone()).ok()?);
+        let requested = asking(subs, &name, delivery.place).map(|sub| sub.requested).min()?;
+        let may_be_live = subs.iter().any(|sub| sub.options.retain_as_published && sub.matches(&name));
+        let (topic, writes) = writes.get_key_value(name.as_str()).filter(|_| !may_be_live)?;
+        let write = writes.iter().find(|write| write.tag == Some(tag))?;
+        Some(Read { topic, tag, write, requested, delivered: delivery.place })
+    })
 }
 
 /// The subscriptions that may have asked for retained messages of `topic` before `until`.
@@ -103,27 +148,34 @@ fn asking<'s, 'a>(
 }
 
 /// The first retained message that a new subscription must have been given, and was not.
-fn absent(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    // A clean session reads retained messages from a replicated queue, whatever their QoS.
+    let is_clean = |conn: &_| {
+        model.conns[conn]
+            .connect
+            .is_some_and(|(_, _, connect)| connect.clean_start && connect.session_expiry_s == 0)
+    };
+    let gets_qos0 = has_ordered_topics(model) && life.conns.iter().all(is_clean);
     for sub in model.subs_of(life.no) {
         let Some((answered, granted)) = sub.granted().filter(|_| must_be_given(model, life, sub)) else {
             continue;
         };
-        for (topic, writes) in &model.writes {
+        for (topic, writes) in all {
             let Ok(name) = TopicName::parse((*topic).into()) else { continue };
             if !sub.matches(&name) || !may_receive(model, life, topic) {
                 continue;
             }
             let Some((write, later)) = surely_held(model, writes, sub.requested, answered) else { continue };
-            if is_kept_back(model, life, sub, write) {
+            if is_excluded_by_no_local(model, life, sub, write) {
                 continue;
             }
             // Any of the later writes may have been the one to deliver.
             let qos = later.iter().map(|later| later.qos).fold(write.qos.min(granted), Qos::min);
-            let exact = qos != Qos::AtMostOnce && life.at_rest;
+            let exact = (qos != Qos::AtMostOnce || gets_qos0) && life.at_rest;
             if !exact && !calm_around(model, life, sub, answered) {
                 continue;
             }
-            if !was_given(model, life, writes, sub, answered) {
+            if !was_given(model, life, writes, sub, answered) && !has_reason(model, life, &later) {
                 let tag = write.tag;
                 let name = tag.map_or("a retained message".to_owned(), |tag| tag.to_string());
                 let what = format!(
@@ -142,8 +194,7 @@ fn must_be_given(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>) -
     let before = model.subs_of(life.no).iter().filter(|other| other.requested < sub.requested);
     let fresh = !before.into_iter().any(|other| other.options.filter == sub.options.filter);
     let asks = sub.options.retain_handling == 0 || (sub.options.retain_handling == 1 && fresh);
-    let limited =
-        model.conns[&sub.conn].connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
+    let limited = may_drop_unseen(model, &model.conns[&sub.conn]);
     asks && !sub.is_shared() && !sub.carried && sub.unsubscribing.is_none() && !limited
 }
 
@@ -152,7 +203,12 @@ fn may_receive(model: &Model<'_>, life: &SessionLifetime<'_>, topic: &str) -> bo
 }
 
 /// Whether No Local keeps a session's own message from it. \[MQTT-3.8.3-3\]
-fn is_kept_back(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>, write: &Write) -> bool {
+fn is_excluded_by_no_local(
+    model: &Model<'_>,
+    life: &SessionLifetime<'_>,
+    sub: &Sub<'_>,
+    write: &Write,
+) -> bool {
     let own = |conn| model.conns[conn].client_id() == Some(life.client_id);
     sub.options.no_local && write.sent.iter().any(|(_, conn)| own(conn))
 }
@@ -180,8 +236,8 @@ fn surely_held<'w>(
     })
 }
 
-/// Whether the life, after it asked, received any message that was written to the topic before
-/// `answered`. A recorded reason for not delivering one counts too.
+/// Whether the session, after its SUBSCRIBE, received any message that was written to the topic before
+/// `answered`.
 fn was_given(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
@@ -191,15 +247,16 @@ fn was_given(
 ) -> bool {
     let early = |tag: Tag| writes.iter().any(|write| write.tag == Some(tag) && write.first() < answered);
     let since = model.deliveries_of(life.no).iter().filter(|delivery| delivery.place > sub.requested);
-    let given = since.filter_map(|delivery| delivery.tag).any(early);
-    let excused = || {
-        let tags = writes.iter().filter_map(|write| write.tag);
-        tags.into_iter().any(|tag| model.reasons(life.client_id, tag).next().is_some())
-    };
-    given || excused()
+    since.filter_map(|delivery| delivery.tag).any(early)
 }
 
-/// Whether nothing was at fault around a SUBSCRIBE, and its connection stayed open.
+/// Whether the broker recorded a reason for not delivering one of `writes` to the session.
+fn has_reason(model: &Model<'_>, life: &SessionLifetime<'_>, writes: &[&Write]) -> bool {
+    let mut tags = writes.iter().filter_map(|write| write.tag);
+    tags.any(|tag| model.reasons(life.client_id, tag).next().is_some())
+}
+
+/// Whether no fault was active around a SUBSCRIBE, and its connection stayed open.
 fn calm_around(model: &Model<'_>, life: &SessionLifetime<'_>, sub: &Sub<'_>, answered: RecordIndex) -> bool {
     let conn = &model.conns[&sub.conn];
     let until = model.at(answered) + Duration::from_secs(2);
@@ -238,7 +295,7 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
             return Some(Violation::at(model, delivery.place, what).about(tag).after(asked));
         }
     }
-    both_ways(model, life)
+    live_and_retained(model, life)
 }
 
 /// How often a message may come with RETAIN set. Each SUBSCRIBE that may ask for it allows one
@@ -271,9 +328,9 @@ fn retained_copies_allowed(
     triggers + if as_published { live * (1 + groups) } else { 0 }
 }
 
-/// The first message that came both live and retained, although the life subscribed to it only
+/// The first message that came both live and retained, although the session subscribed to it only
 /// once.
-fn both_ways(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+fn live_and_retained(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     let subs = model.subs_of(life.no);
     let mut live: BTreeMap<Tag, &Delivery<'_>> = BTreeMap::new();
     let mut retained: BTreeMap<Tag, &Delivery<'_>> = BTreeMap::new();
@@ -316,7 +373,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                     other.options.filter == sub.options.filter
                         && (sub.requested..done).contains(&other.requested)
                 });
-                if replaced_by.into_iter().any(|other| is_kept_back(model, life, other, write)) {
+                if replaced_by.into_iter().any(|other| is_excluded_by_no_local(model, life, other, write)) {
                     continue;
                 }
                 let around = write.first() < answered && done > sub.requested && !write.refused;
@@ -328,6 +385,7 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                     && alone
                     && exact
                     && !was_given(model, life, std::slice::from_ref(write), sub, usize::MAX)
+                    && !has_reason(model, life, &[write])
                 {
                     let publisher = &model.conns[&write.sent[0].1];
                     if model.allowed(publisher, Action::Publish, topic) != Some(true) {

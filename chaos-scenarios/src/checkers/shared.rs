@@ -9,16 +9,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Non-durable runs.
-/// - Members that have another subscription matching the topic.
-/// - Messages sent in more than one session of their publisher, and QoS 1 that was sent again.
+/// - Members that have another subscription matching the topic, because a delivery does not name
+///   its subscription. The swarm's shared groups have members without one.
+/// - Messages sent in more than one session of their publisher, and QoS 1 that was sent again: the
+///   broker takes them for two messages.
 /// - Two copies for one session, or for an uncertain session and the one before it.
 /// - A second member, if the first got QoS 1 (or QoS 2, and the second less) and may have ended its
 ///   session, left the group or reconnected without the right. Its PUBACK rules this out only if a
-///   later request was answered, and no crash or disturbance followed.
+///   later request was answered, and no crash or disturbance followed, because progress is written
+///   lazily.
 pub(super) const SHARED_ONCE: Checker = Checker {
     number: 34,
     name: "SharedOnce",
-    statement: "one member of a group gets each message; another only if the first left, or lost the right to read it, without having acknowledged it, and never with QoS 2",
+    statement: "one member of a group gets each message; a second only if the first left or lost the read right before acknowledging it, and never with QoS 2",
     clause: "MQTT-4.8.2-4, MQTT-4.8.2-5, MQTT-4.8.2-6",
     check: |model| {
         if_durable(model, || {
@@ -27,7 +30,7 @@ pub(super) const SHARED_ONCE: Checker = Checker {
     },
 };
 
-/// The groups, each with the lives that ever asked to be a member.
+/// The groups, each with the sessions that ever asked to be a member.
 fn groups<'m>(model: &'m Model<'_>) -> BTreeMap<&'m TopicFilter, BTreeSet<LifetimeId>> {
     let mut groups: BTreeMap<&TopicFilter, BTreeSet<LifetimeId>> = BTreeMap::new();
     for (life, subs, _) in model.sessions() {
@@ -59,12 +62,12 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
         list.windows(2).find_map(|pair| {
             let [(first_life, first), (second_life, second)] = pair else { return None };
             let (one, other) = (model.life(*first_life), model.life(*second_life));
-            // Either member may have been given the message first, since a client that stands still
+            // Either member may have been given the message first, since a client that is paused
             // reads it late.
             let legal = first_life == second_life
                 || is_perhaps_the_same(one, other)
-                || may_give_back(model, one, filter, first, second)
-                || may_give_back(model, other, filter, second, first);
+                || may_be_reassigned(model, one, filter, first, second)
+                || may_be_reassigned(model, other, filter, second, first);
             (!legal).then(|| {
                 let what = format!(
                     "{tag} went to '{}' and to '{}' of the group {filter}",
@@ -79,13 +82,13 @@ fn shared_once(model: &Model<'_>, filter: &TopicFilter, members: &BTreeSet<Lifet
     })
 }
 
-/// Whether a life can have received a message only through this group.
+/// Whether a session can have received a message only through this group.
 fn only_by_group(model: &Model<'_>, life: LifetimeId, filter: &TopicFilter, message: &Published<'_>) -> bool {
     let mut matching = model.subs_of(life).iter().filter(|sub| sub.matches(&message.topic)).peekable();
     matching.peek().is_some() && matching.all(|sub: &Sub<'_>| sub.filter == *filter)
 }
 
-/// Whether the second life may be the same session as the first.
+/// Whether the second lifetime may be the same session as the first.
 fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -> bool {
     one.client_id == other.client_id && other.began == Began::Perhaps
 }
@@ -93,7 +96,7 @@ fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -
 /// Whether a message that one member had may lawfully have gone to another. The first member's
 /// session may have ended, it may have left the group, or it may have reconnected without the right
 /// to the topic, before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
-fn may_give_back(
+fn may_be_reassigned(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
     filter: &TopicFilter,

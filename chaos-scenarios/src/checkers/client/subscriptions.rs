@@ -7,7 +7,8 @@ use sim::history::{Qos, Tag};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Messages first sent before UNSUBACK. Retained and untagged messages, whenever they come.
+/// - Messages first sent before UNSUBACK, and retained messages: MQTT lets the broker finish queued
+///   deliveries. Untagged messages, whose time of publish is unknown.
 /// - Subscriptions without SUBACK. In a cluster, those refused with 0x80 or 0x83, which may have
 ///   been in force for a while.
 /// - An uncertain session may have the subscriptions of the session before it, or any if none is
@@ -15,20 +16,22 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(in crate::checkers) const UNSUBSCRIBE_STOPS: Checker = Checker {
     number: 26,
     name: "UnsubscribeStops",
-    statement: "what is sent after UNSUBACK, or was never asked for, is not delivered",
+    statement: "a message is delivered only to a matching subscription, and not if it was published after UNSUBACK",
     clause: "MQTT-3.10.4-2, MQTT-3.10.4-3",
     check: |model| Verdict::first(model.lives.iter().find_map(|life| unasked(model, life))),
 };
 
 /// Exemptions:
-/// - Messages that were sent again, wills, and copies with RETAIN.
+/// - Messages that were sent again, and wills: the time at which they were routed is unknown.
+///   Copies with RETAIN, which belong to one subscription.
 /// - Messages for which a matching subscription is shared, inherited, refused with 0x80 or 0x83 in
-///   a cluster, or may have changed between sending and delivery.
-/// - Subscription identifiers, for clients of MQTT 3.1.1.
+///   a cluster, or may have changed between sending and delivery: the set of subscriptions is
+///   unknown.
+/// - Subscription identifiers, for clients of MQTT 3.1.1, which has none.
 pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
     number: 35,
     name: "OverlapAndIds",
-    statement: "a message that several subscriptions match comes with their highest quality of service and all their identifiers, and not to a publisher that wants none of its own",
+    statement: "a message that matches several subscriptions has their highest QoS and all their identifiers, and No Local keeps it from its publisher",
     clause: "MQTT-3.3.4-2, MQTT-3.3.4-3, MQTT-3.3.4-4, MQTT-3.8.3-3",
     check: |model| Verdict::first(model.lives.iter().find_map(|life| overlap(model, life))),
 };

@@ -149,7 +149,14 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
             delayed.is_some() || model.ground.half_open(reader.client, reader.opened_at, at)
         };
         let was_there = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
+        // A later SUBSCRIBE reads a retained will.
+        let is_asked_later = || {
+            let mut subs = model.subs_of(life.no).iter();
+            will.retain
+                && subs.any(|sub| sub.matches(&will.topic) && (due_at..at).contains(&model.at(sub.requested)))
+        };
         if at > due_at + LATENESS_MAX
+            && !is_asked_later()
             && was_there
             && model.ground.calm(due_at, at)
             && !hindered()

@@ -1,0 +1,116 @@
+//! A session receives no message twice without a cause, and none from before its subscription.
+
+use super::has_ordered_topics;
+use super::stability::Stability;
+use crate::checkers::{Checker, Violation, if_durable};
+use crate::model::{
+    Began, Conn, Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, TAKEN_OVER,
+};
+use sim::history::{Packet, Qos, What};
+use std::cell::LazyCell;
+
+/// Exemptions:
+/// - Non-durable runs, other brokers and federated architectures: MQTT allows them further QoS 1 copies,
+///   and they acknowledge a message before they route it.
+/// - Messages that their publisher sent again, and wills, which checker 29 counts.
+/// - Copies with RETAIN, which checker 28 counts.
+/// - Topics that a shared or inherited subscription matches: a group passes older messages on.
+/// - A resend after PUBACK, unless the old connection answered a later request and ended with 0x8E while
+///   leaders, links and nodes were stable: progress is written lazily. This needs the simulator's exact time.
+pub(in crate::checkers) const NO_EXTRA_DELIVERY: Checker = Checker {
+    number: 86,
+    name: "NoExtraDelivery",
+    statement: "a message that was published once is delivered once, not to a subscription requested after its acknowledgement, and not again after its PUBACK and an orderly takeover",
+    clause: "MQTT-4.3.1-1, MQTT-3.8.4-1; ours",
+    check: |model| if_durable(model, || has_ordered_topics(model).then(|| first_extra(model)).flatten()),
+};
+
+fn first_extra(model: &Model<'_>) -> Option<Violation> {
+    let stability = LazyCell::new(|| Stability::new(model));
+    model.sessions().find_map(|(session, subs, deliveries)| {
+        deliveries.iter().filter(|delivery| !delivery.retained).find_map(|delivery| {
+            let message = model.published.get(&delivery.tag?)?;
+            let is_plain = || {
+                let is_special =
+                    |sub: &Sub<'_>| (sub.is_shared() || sub.carried) && sub.matches(&message.topic);
+                message.sent.len() == 1 && message.will_of.is_none() && !subs.iter().any(is_special)
+            };
+            match delivery.copy {
+                Copy::First => {
+                    predates_subscription(model, session, subs, message, delivery).filter(|_| is_plain())
+                }
+                Copy::Further { of } => is_plain().then(|| {
+                    let what = format!(
+                        "'{}' received {} on '{}' twice, although it was published once",
+                        session.client_id, message.tag, message.topic
+                    );
+                    Violation::at(model, delivery.place, what)
+                        .about(message.tag)
+                        .after([of, message.first().place])
+                }),
+                Copy::Resend { of } => resent_after_takeover(model, &stability, session, delivery, of),
+            }
+        })
+    })
+}
+
+fn predates_subscription(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    subs: &[Sub<'_>],
+    message: &Published<'_>,
+    delivery: &Delivery<'_>,
+) -> Option<Violation> {
+    let acknowledged = message.acknowledged?;
+    // Checker 26 reports a delivery that no subscription matches.
+    let earliest = subs.iter().find(|sub| sub.matches(&message.topic))?;
+    let is_unknown_session = session.began == Began::Perhaps;
+    (acknowledged < earliest.requested && !is_unknown_session).then(|| {
+        let what = format!(
+            "'{}' received {} on '{}' as a live message, although it was acknowledged before the session subscribed to '{}'",
+            session.client_id, message.tag, message.topic, earliest.options.filter
+        );
+        let causes = [message.first().place, acknowledged, earliest.requested];
+        Violation::at(model, delivery.place, what).about(message.tag).after(causes)
+    })
+}
+
+/// A takeover waits until the progress of the old connection is committed in every shard.
+fn resent_after_takeover(
+    model: &Model<'_>,
+    stability: &Stability,
+    session: &SessionLifetime<'_>,
+    resend: &Delivery<'_>,
+    first: RecordIndex,
+) -> Option<Violation> {
+    let old = &model.conns[&model.record(first).what.conn()?];
+    let (dismissed, _) = old.dismissed.filter(|(_, disconnect)| disconnect.reason == TAKEN_OVER)?;
+    let acknowledged = old.places.iter().copied().find(|index| {
+        let What::Sent { packet: Packet::PubAck(ack), .. } = &model.record(*index).what else { return false };
+        *index > first && ack.id == resend.publish.id
+    })?;
+    // A second CONNECT does not wait for a takeover that is in progress.
+    let is_next = model.by_client_id[session.client_id].windows(2).any(|pair| pair == [old.id, resend.conn]);
+    let is_extra = resend.publish.qos == Qos::AtLeastOnce
+        && is_next
+        && was_read(model, old, acknowledged)
+        && stability.holds(model.at(acknowledged), model.at(resend.place));
+    is_extra.then(|| {
+        let what = format!(
+            "PUBLISH {} was resent to '{}' after a takeover, although the broker had read its PUBACK on {}",
+            resend.publish.id, session.client_id, old.id
+        );
+        Violation::at(model, resend.place, what).about(resend.tag).after([first, acknowledged, dismissed])
+    })
+}
+
+/// Whether the broker answered a request or a ping that the client sent after the record `sent`.
+fn was_read(model: &Model<'_>, conn: &Conn<'_>, sent: RecordIndex) -> bool {
+    let indexes = conn.places.iter().copied();
+    let pings = indexes
+        .clone()
+        .filter(|index| matches!(model.record(*index).what, What::Sent { packet: Packet::PingReq, .. }));
+    let answers = indexes
+        .filter(|index| matches!(model.record(*index).what, What::Received { packet: Packet::PingResp, .. }));
+    conn.alive_at > model.at(sent) || pings.zip(answers).any(|(ping, _)| ping > sent)
+}

@@ -1,0 +1,141 @@
+//! No message is missing before a later message of its publisher.
+
+use super::has_ordered_topics;
+use super::stability::Stability;
+use crate::checkers::{Checker, Violation, if_durable};
+use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub};
+use broker_core::auth::Action;
+use broker_core::time::Duration;
+use sim::history::{ClientNo, Qos, Tag};
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Exemptions:
+/// - Non-durable runs, other brokers and federated architectures: they may lose or reorder messages.
+/// - A message with a recorded reason, which checker 2 judges, or that expires or was refused.
+/// - A message whose publisher or subscriber may have lacked the right to it.
+/// - A session whose matching subscriptions are shared, inherited or changing, or that has No Local and
+///   published the message: the session may have had no claim to it.
+/// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes
+///   were stable in between: QoS 0 is never resent. This needs the simulator's exact time.
+/// - A QoS 0 delivery followed by 200 messages within a second: a leader buffers only 256 for a session
+///   that moves.
+pub(in crate::checkers) const NO_GAP: Checker = Checker {
+    number: 85,
+    name: "NoGap",
+    statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, even if it ends or unsubscribes later",
+    clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0",
+    check: |model| if_durable(model, || has_ordered_topics(model).then(|| first_gap(model)).flatten()),
+};
+
+/// More messages than this within a second may overflow the leader's buffer for a session that moves.
+const BUFFERED_MAX: usize = 200;
+
+fn first_gap(model: &Model<'_>) -> Option<Violation> {
+    let previous = predecessors(model);
+    let stability = LazyCell::new(|| Stability::new(model));
+    model.sessions().find_map(|(session, subs, deliveries)| {
+        let received: BTreeSet<Tag> = deliveries.iter().filter_map(|delivery| delivery.tag).collect();
+        let mut live = deliveries.iter().filter(|delivery| delivery.copy == Copy::First && !delivery.retained);
+        live.find_map(|delivery| {
+            let missing = *previous.get(&delivery.tag?)?;
+            if received.contains(&missing.tag) {
+                return None;
+            }
+            let later = &model.published[&delivery.tag?];
+            let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
+            let is_due = is_accepted_before(model, missing, later)
+                && !is_excused(model, session, missing)
+                && (qos > Qos::AtMostOnce || is_qos0_due(model, &stability, missing, later, delivery));
+            is_due.then(|| {
+                let what = format!(
+                    "'{}' received {} on '{}' but not the earlier {} (QoS {}), although its subscription to '{}' was in force for both",
+                    session.client_id, later.tag, later.topic, missing.tag, qos as u8, sub.options.filter
+                );
+                Violation::at(model, delivery.place, what)
+                    .about(missing.tag)
+                    .after([missing.first().place, later.first().place])
+                    .after(missing.acknowledged)
+                    .after(sub.granted().map(|(index, _)| index))
+                    .after(model.conns[&delivery.conn].accepted())
+            })
+        })
+    })
+}
+
+/// For each message, the previous message with the same publisher, topic and QoS.
+fn predecessors<'m, 'a>(model: &'m Model<'a>) -> BTreeMap<Tag, &'m Published<'a>> {
+    let mut latest: BTreeMap<(ClientNo, &str, Qos), &Published<'a>> = BTreeMap::new();
+    let messages = model.published.values().filter(|message| message.will_of.is_none());
+    let pairs = messages.filter_map(|message| {
+        let key = (message.tag.publisher, message.topic.as_str(), message.qos);
+        Some((message.tag, latest.insert(key, message)?))
+    });
+    pairs.collect()
+}
+
+/// The subscription with the highest QoS that matches `message`, and the QoS of the delivery. `None` unless
+/// the matching subscriptions stayed the same from its first sending to the record `until`.
+fn claim<'s, 'a>(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    subs: &'s [Sub<'a>],
+    message: &Published<'_>,
+    until: RecordIndex,
+) -> Option<(&'s Sub<'a>, Qos)> {
+    let sent = message.first().place;
+    let matching = subs.iter().filter(|sub| sub.requested < until && sub.matches(&message.topic));
+    // A later request for a filter replaces the earlier ones.
+    let latest: BTreeMap<&str, &Sub<'a>> = matching.map(|sub| (&sub.options.filter[..], sub)).collect();
+    let mut best: Option<(&Sub<'a>, Qos)> = None;
+    for sub in latest.into_values().filter(|sub| sub.unsubscribed.is_none_or(|ended| ended > sent)) {
+        let (granted_at, qos) = sub.granted()?;
+        let is_own = sub.options.no_local && message.client_id == Some(session.client_id);
+        let is_changing = granted_at > sent || sub.unsubscribing.is_some_and(|index| index < until);
+        if is_own || is_changing || sub.carried || sub.is_shared() {
+            return None;
+        }
+        best = best.filter(|(_, highest)| *highest >= qos).or(Some((sub, qos)));
+    }
+    let may_read = |conn| model.may(&model.conns[conn], Action::Subscribe, &message.topic) == Some(true);
+    best.filter(|_| session.conns.iter().all(may_read)).map(|(sub, qos)| (sub, qos.min(message.qos)))
+}
+
+/// Whether the broker surely accepted `message` before `later`, if it accepted `later` at all.
+fn is_accepted_before(model: &Model<'_>, message: &Published<'_>, later: &Published<'_>) -> bool {
+    let is_allowed = message
+        .sent
+        .iter()
+        .all(|sending| model.may(&model.conns[&sending.conn], Action::Publish, &message.topic) == Some(true));
+    let is_answered_first = message.acknowledged.is_some_and(|index| index < later.first().place);
+    let is_accepted = message.qos == Qos::AtMostOnce || message.acknowledged.is_some();
+    is_allowed
+        && message.refused.is_none()
+        && (is_answered_first || (is_accepted && share_one_connection(message, later)))
+}
+
+fn share_one_connection(message: &Published<'_>, later: &Published<'_>) -> bool {
+    message.sent.iter().chain(&later.sent).all(|sending| sending.conn == message.first().conn)
+}
+
+fn is_excused(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
+    message.expiry_s.is_some() || model.reasons(session.client_id, message.tag).next().is_some()
+}
+
+/// Whether the QoS 0 delivery of `message` had to take the same path as `delivery`, which brought `later`.
+fn is_qos0_due(
+    model: &Model<'_>,
+    stability: &Stability,
+    message: &Published<'_>,
+    later: &Published<'_>,
+    delivery: &Delivery<'_>,
+) -> bool {
+    let (sent, sent_at) = (message.first().place, model.at(message.first().place));
+    let is_buffered = |other: &&Published<'_>| {
+        other.first().place > sent && model.at(other.first().place) < sent_at + Duration::from_secs(1)
+    };
+    share_one_connection(message, later)
+        && model.conns[&delivery.conn].accepted().is_some_and(|accepted| accepted < sent)
+        && stability.holds(sent_at, model.at(delivery.place))
+        && model.published.values().filter(is_buffered).count() < BUFFERED_MAX
+}

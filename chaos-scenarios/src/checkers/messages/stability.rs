@@ -1,0 +1,87 @@
+//! Periods in which the paths between nodes were stable, so that the broker loses not even QoS 0.
+
+use crate::model::{Model, Window};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use sim::history::What;
+use sim::scenario::FaultKind;
+use std::collections::BTreeMap;
+
+/// A link that a fault has left half-open times out within this time.
+const AFTER_FAULT: Duration = Duration::from_millis(3_200);
+
+/// The time in which all nodes learn of a new leader or link, and resend their requests.
+const AFTER_CHANGE: Duration = Duration::from_millis(1_500);
+
+/// A leader waits one second for the gateways of a session that moves. The handover takes at most five
+/// trips between nodes and four syncs, which must fit into this time.
+const HANDOVER_US_MAX: u64 = 800_000;
+
+/// The periods in which a leader, a link or a node was unreliable.
+pub(super) struct Stability {
+    unstable: Vec<(Instant, Instant)>,
+}
+
+impl Stability {
+    pub(super) fn new(model: &Model<'_>) -> Self {
+        let end = model.ground.last_at;
+        if !model.ground.has_exact_timing() || !is_fast_enough(model, 0) {
+            return Stability { unstable: vec![(Instant::ZERO, end)] };
+        }
+        let faults = model.ground.windows.iter().filter(|window| !is_harmless(model, window));
+        let mut unstable: Vec<_> = faults.map(|window| (window.from, window.until + AFTER_FAULT)).collect();
+        // The start of each outage that lasts: of a node, or of its link to a peer.
+        let mut outages: BTreeMap<(NodeId, Option<NodeId>), Instant> = BTreeMap::new();
+        for record in &model.history.records {
+            let from = match record.what {
+                What::NodeDown { node, .. } => *outages.entry((node, None)).or_insert(record.at),
+                What::PeerDown { node, peer } => *outages.entry((node, Some(peer))).or_insert(record.at),
+                What::NodeUp { node } => outages.remove(&(node, None)).unwrap_or(record.at),
+                What::PeerUp { node, peer } => outages.remove(&(node, Some(peer))).unwrap_or(record.at),
+                // The group that holds the directory routes no messages.
+                What::Broker {
+                    event: Event::Leading { shard, .. } | Event::LeaderKnown { shard, .. },
+                    ..
+                } if usize::from(shard.0) < model.scenario.shards() => record.at,
+                _ => continue,
+            };
+            unstable.push((from, record.at + AFTER_CHANGE));
+        }
+        unstable.extend(outages.into_values().map(|from| (from, end)));
+        Stability { unstable }
+    }
+
+    /// Whether all leaders, links and nodes were stable from `from` to `until`.
+    pub(super) fn holds(&self, from: Instant, until: Instant) -> bool {
+        !self.unstable.iter().any(|(begin, end)| *begin <= until && from <= *end)
+    }
+}
+
+/// Whether a fault leaves the paths between nodes intact, and fast enough for a handover.
+fn is_harmless(model: &Model<'_>, window: &Window<'_>) -> bool {
+    match *window.kind {
+        FaultKind::WallJump { .. } => true,
+        FaultKind::PeerLatency { from, to, .. } => {
+            let overlapping = model
+                .ground
+                .windows
+                .iter()
+                .filter(|other| other.from <= window.until && window.from <= other.until);
+            let extra_ms = overlapping.filter_map(|other| match *other.kind {
+                FaultKind::PeerLatency { from: sender, to: receiver, extra_ms } => {
+                    ((sender, receiver) == (from, to)).then_some(extra_ms)
+                }
+                _ => None,
+            });
+            is_fast_enough(model, extra_ms.sum())
+        }
+        _ => window.kind.client().is_some(),
+    }
+}
+
+fn is_fast_enough(model: &Model<'_>, extra_ms: u64) -> bool {
+    let topology = &model.scenario.topology;
+    let sync_us = topology.nodes.iter().map(|node| node.sync_us.max).max().unwrap_or(0);
+    5 * (topology.peers.latency_us.max + 1_000 * extra_ms) + 4 * sync_us <= HANDOVER_US_MAX
+}
