@@ -10,7 +10,7 @@ pub(super) const CLUSTER_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-swarm",
     "anything may happen to anybody, and to what nodes say to each other",
     "ours",
-    generator::cluster::swarm,
+    generator::cluster_scenario,
 );
 
 pub(super) const GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
@@ -25,7 +25,7 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-guided-swarm",
     "the cluster swarm, with buggify points and with faults that are aimed at half-done operations",
     "ours",
-    generator::cluster::swarm,
+    generator::cluster_scenario,
 )
 .guided();
 

@@ -5,7 +5,7 @@ use super::cluster::{found, in_cluster, shift, spread};
 use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
-use sim::scenario::{Architecture, Roams, Scenario};
+use sim::scenario::{Action, Architecture, Roams, Scenario};
 use std::collections::BTreeMap;
 
 /// Turns a single-node scenario into one for nodes of this architecture. If nodes do not know each
@@ -23,6 +23,7 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     spread(&mut scenario, &mut rng);
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
     if federation.policy != RoutingPolicy::Routes {
+        scenario.steps.retain(|step| !subscribes_to_local_topics(&step.action));
         let mut homes = BTreeMap::new();
         for client in &mut scenario.clients {
             let home = *homes.entry(client.client_id.clone()).or_insert_with(|| *rng.pick(&nodes));
@@ -39,4 +40,11 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     }
     shift(&mut scenario);
     scenario
+}
+
+/// Whether `action` subscribes to client topics that begin with `$`. Flooding nodes do not forward them.
+fn subscribes_to_local_topics(action: &Action) -> bool {
+    let Action::Subscribe { filters, .. } = action else { return false };
+    let mut names = filters.iter().filter_map(|subscription| subscription.filter.strip_prefix('$'));
+    names.any(|name| !name.starts_with("share/") && !name.starts_with("SYS/"))
 }

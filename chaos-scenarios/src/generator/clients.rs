@@ -1,4 +1,4 @@
-//! The clients of the swarm: the habits that a whole scenario has, and each client's own.
+//! The base clients of the swarm: a profile that they share, and each client's own settings.
 
 use super::SAFETY_MS;
 use broker_core::time::Instant;
@@ -6,9 +6,9 @@ use proptest::prelude::{Just, Strategy, any, prop};
 use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Backoff, CleanStart, ClientSpec, Conduct, Span, Weights, WillSpec, Workload};
 
-/// What all clients of a scenario have in common.
+/// The workload settings that all base clients of a scenario share.
 #[derive(Clone, Debug)]
-pub(super) struct Habits {
+pub(super) struct Profile {
     weights: Weights,
     topics: Vec<String>,
     pause_ms: Span,
@@ -24,7 +24,7 @@ const FILTERS: [&str; 8] = ["a/b", "a/+", "a/#", "#", "+/c", "b/c", "a/b", "b/+"
 const GROUPS: [&str; 3] = ["$share/g/a/+", "$share/g/#", "$share/h/a/b"];
 const TOPICS: [&str; 5] = ["a/b", "a/c", "b/c", "a", "will/x"];
 
-pub(super) fn habits() -> impl Strategy<Value = Habits> {
+pub(super) fn profile() -> impl Strategy<Value = Profile> {
     let pause = prop::sample::select(vec![(1, 10), (5, 60), (20, 300)]);
     let payload = prop::sample::select(vec![(0, 20), (0, 200), (500, 4_000)]);
     let flags =
@@ -32,7 +32,7 @@ pub(super) fn habits() -> impl Strategy<Value = Habits> {
     (weights(), 1..=TOPICS.len(), pause, payload, flags).prop_map(
         |(weights, topics, pause, payload, flags)| {
             let (expires, wills, shared, same_id) = flags;
-            Habits {
+            Profile {
                 weights,
                 topics: TOPICS[..topics].iter().map(|topic| (*topic).to_owned()).collect(),
                 pause_ms: Span { min: pause.0, max: pause.1 },
@@ -48,13 +48,13 @@ pub(super) fn habits() -> impl Strategy<Value = Habits> {
 
 /// Turns each kind of operation off, or on with a weight.
 fn weights() -> impl Strategy<Value = Weights> {
-    let often = || prop_oneof_weight(3, 40);
-    let seldom = || prop_oneof_weight(1, 3);
+    let often = || optional_weight(3, 40);
+    let seldom = || optional_weight(1, 3);
     let publishes = (often(), often(), often(), seldom(), seldom());
     let subscriptions = (seldom(), seldom());
-    let comings = (seldom(), seldom(), seldom(), seldom(), seldom());
-    (publishes, subscriptions, comings, seldom(), prop::bool::weighted(0.15)).prop_map(
-        |(publishes, subscriptions, comings, ping, misdeeds)| {
+    let reconnects = (seldom(), seldom(), seldom(), seldom(), seldom());
+    (publishes, subscriptions, reconnects, seldom(), prop::bool::weighted(0.15)).prop_map(
+        |(publishes, subscriptions, reconnects, ping, violations)| {
             let weights = Weights {
                 publish_qos0: publishes.0,
                 publish_qos1: publishes.1,
@@ -63,13 +63,13 @@ fn weights() -> impl Strategy<Value = Weights> {
                 clear: publishes.4,
                 subscribe: subscriptions.0,
                 unsubscribe: subscriptions.1,
-                disconnect: comings.0,
-                disconnect_with_will: comings.1,
-                drop: comings.2,
-                takeover: comings.3,
-                forget: comings.4,
+                disconnect: reconnects.0,
+                disconnect_with_will: reconnects.1,
+                drop: reconnects.2,
+                takeover: reconnects.3,
+                forget: reconnects.4,
                 ping,
-                misdeed: u16::from(misdeeds),
+                misdeed: u16::from(violations),
             };
             let silent = weights.publish_qos0 + weights.publish_qos1 + weights.publish_qos2 == 0;
             // A scenario in which nobody publishes is not worth its time.
@@ -79,23 +79,23 @@ fn weights() -> impl Strategy<Value = Weights> {
 }
 
 /// Zero in half of the cases, else a weight between the two.
-fn prop_oneof_weight(low: u16, high: u16) -> impl Strategy<Value = u16> {
+fn optional_weight(low: u16, high: u16) -> impl Strategy<Value = u16> {
     (any::<bool>(), low..=high).prop_map(|(on, weight)| if on { weight } else { 0 })
 }
 
-pub(super) fn client(habits: &Habits, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
-    let habits = habits.clone();
-    let same_id = habits.same_id;
-    (identity(&habits, number), quirks(), conduct(), workload(&habits)).prop_map(
-        move |(identity, quirks, conduct, workload)| {
+pub(super) fn client(profile: &Profile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
+    let profile = profile.clone();
+    let same_id = profile.same_id;
+    (identity(&profile, number), connect_options(), conduct(), workload(&profile)).prop_map(
+        move |(identity, connect_options, conduct, workload)| {
             let mut spec = ClientSpec { conduct, workload: Some(workload), ..identity };
-            spec.receive_max = quirks.0.then_some(quirks.1);
+            spec.receive_max = connect_options.0.then_some(connect_options.1);
             // If two clients share a session, it could become too large for one of them in the
             // middle of an exchange. So these clients have no packet size limit.
-            spec.packet_bytes_max = (quirks.2 && !same_id).then_some(1_500);
-            spec.topic_alias_max = quirks.3;
-            spec.uses_aliases = quirks.4;
-            spec.keep_alive_s = quirks.5;
+            spec.packet_bytes_max = (connect_options.2 && !same_id).then_some(1_500);
+            spec.topic_alias_max = connect_options.3;
+            spec.uses_aliases = connect_options.4;
+            spec.keep_alive_s = connect_options.5;
             spec
         },
     )
@@ -103,14 +103,14 @@ pub(super) fn client(habits: &Habits, number: usize) -> impl Strategy<Value = Cl
 
 /// Whether there is a Receive Maximum, and its value; whether Maximum Packet Size is small; topic
 /// aliases in and out; keep alive.
-fn quirks() -> impl Strategy<Value = (bool, u16, bool, u16, bool, u16)> {
+fn connect_options() -> impl Strategy<Value = (bool, u16, bool, u16, bool, u16)> {
     let keep_alive = prop::sample::select(vec![0, 0, 1, 3]);
     let aliases = prop::sample::select(vec![0, 0, 2, 10]);
     (prop::bool::weighted(0.3), 1..=8_u16, prop::bool::weighted(0.1), aliases, any::<bool>(), keep_alive)
 }
 
-fn identity(habits: &Habits, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
-    let (wills, same_id) = (habits.wills, habits.same_id);
+fn identity(profile: &Profile, number: usize) -> impl Strategy<Value = ClientSpec> + use<> {
+    let (wills, same_id) = (profile.wills, profile.same_id);
     let version = prop::sample::select(vec![Version::V5, Version::V5, Version::V311]);
     let kind = prop::sample::select(vec![0_u8, 0, 0, 1, 2, 3]);
     let expiry = prop::sample::select(vec![2, 3_600, u32::MAX]);
@@ -170,8 +170,8 @@ fn conduct() -> impl Strategy<Value = Conduct> {
     )
 }
 
-fn workload(habits: &Habits) -> impl Strategy<Value = Workload> + use<> {
-    let habits = habits.clone();
+fn workload(profile: &Profile) -> impl Strategy<Value = Workload> + use<> {
+    let profile = profile.clone();
     let plain = prop::collection::vec((prop::sample::select(FILTERS.to_vec()), options()), 1..=4);
     let group = (prop::sample::select(GROUPS.to_vec()), qos());
     (plain, group, 0..=3_u16, any::<bool>(), Just(())).prop_map(
@@ -180,20 +180,20 @@ fn workload(habits: &Habits) -> impl Strategy<Value = Workload> + use<> {
                 .into_iter()
                 .map(|(filter, options)| Subscription { filter: filter.into(), ..options })
                 .collect();
-            if habits.shared {
+            if profile.shared {
                 subscriptions.insert(0, Subscription::plain(group.0, group.1));
             }
             Workload {
                 from: Instant::from_millis(10),
                 until: Instant::from_millis(SAFETY_MS - 500),
-                pause_ms: habits.pause_ms,
-                weights: habits.weights,
-                topics: habits.topics.clone(),
+                pause_ms: profile.pause_ms,
+                weights: profile.weights,
+                topics: profile.topics.clone(),
                 subscriptions,
                 initial,
                 subscription_ids,
-                payload_bytes: habits.payload_bytes,
-                expiry_percent: habits.expiry_percent,
+                payload_bytes: profile.payload_bytes,
+                expiry_percent: profile.expiry_percent,
                 expiry_s: Span { min: 1, max: 5 },
             }
         },

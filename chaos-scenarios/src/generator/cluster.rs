@@ -5,13 +5,13 @@ pub(crate) mod faults;
 pub(crate) mod members;
 pub(crate) mod upgrades;
 
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use faults::ClusterFamilies;
 pub(crate) use faults::{blackout, outage, shuffled, split};
 use sim::scenario::{
-    Architecture, ClientSpec, Fault, NodeSpec, PeerRoads, Phases, Roams, Scenario, Span, When,
+    Architecture, ClientSpec, Fault, FaultKind, NodeSpec, PeerRoads, Phases, Roams, Scenario, Span, When,
 };
 
 /// How long the nodes of a cluster have to find each other and to elect leaders, in milliseconds.
@@ -20,13 +20,13 @@ const START_MS: u64 = 3_000;
 /// seconds.
 const STRETCH: u64 = 2;
 
-/// The scenario of `seed`.
-pub(crate) fn swarm(seed: u64) -> Scenario {
+/// The base scenario of `seed`, and the time at which its clients begin, in milliseconds.
+pub(super) fn base_scenario(seed: u64) -> (Scenario, u64) {
     let mut rng = Rng::from_seed(seed).fork("cluster swarm");
-    let mut scenario = super::scenario(seed);
+    let mut scenario = super::base_scenario(seed);
     stretch(&mut scenario);
     if !rng.fork("flood").chance(1, 6) {
-        calm(&mut scenario);
+        throttle(&mut scenario);
     }
     found(&mut scenario, &mut rng);
     spread(&mut scenario, &mut rng);
@@ -35,7 +35,7 @@ pub(crate) fn swarm(seed: u64) -> Scenario {
     let heal_ms = scenario.phases.safety_ms;
     let mut outage = rng.fork("longer than the lease");
     if outage.chance(1, 8) {
-        outlast(&mut scenario, &mut outage, &nodes);
+        outage_beyond_lease(&mut scenario, &mut outage, &nodes);
     }
     let heal_ms = heal_ms.max(scenario.phases.safety_ms);
     for _ in 0..rng.below(6) {
@@ -44,14 +44,16 @@ pub(crate) fn swarm(seed: u64) -> Scenario {
             scenario.fault(from_ms, until_ms.min(heal_ms), kind);
         }
     }
+    aim_at_existing_shards(&mut scenario, &mut rng.fork("shards"));
     if rng.chance(1, 4) {
         members::change(&mut scenario, &mut rng);
     }
     members::perhaps_change_replica_count(&mut scenario, &mut rng.fork("replica count"));
     if rng.chance(7, 8) {
         shift(&mut scenario);
+        return (scenario, START_MS);
     }
-    scenario
+    (scenario, 0)
 }
 
 /// Turns a single-node scenario into one for several nodes. Clients connect to any node, and faults
@@ -64,8 +66,20 @@ pub(crate) fn in_cluster(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
+/// Aims each fault of a leader at a shard that exists, or at the group that holds the directory.
+fn aim_at_existing_shards(scenario: &mut Scenario, rng: &mut Rng) {
+    let groups: Vec<ShardId> = scenario.leaders().into_keys().collect();
+    for fault in &mut scenario.faults {
+        if let FaultKind::CrashLeader { shard, .. } | FaultKind::IsolateLeader { shard, .. } = &mut fault.kind
+            && !groups.contains(shard)
+        {
+            *shard = *rng.pick(&groups);
+        }
+    }
+}
+
 /// Takes a node out for longer than its lease as a gateway, while its clients go on.
-fn outlast(scenario: &mut Scenario, rng: &mut Rng, nodes: &[NodeId]) {
+fn outage_beyond_lease(scenario: &mut Scenario, rng: &mut Rng, nodes: &[NodeId]) {
     let (from_ms, lasts_ms) = (rng.between(1_000, 5_000), longer_than_a_lease_ms(rng));
     let kind = outage(rng, nodes);
     scenario.fault(from_ms, from_ms + lasts_ms, kind);
@@ -168,7 +182,7 @@ fn stretch(scenario: &mut Scenario) {
 
 /// Keeps clients from flooding the nodes. A seed with ten thousand messages takes as long as twenty
 /// seeds with a few hundred, and those twenty are no easier to survive.
-fn calm(scenario: &mut Scenario) {
+fn throttle(scenario: &mut Scenario) {
     for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
         load.pause_ms = Span { min: load.pause_ms.min.max(20), max: load.pause_ms.max.max(120) };
     }
@@ -176,12 +190,12 @@ fn calm(scenario: &mut Scenario) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Scenario, swarm};
+    use super::Scenario;
     use std::collections::BTreeSet;
 
     #[test]
     fn seeds_reach_every_fault_between_nodes_and_clusters_of_three_to_seven() {
-        let all: Vec<Scenario> = (0..400).map(swarm).collect();
+        let all: Vec<Scenario> = (0..400).map(crate::generator::cluster_scenario).collect();
         let kinds: BTreeSet<&str> =
             all.iter().flat_map(|scenario| scenario.faults.iter().map(|fault| fault.kind.name())).collect();
         for kind in super::faults::NAMES.iter().chain(&super::members::NAMES) {

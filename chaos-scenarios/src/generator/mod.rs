@@ -1,16 +1,20 @@
 //! The swarm: random scenarios. Each seed switches whole families of faults and kinds of client
 //! operations on or off, and draws their rates. If everything were always slightly on, no run would
 //! ever reach the extremes.
+//!
+//! A *base scenario* has a few clients with random workloads, and timed faults. Each seed adds a random
+//! set of *traits* to it, and ends with probes that read the broker's state.
 
 pub(crate) mod by_architecture;
 mod clients;
 pub(crate) mod cluster;
 mod faults;
 mod rights;
+mod traits;
 
 use broker_core::internal::base::rng::mix;
 use broker_core::limits::Limits;
-use clients::{Habits, client, habits};
+use clients::{Profile, client, profile};
 use faults::{families, fault};
 use proptest::prelude::{Just, Strategy, any, prop};
 use proptest::strategy::ValueTree as _;
@@ -26,23 +30,44 @@ pub(crate) const LIVENESS_MS: u64 = 120_000;
 
 /// The most messages that a seed queues for one client, with a margin. Some clients subscribe again
 /// on each of their hundreds of connections, and receive the retained messages each time.
-const QUEUED_MOST: u64 = 1_500;
+const QUEUED_MAX: u64 = 1_500;
 
-/// [`LIVENESS_MS`], extended for a network of this latency. A client that takes one message at a
-/// time needs two round trips for each QoS 2 message.
+/// [`LIVENESS_MS`], extended for a network of this latency.
 fn liveness_ms(latency_us: Span) -> u64 {
-    let round_trip_us = 2 * latency_us.max;
-    LIVENESS_MS + QUEUED_MOST * 2 * round_trip_us / 1_000
+    LIVENESS_MS + drain_ms(QUEUED_MAX, latency_us)
 }
 
-/// The scenario of `seed`.
+/// The longest time to deliver `messages`, in milliseconds. A client that takes one message at a time
+/// needs two round trips for each QoS 2 message.
+fn drain_ms(messages: u64, latency_us: Span) -> u64 {
+    let round_trip_us = 2 * latency_us.max;
+    messages * 2 * round_trip_us / 1_000
+}
+
+/// The single-node scenario of `seed`.
+pub(crate) fn scenario(seed: u64) -> Scenario {
+    let mut scenario = base_scenario(seed);
+    traits::apply(&mut scenario, 0);
+    scenario
+}
+
+/// The cluster scenario of `seed`.
+pub(crate) fn cluster_scenario(seed: u64) -> Scenario {
+    let (mut scenario, start_ms) = cluster::base_scenario(seed);
+    // Upgrades belong to the busy part of the run, and some traits depend on them.
+    cluster::upgrades::perhaps(&mut scenario);
+    traits::apply(&mut scenario, start_ms);
+    scenario
+}
+
+/// The single-node scenario of `seed`, without traits.
 ///
 /// # Panics
 /// If the strategy rejects, which it never does.
-pub(crate) fn scenario(seed: u64) -> Scenario {
+fn base_scenario(seed: u64) -> Scenario {
     let mut bytes = [0; 32];
-    for (place, chunk) in bytes.chunks_mut(8).enumerate() {
-        chunk.copy_from_slice(&mix(seed.wrapping_add(mix(place as u64 + 1))).to_le_bytes());
+    for (index, chunk) in bytes.chunks_mut(8).enumerate() {
+        chunk.copy_from_slice(&mix(seed.wrapping_add(mix(index as u64 + 1))).to_le_bytes());
     }
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
@@ -52,12 +77,12 @@ pub(crate) fn scenario(seed: u64) -> Scenario {
     scenario
 }
 
-/// Any scenario of the swarm.
+/// Any base scenario for a single node.
 pub fn swarm() -> impl Strategy<Value = Scenario> {
-    (habits(), families(), node(), latency(), 2..=6_usize).prop_flat_map(
-        |(habits, families, node, latency_us, count)| {
+    (profile(), families(), node(), latency(), 2..=6_usize).prop_flat_map(
+        |(profile, families, node, latency_us, count)| {
             let faults = prop::collection::vec(fault(families, count), 0..=8);
-            (Just(node), Just(latency_us), all_clients(&habits, count), faults).prop_map(
+            (Just(node), Just(latency_us), all_clients(&profile, count), faults).prop_map(
                 |(node, latency_us, clients, kinds)| {
                     let mut scenario = Scenario::single_node("swarm", 0);
                     scenario.topology.nodes = vec![node];
@@ -82,10 +107,10 @@ pub fn swarm() -> impl Strategy<Value = Scenario> {
 }
 
 fn all_clients(
-    habits: &Habits,
+    profile: &Profile,
     count: usize,
 ) -> impl Strategy<Value = Vec<sim::scenario::ClientSpec>> + use<> {
-    (0..count).map(|number| client(habits, number)).collect::<Vec<_>>()
+    (0..count).map(|number| client(profile, number)).collect::<Vec<_>>()
 }
 
 fn latency() -> impl Strategy<Value = Span> {

@@ -1,4 +1,4 @@
-//! Faults that strike nodes together or the traffic between them, in families that are on or off.
+//! Faults that affect several nodes at once or the traffic between them, in families that are on or off.
 
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
@@ -8,7 +8,7 @@ use sim::scenario::FaultKind;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ClusterFamilies {
     splits: bool,
-    roads: bool,
+    links: bool,
     leaders: bool,
     blackouts: bool,
 }
@@ -38,17 +38,17 @@ impl ClusterFamilies {
     pub(crate) fn draw(rng: &mut Rng) -> Self {
         ClusterFamilies {
             splits: rng.chance(1, 2),
-            roads: rng.chance(1, 2),
+            links: rng.chance(1, 2),
             leaders: rng.chance(1, 2),
             blackouts: rng.chance(1, 5),
         }
     }
 
-    /// Draws one blow from one of the families, beginning at `from_ms`. A blow is one fault or
-    /// several together. Empty if all families are off.
+    /// Draws one fault, or several simultaneous ones, from one of the families, beginning at
+    /// `from_ms`. Empty if all families are off.
     pub(crate) fn fault(self, rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<Timed> {
         let families =
-            [(self.splits, Family::Split), (self.roads, Family::Road), (self.leaders, Family::Leader)];
+            [(self.splits, Family::Split), (self.links, Family::Link), (self.leaders, Family::Leader)];
         let families = families.into_iter().chain([(self.blackouts, Family::Blackout)]);
         let on: Vec<Family> = families.filter(|(on, _)| *on).map(|(_, family)| family).collect();
         if on.is_empty() {
@@ -57,7 +57,7 @@ impl ClusterFamilies {
         let kind = match rng.pick(&on) {
             Family::Blackout => return blackout(rng, nodes, from_ms),
             Family::Split => split(rng, nodes),
-            Family::Road => road(rng, nodes),
+            Family::Link => link(rng, nodes),
             Family::Leader => leader(rng, nodes),
         };
         // For a moment, for about as long as an election, or longer than a silent link is kept.
@@ -68,7 +68,7 @@ impl ClusterFamilies {
 
 enum Family {
     Split,
-    Road,
+    Link,
     Leader,
     Blackout,
 }
@@ -91,7 +91,7 @@ pub(crate) fn split(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
 }
 
 /// Makes a link between nodes slow, narrow or unreliable.
-fn road(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
+fn link(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     let order = shuffled(rng, nodes);
     let (from, to) = (order[0], order[1]);
     match rng.below(5) {
@@ -131,11 +131,11 @@ pub(crate) fn outage(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
 pub(crate) fn blackout(rng: &mut Rng, nodes: &[NodeId], from_ms: u64) -> Vec<Timed> {
     let spread_ms = *rng.pick(&[1, 30]);
     let lasts_ms = *rng.pick(&[100, 1_000, 3_000]);
-    let strike = |node: &NodeId| {
+    let power_off = |node: &NodeId| {
         let at_ms = from_ms + rng.below(spread_ms);
         (at_ms, at_ms + 1 + rng.below(lasts_ms), FaultKind::PowerLoss { node: *node })
     };
-    nodes.iter().map(strike).collect()
+    nodes.iter().map(power_off).collect()
 }
 
 /// The nodes in random order.

@@ -1,0 +1,290 @@
+//! Traits that add faults and administrative commands.
+
+use super::builder::Builder;
+use crate::generator::cluster::{self, members};
+use broker_core::TopicName;
+use broker_core::membership::Placement;
+use broker_core::time::Instant;
+use sim::scenario::{Action, Direction, Fault, FaultKind, Span, Weights, When};
+
+/// Slows some links by less than any timeout, so that messages on different paths overtake each other.
+pub(super) fn unequal_links(builder: &mut Builder<'_>) {
+    let busy_from = Instant::from_millis(builder.busy.min);
+    let is_slowed =
+        |fault: &Fault| fault.from == busy_from && matches!(fault.kind, FaultKind::PeerLatency { .. });
+    if !builder.is_cluster() || builder.scenario.faults.iter().any(is_slowed) {
+        return;
+    }
+    // The links of a busy shard's leader matter most.
+    let topic = TopicName::parse(builder.topics[0].as_str().into()).expect("a topic has no wildcard");
+    let shards = u16::try_from(builder.scenario.shards()).expect("shards are few");
+    let leader = builder.scenario.leaders()[&Placement::new(shards).topic_shard(&topic)];
+    let (is_outgoing, extra_ms) = (builder.rng.chance(2, 5), builder.rng.between(30, 80));
+    let mut peers = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    peers.retain(|peer| *peer != leader);
+    if !is_outgoing {
+        peers.truncate(peers.len() / 2);
+    }
+    let Span { min, max } = builder.busy;
+    for peer in peers {
+        let (from, to) = if is_outgoing { (leader, peer) } else { (peer, leader) };
+        builder.fault(min, max - min, FaultKind::PeerLatency { from, to, extra_ms });
+    }
+}
+
+/// Loses packets on all links of a node, in half of the seeds while that node reconnects.
+pub(super) fn packet_loss(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() {
+        return;
+    }
+    let (node, at_ms) = (builder.any_node(), builder.within(builder.base));
+    if builder.rng.chance(1, 2) {
+        builder.fault(at_ms, 300, FaultKind::Kill { node });
+    }
+    let (percent, length_ms) = (builder.pick(&[5, 25, 40, 60]), builder.rng.between(1_000, 5_000));
+    for peer in builder.nodes.clone().into_iter().filter(|peer| *peer != node) {
+        for (from, to) in [(node, peer), (peer, node)] {
+            builder.fault(at_ms, length_ms, FaultKind::PacketLoss { from, to, percent });
+        }
+    }
+}
+
+/// Restarts one node after another. The next restart hits handshakes, elections or a serving cluster.
+pub(super) fn restarts_in_a_row(builder: &mut Builder<'_>) {
+    let order = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    let (mut at_ms, pause_ms) = (builder.base.min + 500, builder.pick(&[50, 300, 1_500]));
+    for node in order.into_iter().cycle().take(builder.pick(&[3, 6, 10])) {
+        let (kind, length_ms) = (builder.crash_of(node), builder.rng.between(10, 600));
+        if at_ms < builder.base.max {
+            builder.fault(at_ms, length_ms, kind);
+        }
+        at_ms += length_ms + builder.rng.between(10, pause_ms);
+    }
+}
+
+/// A leader loses power and stays down. Other nodes lose power at about the same time, return soon, and
+/// must elect a leader from the data that they had synced.
+pub(super) fn correlated_power_loss(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() {
+        return;
+    }
+    let (shard, otherwise, at_ms) = (builder.any_shard(), builder.any_node(), builder.within(builder.base));
+    let length_ms = builder.rng.between(1_500, 4_000);
+    builder.fault(at_ms, length_ms, FaultKind::CrashLeader { shard, otherwise, power: true });
+    let spread_ms = builder.pick(&[1, 15, 60]);
+    for node in builder.nodes.clone() {
+        // The second loss of power hits the election.
+        for (from_ms, one_in) in [(at_ms, 1), (at_ms + builder.rng.between(600, 2_500), 4)] {
+            if builder.rng.chance(3, 4 * one_in) {
+                let (delay_ms, length_ms) = (builder.rng.below(spread_ms), builder.rng.between(5, 300));
+                builder.fault(from_ms + delay_ms, length_ms, FaultKind::PowerLoss { node });
+            }
+        }
+    }
+}
+
+/// Fills the disks of some nodes for seconds.
+pub(super) fn full_disks(builder: &mut Builder<'_>) {
+    for _ in 0..builder.rng.between(1, builder.nodes.len() as u64) {
+        let (node, at_ms) = (builder.any_node(), builder.within(builder.base));
+        let length_ms = builder.rng.between(500, 5_000);
+        builder.fault(at_ms, length_ms, FaultKind::DiskFull { node });
+    }
+}
+
+/// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
+pub(super) fn small_disks(builder: &mut Builder<'_>) {
+    // Older programs stop when their disk is full, and the queues of the base clients must fit.
+    let is_excluded = |kind: &FaultKind| kind.upgrades_from().is_some() || moves_replicas(kind);
+    if builder.has_fault(is_excluded) || builder.has_large_payloads() {
+        return;
+    }
+    let mut nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    nodes.truncate(builder.pick(&[1, 2, 7]));
+    for node in nodes {
+        let bytes = builder.pick(&[900 << 10, 1_200 << 10]);
+        builder.fault(0, 10, FaultKind::SmallDisk { node, bytes });
+    }
+    builder.scenario.topology.nodes.iter_mut().for_each(|node| node.segment_bytes = 32 << 10);
+    let (publisher, subscriber) = (builder.add_client("filler", true), builder.add_client("backlog", true));
+    let (start_ms, qos) = (builder.base.min, builder.reliable_qos());
+    builder.subscribe(start_ms, subscriber, "$backlog/+", qos);
+    builder.leave(start_ms + 500, subscriber);
+    let weights = Weights { publish_qos1: 1, publish_qos2: 1, ..Weights::default() };
+    let period = Span { min: start_ms + 600, max: start_ms + 3_600 };
+    let workload = builder.work(publisher, period, Span { min: 10, max: 20 }, weights);
+    workload.topics = ["$backlog/a", "$backlog/b", "$backlog/c"].map(str::to_owned).to_vec();
+    workload.payload_bytes = Span::exactly(4_000);
+    let at_ms = builder.rng.between(period.max, builder.end_ms());
+    builder.connect(at_ms, subscriber);
+}
+
+/// One member loses its disk, or fails for good. The operator replaces a member with a bad disk.
+pub(super) fn lost_disk(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() || builder.has_fault(changes_membership) || builder.has_small_disks() {
+        return;
+    }
+    let node = builder.any_node();
+    // A cluster that loses a member before its founding is complete may never form.
+    let at_ms = builder.rng.between(4_000, builder.base.max - 1_000);
+    let bits = builder.pick(&[1, 40]);
+    let kind = builder.pick(&[
+        FaultKind::Wipe { node },
+        FaultKind::BitRot { node, bits },
+        FaultKind::PermanentFailure { node },
+    ]);
+    // The feature level cannot rise while an older program is a member.
+    let has_upgrade = builder.has_fault(|kind| kind.upgrades_from().is_some());
+    let stays_member = kind == FaultKind::PermanentFailure { node } && !has_upgrade && builder.base.min > 0;
+    builder.fault(at_ms, 50, kind);
+    if !stays_member {
+        let replaced_ms = at_ms + builder.rng.between(500, 4_000);
+        members::replace(builder.scenario, replaced_ms, node, true);
+        builder.extend_to(replaced_ms);
+    }
+}
+
+/// Lets the operator issue several commands in quick succession. The cluster may refuse some of them.
+pub(super) fn administration(builder: &mut Builder<'_>) {
+    let has_lost_node = |kind: &FaultKind| {
+        matches!(kind, FaultKind::PermanentFailure { .. } | FaultKind::Replace { lost: true, .. })
+    };
+    if !builder.is_cluster() || builder.has_fault(has_lost_node) || builder.has_small_disks() {
+        return;
+    }
+    let mut at_ms = builder.rng.between(builder.base.min + 500, builder.base.min + 4_000);
+    for _ in 0..builder.rng.between(2, 4) {
+        let (node, length_ms) = (builder.any_node(), builder.pick(&[50, 500, 3_000]));
+        match builder.rng.below(5) {
+            0 | 1 => builder.fault(at_ms, length_ms, FaultKind::Drain { node }),
+            2 => {
+                let replicas = builder.pick(&[1, 2, 3, 4, 5]);
+                builder.fault(at_ms, 0, FaultKind::SetReplicas { replicas });
+            }
+            3 => drop(members::join(builder.scenario, at_ms)),
+            _ => builder.fault(at_ms, 0, FaultKind::Leave { node }),
+        }
+        at_ms += builder.pick(&[0, 100, 1_500]);
+    }
+}
+
+/// Lets some nodes run low on memory.
+pub(super) fn memory_pressure(builder: &mut Builder<'_>) {
+    for _ in 0..builder.rng.between(1, 4) {
+        let (node, at_ms, exhausted) =
+            (builder.any_node(), builder.within(builder.base), builder.rng.chance(2, 3));
+        let length_ms = builder.pick(&[100, 500, 3_000]);
+        builder.fault(at_ms, length_ms, FaultKind::MemoryPressure { node, exhausted });
+    }
+}
+
+/// Throttles the clients of all nodes.
+pub(super) fn rate_limits(builder: &mut Builder<'_>) {
+    // One packet must not use up seconds of the rate.
+    let bytes_per_s = if builder.has_large_payloads() { 1 << 20 } else { 4_000 };
+    let (publishes_per_s, bytes_per_s) = builder.pick(&[(3, 0), (20, 0), (0, bytes_per_s)]);
+    let Span { min, max } = builder.base;
+    for node in builder.nodes.clone() {
+        builder.fault(min, max - min, FaultKind::RateLimit { node, publishes_per_s, bytes_per_s });
+    }
+}
+
+/// Lets some base clients authenticate with AUTH packets.
+pub(super) fn enhanced_authentication(builder: &mut Builder<'_>) {
+    let Span { min, max } = builder.base;
+    for _ in 0..3 {
+        let client = builder.any_base_client();
+        builder.fault(min, max - min, FaultKind::EnhancedAuth { client });
+    }
+}
+
+/// Lets a subscriber stop reading, or read slowly, until the node's socket and send buffer are full.
+pub(super) fn full_sockets(builder: &mut Builder<'_>) {
+    let (publisher, client) = (builder.add_any_client("bulk"), builder.add_any_client("slow"));
+    let qos = builder.any_qos();
+    builder.subscribe(builder.base.min, client, "$bulk/t", qos);
+    // The keep alive ends a half-open connection.
+    builder.spec(client).keep_alive_s = 3;
+    let from_ms = builder.rng.between(builder.base.min + 500, builder.base.max - 1_500);
+    let weights = Weights { publish_qos0: 2, publish_qos1: 1, publish_qos2: 1, ..Weights::default() };
+    let period = Span { min: from_ms, max: from_ms + 1_000 };
+    let workload = builder.work(publisher, period, Span { min: 10, max: 30 }, weights);
+    (workload.topics, workload.payload_bytes) = (vec!["$bulk/t".to_owned()], Span { min: 2_000, max: 8_000 });
+    let kind = builder.pick(&[
+        FaultKind::Stall { client, direction: Direction::ToClient },
+        FaultKind::SlowReader { client, bytes_per_10ms: 500 },
+        FaultKind::HalfOpen { client },
+    ]);
+    let length_ms = builder.pick(&[1_200, 3_000]);
+    builder.fault(from_ms, length_ms, kind);
+}
+
+/// After all other faults, restarts one member from a recent copy of its data directory. The member has
+/// forgotten entries and votes, so its groups are safe only while their other replicas are intact.
+pub(super) fn restored_copy(builder: &mut Builder<'_>) {
+    let is_weakened = |kind: &FaultKind| {
+        changes_membership(kind)
+            || matches!(
+                kind,
+                FaultKind::PermanentFailure { .. } | FaultKind::SmallDisk { .. } | FaultKind::Drain { .. }
+            )
+    };
+    if !builder.is_cluster() || builder.has_fault(is_weakened) {
+        return;
+    }
+    let (node, copied_ms) = (builder.any_node(), builder.end_ms() + 4_000);
+    let (age_ms, crash) = (builder.pick(&[50, 1_000]), builder.crash_of(node));
+    builder.fault(copied_ms, age_ms, FaultKind::RestoreCopy { node });
+    // The other replicas elect their leaders before the member returns.
+    builder.fault(copied_ms + age_ms, 5_000, crash);
+    let publisher = builder.add_any_client("writer");
+    let weights = Weights { publish_qos1: 2, publish_qos2: 1, retain: 1, ..Weights::default() };
+    builder.work(
+        publisher,
+        Span { min: copied_ms, max: builder.end_ms() + 1_000 },
+        Span { min: 20, max: 200 },
+        weights,
+    );
+    builder.extend_to(builder.end_ms() + 1_000);
+}
+
+/// Injects short faults around scripted requests, while their effects are on their way.
+pub(super) fn faults_at_requests(builder: &mut Builder<'_>) {
+    let requests = builder.scenario.steps.iter().filter_map(|step| match (step.when, &step.action) {
+        (_, Action::Publish(_)) => None,
+        (When::At(at), _) if at.as_millis() > builder.base.min + 400 => Some((at.as_millis(), step.client)),
+        _ => None,
+    });
+    let requests: Vec<_> = requests.collect();
+    for _ in 0..requests.len().min(3) {
+        let (at_ms, client) = builder.pick(&requests);
+        let (home, other, shard) = (builder.spec(client).nodes[0], builder.any_node(), builder.any_shard());
+        let mut kinds = vec![builder.crash_of(home), FaultKind::Reset { client }];
+        if home != other {
+            kinds.extend([
+                FaultKind::CrashLeader { shard, otherwise: other, power: false },
+                FaultKind::IsolateLeader { shard, otherwise: other },
+                FaultKind::PeerReset { a: home, b: other },
+                FaultKind::Flap { a: home, b: other, period_ms: 600 },
+                FaultKind::PeerBlock { from: other, to: home },
+            ]);
+        }
+        let from_ms = at_ms + builder.rng.below(30) - builder.pick(&[0, 0, 30, 300]);
+        let (kind, length_ms) = (builder.pick(&kinds), builder.pick(&[50, 400, 2_000]));
+        builder.fault(from_ms, length_ms, kind);
+    }
+}
+
+fn moves_replicas(kind: &FaultKind) -> bool {
+    changes_membership(kind) || matches!(kind, FaultKind::Drain { .. })
+}
+
+fn changes_membership(kind: &FaultKind) -> bool {
+    matches!(
+        kind,
+        FaultKind::Join { .. }
+            | FaultKind::Leave { .. }
+            | FaultKind::Replace { .. }
+            | FaultKind::SetReplicas { .. }
+    )
+}

@@ -1,0 +1,176 @@
+//! Traits that let sessions, wills, messages and leases reach their deadlines.
+
+use super::builder::Builder;
+use crate::generator::cluster;
+use broker_core::time::Instant;
+use sim::history::{ClientNo, Disconnect, Qos, Version};
+use sim::scenario::{Action, Backoff, FaultKind, PublishSpec, Span, WillSpec};
+
+/// The time after an outage begins by which the shards have dropped the node as a gateway and elected
+/// leaders, in milliseconds.
+const GATEWAY_LOST_MS: u64 = 13_000;
+
+/// The time between a deadline and the heal, in milliseconds. All clients return at the heal, and a
+/// takeover would hide a missed deadline.
+const OBSERVATION_MS: u64 = 4_000;
+
+/// Gives the base clients short session expiry intervals, and expiring messages and wills.
+pub(super) fn short_expiry(builder: &mut Builder<'_>) {
+    for index in 0..builder.base_clients {
+        let (expiry_s, message_s) = (builder.pick(&[1, 2, 3, 5, 8]), builder.pick(&[2, 5, 20]));
+        let (is_short, will_s) = (builder.rng.chance(2, 3), builder.pick(&[None, Some(1), Some(10)]));
+        let clients = &mut builder.scenario.clients;
+        let has_twin = clients.iter().filter(|other| other.client_id == clients[index].client_id).count() > 1;
+        let spec = &mut clients[index];
+        if is_short && spec.session_expiry_s > 0 && !has_twin {
+            spec.session_expiry_s = expiry_s;
+        }
+        spec.will.iter_mut().for_each(|will| will.expiry_s = will_s);
+        if let Some(workload) = &mut spec.workload {
+            (workload.expiry_percent, workload.expiry_s) = (40, Span { min: 1, max: message_s });
+        }
+    }
+}
+
+/// Appends a period without requests, after which the base clients publish again. Retained messages
+/// with an expiry interval show how much time each shard has counted.
+pub(super) fn idle_period(builder: &mut Builder<'_>) {
+    // Shards forget publishers and ended sessions after a minute.
+    let length_ms = builder.pick(&[6_000, 6_000, 12_000, 12_000, 12_000, 20_000, 20_000, 63_000]);
+    let (from_ms, until_ms) = (builder.end_ms(), builder.end_ms() + length_ms);
+    builder.extend_to(until_ms + 1_500);
+    let writer = builder.add_client("timer", true);
+    builder.spec(writer).version = Version::V5;
+    for number in 0..3 {
+        let expiry_s = Some(builder.pick(&[3, 10, 600, 600]));
+        let spec = PublishSpec::new(&format!("timer/{number}"), Qos::AtLeastOnce).retained();
+        let at_ms = builder.within(builder.base);
+        builder.publish(at_ms, writer, PublishSpec { expiry_s, ..spec });
+    }
+    if builder.rng.chance(1, 2) {
+        // The shards have logged no request for a long time when they lose the gateway.
+        return abandon_clients(builder, until_ms - 1_000);
+    }
+    for _ in 0..builder.rng.below(3) {
+        let (node, at_ms) = (builder.any_node(), builder.rng.between(from_ms, until_ms - 2_000));
+        let kind = match builder.is_cluster() && builder.rng.chance(1, 2) {
+            true => cluster::outage(&mut builder.rng, &builder.nodes),
+            false => builder.crash_of(node),
+        };
+        let length_ms = builder.pick(&[100, 1_500, 4_000]);
+        builder.fault(at_ms, length_ms, kind);
+    }
+    for _ in 0..12 {
+        let (client, topic, qos) = (builder.any_base_client(), builder.any_topic(), builder.any_qos());
+        let at_ms = until_ms + builder.rng.below(1_000);
+        builder.publish(at_ms, client, PublishSpec::new(&topic, qos));
+    }
+}
+
+/// Takes a node out, often for longer than its lease as a gateway. Some of its clients do not reconnect,
+/// so only the broker can end their connections.
+pub(super) fn outage_with_absent_clients(builder: &mut Builder<'_>) {
+    let from_ms = builder.rng.between(builder.base.min + 1_500, builder.end_ms() - 1_000);
+    abandon_clients(builder, from_ms);
+}
+
+/// Takes a node out at `from_ms`, with some clients that do not reconnect on their own.
+fn abandon_clients(builder: &mut Builder<'_>, from_ms: u64) {
+    let node = builder.any_node();
+    let length_ms = builder.pick(&[300, 300, 2_000, 6_000, 11_000, 15_000, 19_000]);
+    let crash = builder.crash_of(node);
+    let kind = match builder.is_cluster() {
+        true => builder.pick(&[
+            crash.clone(),
+            crash,
+            FaultKind::Isolate { node },
+            FaultKind::Pause { node },
+            FaultKind::Clog { node },
+        ]),
+        false => crash,
+    };
+    builder.fault(from_ms, length_ms, kind);
+    let noticed_ms =
+        from_ms + if builder.is_cluster() { GATEWAY_LOST_MS.min(length_ms + 3_000) } else { length_ms };
+    for _ in 0..builder.rng.between(1, 3) {
+        let (client, deadline_ms) = add_expiring_client(builder);
+        builder.pin(client, node);
+        let connect_ms = (from_ms - 1_000).min(builder.base.min + 3_000);
+        let spec = builder.spec(client);
+        spec.conduct.backoff = Backoff { first_ms: 600_000, max_ms: 600_000 };
+        // A client that stays away after a failed attempt needs a node that is ready.
+        spec.connect_at = Some(Instant::from_millis(connect_ms));
+        if builder.rng.chance(1, 2) {
+            let at_ms = builder.rng.between(from_ms + 100, noticed_ms + deadline_ms + OBSERVATION_MS);
+            builder.connect(at_ms, client);
+        }
+        builder.extend_to(noticed_ms + deadline_ms + OBSERVATION_MS);
+    }
+    restart_shards(builder, Span { min: from_ms, max: builder.end_ms() - OBSERVATION_MS });
+}
+
+/// Adds clients that leave, and return shortly before their deadline, after it, or only at the heal.
+pub(super) fn departures(builder: &mut Builder<'_>) {
+    let mut first_ms = builder.end_ms();
+    let latest_ms = (builder.end_ms() - OBSERVATION_MS).max(builder.base.min + 1_000);
+    for _ in 0..builder.rng.between(1, 4) {
+        let (client, deadline_ms) = add_expiring_client(builder);
+        let left_ms = builder.rng.between(builder.base.min + 500, latest_ms);
+        let is_durable = builder.spec(client).session_expiry_s > 0;
+        // Only a session that outlives its connection may get a new interval. [MQTT-3.14.2-2]
+        let session_expiry_s =
+            builder.pick(&[None, None, Some(0), Some(2), Some(3_600)]).filter(|_| is_durable);
+        let reason = builder.pick(&[0x00, 0x04]);
+        let action =
+            builder.pick(&[Action::Drop, Action::Disconnect(Disconnect { reason, session_expiry_s })]);
+        builder.at(left_ms, client, action);
+        if builder.rng.chance(1, 2) {
+            let away_ms = builder.rng.between(deadline_ms / 2, deadline_ms + 3_000);
+            builder.connect(left_ms + away_ms, client);
+        }
+        builder.extend_to(left_ms + deadline_ms + OBSERVATION_MS);
+        first_ms = first_ms.min(left_ms);
+    }
+    restart_shards(builder, Span { min: first_ms, max: first_ms + 2_000 });
+}
+
+/// Adds a subscriber to all wills. No client fault targets it, and it never leaves.
+pub(super) fn will_observer(builder: &mut Builder<'_>) {
+    let is_unlogged = builder.is_clean_only && builder.topics.iter().any(|topic| topic.starts_with("will/"));
+    if builder.scenario.clients.iter().any(|client| client.will.is_some()) {
+        let observer = builder.add_client("observer", !is_unlogged);
+        // The keep alive makes the observer leave a node that has lost power.
+        let spec = builder.spec(observer);
+        (spec.keep_alive_s, spec.connect_at) = (2, Some(Instant::ZERO));
+        builder.subscribe(0, observer, "will/#", Qos::ExactlyOnce);
+    }
+}
+
+/// Adds a client with a will and a short session. Returns the time from its departure to its last deadline,
+/// in milliseconds.
+fn add_expiring_client(builder: &mut Builder<'_>) -> (ClientNo, u64) {
+    let client = builder.add_client("absent", true);
+    let (expiry_s, delay_s) = (builder.pick(&[0, 1, 3, 3, 6, 6, 12, 3_600]), builder.pick(&[0, 0, 1, 3, 6]));
+    let (qos, retain) = (builder.reliable_qos(), builder.rng.chance(1, 3));
+    let spec = builder.spec(client);
+    (spec.version, spec.session_expiry_s) = (Version::V5, expiry_s);
+    let topic = format!("will/{}", spec.client_id);
+    spec.will = Some(WillSpec { topic, qos, retain, delay_s, expiry_s: None });
+    if builder.rng.chance(1, 2) && !builder.is_clean_only {
+        let (topic, qos) = (builder.any_topic(), builder.reliable_qos());
+        builder.subscribe(builder.base.min, client, &topic, qos);
+    }
+    let deadline_s = if expiry_s < 3_600 { expiry_s } else { delay_s };
+    (client, u64::from(deadline_s) * 1_000)
+}
+
+/// In one seed of three, restarts all nodes during `period`, so that deadlines must survive recovery.
+fn restart_shards(builder: &mut Builder<'_>, period: Span) {
+    if builder.rng.chance(1, 3) {
+        let at_ms = builder.within(period);
+        for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &builder.nodes, at_ms) {
+            builder.fault(from_ms, until_ms - from_ms, kind);
+            builder.extend_to(until_ms + 2 * OBSERVATION_MS);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Tests of the swarm traits.
+
+use super::{Rng, TRAITS, drawn};
+use crate::generator::{cluster_scenario, scenario};
+use sim::scenario::{Action, When};
+use std::collections::BTreeSet;
+
+#[test]
+fn seeds_switch_each_trait_on_and_off() {
+    let names = |seed| -> BTreeSet<&str> {
+        drawn(&Rng::from_seed(seed).fork("traits")).map(|(name, ..)| *name).collect()
+    };
+    let seeds: Vec<BTreeSet<&str>> = (0..600).map(names).collect();
+    for (name, one_in, _) in TRAITS {
+        let count = seeds.iter().filter(|names| names.contains(name)).count();
+        assert!(count > 0, "{name} is never drawn");
+        assert_eq!(count == seeds.len(), *one_in == 1, "{name} is drawn in {count} seeds");
+    }
+}
+
+#[test]
+fn each_scenario_is_valid_and_ends_with_a_probe_at_each_founder() {
+    for generate in [scenario, cluster_scenario] {
+        for scenario in (0..200).map(generate) {
+            assert_eq!(scenario.check(), Ok(()), "seed {}", scenario.seed);
+            let last_fault = scenario.faults.iter().map(|fault| fault.until).max().unwrap_or_default();
+            let probed = scenario.steps.iter().filter_map(|step| {
+                let client = &scenario.clients[step.client.index()];
+                let is_late =
+                    matches!(step.when, When::At(at) if last_fault < at && at < scenario.phases.heal_at());
+                let is_probe =
+                    client.client_id.starts_with("probe") && matches!(step.action, Action::Subscribe { .. });
+                (is_late && is_probe).then(|| client.nodes[0])
+            });
+            let founders = scenario.topology.nodes.iter().filter(|node| !node.joins).map(|node| node.node);
+            assert_eq!(probed.collect::<Vec<_>>(), founders.collect::<Vec<_>>(), "seed {}", scenario.seed);
+        }
+    }
+}
