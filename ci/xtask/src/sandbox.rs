@@ -139,6 +139,13 @@ impl Sandbox {
             .arg(mode)
             .args([&self.tree, input])
             .args(iter::once(check.get_program()).chain(check.get_args()));
+        // `check` must get its own environment, or cargo would rebuild dependencies.
+        for (name, value) in check.get_envs() {
+            match value {
+                Some(value) => switches.env(name, value),
+                None => switches.env_remove(name),
+            };
+        }
         self.enter(switches).read()
     }
 
