@@ -4,6 +4,7 @@
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};
 use super::sim_node::{Addresses, SimNode};
+use super::socket_faults::SocketFaults;
 use super::supervisor::{Hosts, Supervisor};
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
@@ -34,6 +35,7 @@ struct Participants {
     run_context: SharedRunContext,
     sim_nodes: BTreeMap<NodeId, Rc<SimNode>>,
     addresses: Rc<BTreeMap<NodeId, Addresses>>,
+    socket_faults: Rc<SocketFaults>,
 }
 
 thread_local! {
@@ -49,16 +51,19 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
     let run_context = RunContext::new(scenario.clone(), events, move || Instant::ZERO + time.elapsed());
     let mut supervisor = Supervisor::new(scenario);
     let addresses = supervisor.sim_nodes().keys().map(|node| (*node, addresses_of(*node)));
+    let socket_faults = SocketFaults::new(scenario.seed);
     let participants = Participants {
         run_context: run_context.clone(),
         sim_nodes: supervisor.sim_nodes().clone(),
         addresses: Rc::new(addresses.collect()),
+        socket_faults: socket_faults.clone(),
     };
     PARTICIPANTS.set(Some(participants));
     // A task that panics ends the whole run.
     let hosts = RefCell::new(Vec::new());
-    let ended =
-        catch_unwind(AssertUnwindSafe(|| runtime.block_on(drive(&run_context, &mut supervisor, &hosts))));
+    let ended = catch_unwind(AssertUnwindSafe(|| {
+        runtime.block_on(drive(&run_context, &mut supervisor, socket_faults, &hosts))
+    }));
     let crash = ended
         .unwrap_or_else(|_| super::panics::take().or_else(|| Some("a panic without a message".to_owned())));
     // Dropping the tasks releases the shared state. Killed tasks are dropped on the scheduler's next pass.
@@ -79,11 +84,12 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
 async fn drive(
     run_context: &SharedRunContext,
     supervisor: &mut Supervisor,
+    socket_faults: Rc<SocketFaults>,
     hosts: &RefCell<Vec<NodeHandle>>,
 ) -> Option<String> {
     let handle = Handle::current();
     let nodes = supervisor.sim_nodes().keys().map(|node| (*node, host(&handle, *node)));
-    let mut network = Network { handle: handle.clone(), nodes: nodes.collect() };
+    let mut network = Network { handle: handle.clone(), nodes: nodes.collect(), socket_faults };
     hosts.borrow_mut().extend(network.nodes.values().cloned());
     hosts.borrow_mut().extend(run_context.clients().map(|client| client_host(&handle, client)));
     supervisor.started();
@@ -100,13 +106,13 @@ fn host(handle: &Handle, node: NodeId) -> NodeHandle {
             let participants = participants.as_ref().expect("a run is under way");
             participants.sim_nodes[&node].clone().run(
                 participants.run_context.clone(),
-                TokioNet,
+                participants.socket_faults.wrap(TokioNet, node_ip(node)),
                 participants.addresses.clone(),
             )
         })
     };
     let name = format!("node {node}");
-    handle.create_node().name(name).ip(addresses_of(node).clients.ip()).init(process).build()
+    handle.create_node().name(name).ip(node_ip(node)).init(process).build()
 }
 
 /// Creates the host of a client.
@@ -123,8 +129,12 @@ fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
 }
 
 fn addresses_of(node: NodeId) -> Addresses {
-    let ip = ip(0, node.0);
+    let ip = node_ip(node);
     Addresses { clients: (ip, CLIENTS_PORT).into(), peers: (ip, PEERS_PORT).into() }
+}
+
+fn node_ip(node: NodeId) -> IpAddr {
+    ip(0, node.0)
 }
 
 fn ip(net: u8, number: u32) -> IpAddr {
@@ -136,6 +146,7 @@ fn ip(net: u8, number: u32) -> IpAddr {
 struct Network {
     handle: Handle,
     nodes: BTreeMap<NodeId, NodeHandle>,
+    socket_faults: Rc<SocketFaults>,
 }
 
 impl Hosts for Network {
@@ -143,8 +154,11 @@ impl Hosts for Network {
         self.handle.restart(self.nodes[&node].id());
     }
 
-    fn tear_down(&mut self, node: NodeId, _silently: bool) {
-        // madsim always resets the connections of a killed host, so it cannot model a silent failure.
+    fn tear_down(&mut self, node: NodeId, silently: bool) {
+        // madsim resets the connections of a killed host. After a power loss, its peers must not notice.
+        if silently {
+            self.nodes.keys().for_each(|peer| self.socket_faults.sever(node_ip(node), node_ip(*peer)));
+        }
         self.handle.kill(self.nodes[&node].id());
     }
 
@@ -156,6 +170,10 @@ impl Hosts for Network {
     }
 
     fn set_link_faults(&mut self, from: NodeId, to: NodeId, faults: PeerWeather) {
+        // A clogged link delivers everything later. A blocked link loses its connections, as behind a firewall.
+        if faults.blocked {
+            self.socket_faults.sever(node_ip(from), node_ip(to));
+        }
         let (from, to) = (self.nodes[&from].id(), self.nodes[&to].id());
         match faults.blocked || faults.clogged {
             true => NetSim::current().clog_link(from, to),

@@ -19,6 +19,7 @@ mod panics;
 pub mod process;
 mod run_context;
 mod sim_node;
+mod socket_faults;
 pub mod subprocess;
 mod supervisor;
 #[cfg(not(madsim))]

@@ -9,6 +9,7 @@ mod net;
 use super::clients::connect_client;
 use super::run_context::{RunContext, SharedRunContext};
 use super::sim_node::{Addresses, SimNode};
+use super::socket_faults::SocketFaults;
 use super::supervisor::{Hosts, Supervisor};
 use super::tls::{Certificates, is_encrypted};
 use broker_core::ids::NodeId;
@@ -148,8 +149,12 @@ pub(super) fn run(scenario: &Scenario, events: bool) -> Outcome {
     });
     let addresses: Rc<BTreeMap<NodeId, Addresses>> = Rc::new(addresses.collect());
     let clients = (0..).map(ClientNo).take(scenario.clients.len());
-    let participants =
-        Participants { run_context: &run_context, sim_nodes: supervisor.sim_nodes(), addresses: &addresses };
+    let participants = Participants {
+        run_context: &run_context,
+        sim_nodes: supervisor.sim_nodes(),
+        addresses: &addresses,
+        socket_faults: SocketFaults::new(scenario.seed),
+    };
     if is_encrypted(scenario.seed) {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let ips = addresses.values().map(|own| own.clients.ip());
@@ -186,6 +191,7 @@ struct Participants<'a> {
     run_context: &'a SharedRunContext,
     sim_nodes: &'a BTreeMap<NodeId, Rc<SimNode>>,
     addresses: &'a Rc<BTreeMap<NodeId, Addresses>>,
+    socket_faults: Rc<SocketFaults>,
 }
 
 impl Participants<'_> {
@@ -198,7 +204,8 @@ impl Participants<'_> {
     ) {
         for sim_node in self.sim_nodes.values() {
             let (run_context, sim_node) = (self.run_context.clone(), sim_node.clone());
-            let (net, addresses) = (net.clone(), self.addresses.clone());
+            let addresses = self.addresses.clone();
+            let net = self.socket_faults.wrap(net.clone(), addresses[&sim_node.spec.node].peers.ip());
             sim.host(name(sim_node.spec.node), move || {
                 let process = sim_node.clone().run(run_context.clone(), net.clone(), addresses.clone());
                 async move {
