@@ -20,7 +20,7 @@ const FAMILY_FROM_FILE: &str = "scenario-file";
 /// A run of the simulator.
 #[derive(Clone, Debug)]
 pub struct Case {
-    /// The family whose rules judge the run.
+    /// The scenario family whose rules judge the run.
     pub story: &'static ScenarioFamily,
     /// The nodes, clients, faults and seed.
     pub scenario: Scenario,

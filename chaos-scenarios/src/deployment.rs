@@ -86,8 +86,8 @@ fn run(deployment: &Deployment, architecture: &'static Architecture, seed: u64) 
     let clients = scenario.clients.len() as u64;
     let events_max = EVENTS_MAX.saturating_mul(clients.saturating_add(1)).saturating_mul(deployment.seconds);
     let outcome = sim::run(&scenario, &Production, RunOptions { events_max, ..RunOptions::default() });
-    if let Some(words) = &outcome.crash {
-        return Err(format!("{} on {}, seed {seed}: {words}", deployment.name, architecture.name));
+    if let Some(message) = &outcome.crash {
+        return Err(format!("{} on {}, seed {seed}: {message}", deployment.name, architecture.name));
     }
     let figures = Tally::of(deployment, &scenario, &outcome).figures();
     let (deployment, architecture) = (deployment.name.clone(), architecture.name.to_owned());

@@ -1,4 +1,4 @@
-//! Runs the stories of several nodes on a stand-in for a cluster: one broker, and nodes that relay
+//! Runs the families of several nodes on a stand-in for a cluster: one broker, and nodes that relay
 //! to it. Whatever happens, no checker may find fault with the stand-in.
 
 mod relay;
@@ -11,7 +11,7 @@ use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};
 use std::collections::BTreeSet;
 
-/// How many seeds of each story for several nodes are run.
+/// How many seeds of each family for several nodes are run.
 const SEEDS: u64 = 10;
 
 /// Situations that the stand-in cannot reach.
@@ -30,23 +30,23 @@ const NEVER: [&str; 12] = [
     "member went down while the level rose",
 ];
 
-/// Whether the story needs another broker, which the stand-in does not have. It does if the broker
+/// Whether the family needs another broker, which the stand-in does not have. It does if the broker
 /// may be lost for good, or if other nodes must lead in the end.
-fn needs_others(story: &ScenarioFamily, seed: u64) -> bool {
-    let Scenario { faults, phases, .. } = story.scenario(seed);
+fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
+    let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led
         || faults.iter().any(|fault| {
             matches!(fault.kind, FaultKind::Replace { lost: true, .. } | FaultKind::PermanentFailure { .. })
         })
 }
 
-fn tell(story: &ScenarioFamily, seed: u64) -> Trial {
-    tell_of(&Relayed { acknowledges: false }, story, seed)
+fn run(family: &ScenarioFamily, seed: u64) -> Trial {
+    run_on(&Relayed { acknowledges: false }, family, seed)
 }
 
-fn tell_of(cluster: &Relayed, story: &ScenarioFamily, seed: u64) -> Trial {
-    let scenario = story.scenario(seed);
-    let mut trial = trial::judge(story, &scenario, &sim::run(&scenario, cluster, RunOptions::default()));
+fn run_on(cluster: &Relayed, family: &ScenarioFamily, seed: u64) -> Trial {
+    let scenario = family.scenario(seed);
+    let mut trial = trial::judge(family, &scenario, &sim::run(&scenario, cluster, RunOptions::default()));
     // A relay has no lease: it refuses and closes clients as soon as it loses its link to the broker.
     trial.broken.retain(|broken| !["RefusalJustified", "CloseJustified"].contains(&broken.name));
     trial
@@ -66,12 +66,12 @@ fn assert_hold(trials: impl Iterator<Item = Trial>) {
 }
 
 #[test]
-fn stories_of_several_nodes_hold_and_reach_every_situation_that_needs_no_second_leader() {
-    let own = cluster::all().iter().filter(|story| !story.name.starts_with("cluster/"));
+fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader() {
+    let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
     let trials: Vec<Trial> = own
-        .flat_map(|story| (0..SEEDS).map(move |seed| (story, seed)))
-        .filter(|(story, seed)| !needs_others(story, *seed))
-        .map(|(story, seed)| tell(story, seed))
+        .flat_map(|family| (0..SEEDS).map(move |seed| (family, seed)))
+        .filter(|(family, seed)| !needs_others(family, *seed))
+        .map(|(family, seed)| run(family, seed))
         .collect();
     let reached: BTreeSet<&str> = trials.iter().flat_map(|trial| trial.situations.keys().copied()).collect();
     assert_hold(trials.into_iter());
@@ -86,20 +86,21 @@ fn stories_of_several_nodes_hold_and_reach_every_situation_that_needs_no_second_
 fn the_swarm_of_several_nodes_holds() {
     let swarm = &cluster::all()[0];
     let seeds = (SEEDS..6 * SEEDS).filter(|seed| !needs_others(swarm, *seed));
-    assert_hold(seeds.map(|seed| tell(swarm, seed)));
+    assert_hold(seeds.map(|seed| run(swarm, seed)));
 }
 
 #[test]
-fn stories_of_one_node_hold_on_several() {
-    let others = cluster::all().iter().filter(|story| story.name.starts_with("cluster/"));
-    assert_hold(others.flat_map(|story| (0..3).map(|seed| tell(story, seed))));
+fn single_node_families_hold_on_a_cluster() {
+    let others = cluster::all().iter().filter(|family| family.name.starts_with("cluster/"));
+    assert_hold(others.flat_map(|family| (0..3).map(|seed| run(family, seed))));
 }
 
 #[test]
-fn a_gateway_that_acknowledges_what_it_cannot_keep_is_found_out() {
-    let story = cluster::all().iter().find(|story| story.name == "split-views").expect("it is told");
+fn premature_acknowledgement_by_a_gateway_is_detected() {
+    let family =
+        cluster::all().iter().find(|family| family.name == "split-views").expect("the family exists");
     let cluster = Relayed { acknowledges: true };
-    let loses = |seed| tell_of(&cluster, story, seed).broken.iter().any(|broken| broken.name == "AckOwned");
+    let loses = |seed| run_on(&cluster, family, seed).broken.iter().any(|broken| broken.name == "AckOwned");
     assert!(
         (0..200).any(loses),
         "two hundred partitions, and what was acknowledged and not kept was never missed"
@@ -107,10 +108,10 @@ fn a_gateway_that_acknowledges_what_it_cannot_keep_is_found_out() {
 }
 
 #[test]
-fn a_story_of_several_nodes_gives_the_same_trace_twice() {
-    for story in cluster::all().iter().step_by(3) {
-        let trace = |seed| -> TraceHash { tell(story, seed).trace };
-        assert_eq!(trace(3), trace(3), "{}", story.name);
-        assert_ne!(trace(3), trace(4), "{}", story.name);
+fn cluster_families_are_deterministic() {
+    for family in cluster::all().iter().step_by(3) {
+        let trace = |seed| -> TraceHash { run(family, seed).trace };
+        assert_eq!(trace(3), trace(3), "{}", family.name);
+        assert_ne!(trace(3), trace(4), "{}", family.name);
     }
 }

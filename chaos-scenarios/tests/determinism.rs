@@ -10,18 +10,18 @@ const SEEDS: u64 = 50;
 #[test]
 fn fifty_seeds_give_the_same_trace_in_this_process_and_in_another() {
     for seed in 0..SEEDS {
-        let story = families::turn(seed);
-        let scenario = story.scenario(seed);
+        let family = families::turn(seed);
+        let scenario = family.scenario(seed);
         let trace = trial::perform(&scenario).trace;
-        assert_eq!(trial::perform(&story.scenario(seed)).trace, trace, "{} {seed}", story.name);
-        assert_eq!(trace_of(story.name, seed), format!("trace {trace}"), "{} {seed}", story.name);
+        assert_eq!(trial::perform(&family.scenario(seed)).trace, trace, "{} {seed}", family.name);
+        assert_eq!(trace_of(family.name, seed), format!("trace {trace}"), "{} {seed}", family.name);
     }
 }
 
 /// The last line of `chaos replay`.
-fn trace_of(story: &str, seed: u64) -> String {
+fn trace_of(family: &str, seed: u64) -> String {
     let replay =
-        Command::new(env!("CARGO_BIN_EXE_chaos")).args(["replay", story, &seed.to_string()]).output();
+        Command::new(env!("CARGO_BIN_EXE_chaos")).args(["replay", family, &seed.to_string()]).output();
     let replay = replay.expect("the chaos command can be started");
     let text = String::from_utf8(replay.stdout).expect("chaos writes UTF-8");
     text.lines().last().unwrap_or_default().to_owned()

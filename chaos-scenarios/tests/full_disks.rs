@@ -12,12 +12,12 @@ use std::collections::BTreeMap;
 
 const SEEDS: u64 = 12;
 
-/// Runs a story, and requires that every invariant holds.
+/// Runs a family, and requires that every invariant holds.
 fn runs(name: &'static str, seeds: u64) -> impl Iterator<Item = (Scenario, History)> {
-    let story = families::find(name).expect("the story exists");
+    let family = families::find(name).expect("the family exists");
     (0..seeds).map(move |seed| {
-        let mut scenario = story.scenario(seed);
-        // The story makes one disk small, but any federated node may hold the backlog.
+        let mut scenario = family.scenario(seed);
+        // The family makes one disk small, but any federated node may hold the backlog.
         let is_small = |kind: &FaultKind| matches!(kind, FaultKind::SmallDisk { .. });
         let small = scenario.faults.iter().map(|fault| fault.kind.clone()).find(is_small);
         if let (Some(small), Architecture::Federated(_)) = (small, scenario.architecture) {
@@ -26,7 +26,7 @@ fn runs(name: &'static str, seeds: u64) -> impl Iterator<Item = (Scenario, Histo
             }
         }
         let outcome = trial::perform(&scenario);
-        let trial = trial::judge(story, &scenario, &outcome);
+        let trial = trial::judge(family, &scenario, &outcome);
         assert_eq!(trial.ending(), Ending::Holds, "{name} {seed}: {:?} {:?}", trial.crash, trial.broken);
         (scenario, outcome.history)
     })
@@ -55,7 +55,7 @@ fn assert_recovers(name: &'static str, seeds: u64) {
         filled += u64::from(!full.is_empty());
         assert!(!full.values().any(|is_full| *is_full), "{run}: a node stays full: {full:?}");
         // The backlogs of all federated nodes pass through the subscriber's node, one disk at a time.
-        // That may last beyond the story's last message.
+        // That may last beyond the family's last message.
         if matches!(scenario.architecture, Architecture::Federated(_)) {
             continue;
         }

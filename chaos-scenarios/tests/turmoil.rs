@@ -11,11 +11,11 @@ fn a_hundred_seeds_of_clusters() {
 }
 
 #[test]
-fn twenty_seeds_are_the_same_run_again() {
+fn twenty_seeds_are_deterministic() {
     engine::runs_repeat(Engine::Turmoil, 20);
 }
 
 #[test]
-fn scripts_come_to_what_they_come_to_in_the_simulator() {
+fn conformance_scripts_agree_with_the_simulator() {
     engine::agrees_with_the_simulator(Engine::Turmoil);
 }

@@ -50,7 +50,7 @@ pub(super) struct Tally<'a> {
     /// By publisher, in the order of their numbers.
     messages: Vec<Vec<Message>>,
     topics: Vec<TopicName>,
-    places: BTreeMap<String, usize>,
+    topic_indexes: BTreeMap<String, usize>,
     /// Each delivery: the client, the message, the time and the retain flag.
     arrivals: Vec<(ClientNo, Tag, Instant, bool)>,
     subscribers: BTreeMap<ClientNo, Subscriber>,
@@ -73,7 +73,7 @@ impl<'a> Tally<'a> {
             stats: outcome.stats,
             messages: scenario.clients.iter().map(|_| Vec::new()).collect(),
             topics: Vec::new(),
-            places: BTreeMap::new(),
+            topic_indexes: BTreeMap::new(),
             arrivals: Vec::new(),
             subscribers: BTreeMap::new(),
             open: BTreeMap::new(),
@@ -130,8 +130,8 @@ impl<'a> Tally<'a> {
         let own = &mut self.messages[client.index()];
         // A message that is already recorded is a retransmission.
         if own.len() == tag.number as usize {
-            let topic = self.places.get(&*publish.topic).copied().unwrap_or_else(|| {
-                self.places.insert(publish.topic.to_string(), self.topics.len());
+            let topic = self.topic_indexes.get(&*publish.topic).copied().unwrap_or_else(|| {
+                self.topic_indexes.insert(publish.topic.to_string(), self.topics.len());
                 self.topics
                     .push(TopicName::parse(publish.topic.clone()).expect("a client publishes to topics"));
                 self.topics.len() - 1
@@ -219,22 +219,23 @@ impl<'a> Tally<'a> {
         for client in self.subscribers.keys() {
             let load = self.scenario.clients[client.index()].workload.iter();
             for subscription in load.flat_map(|load| &load.subscriptions) {
-                let heard = filters.entry(&*subscription.filter).or_insert_with(|| FilterSubscribers {
+                let subscribers = filters.entry(&*subscription.filter).or_insert_with(|| FilterSubscribers {
                     filter: TopicFilter::parse(&subscription.filter).expect("the file was checked"),
                     clients: Vec::new(),
                 });
-                heard.clients.push(*client);
+                subscribers.clients.push(*client);
             }
         }
         // In large deployments, most filters have no wildcard.
         let is_wild = |text: &str| text.contains(['+', '#', '$']);
         let wild: Vec<&FilterSubscribers> =
-            filters.iter().filter(|(text, _)| is_wild(text)).map(|(_, heard)| heard).collect();
+            filters.iter().filter(|(text, _)| is_wild(text)).map(|(_, subscribers)| subscribers).collect();
         let of_topic = |topic: &TopicName| {
             let same = filters.get(topic.as_str()).into_iter();
-            same.chain(wild.iter().copied().filter(|heard| heard.filter.matches(topic))).collect::<Vec<_>>()
+            same.chain(wild.iter().copied().filter(|subscribers| subscribers.filter.matches(topic)))
+                .collect::<Vec<_>>()
         };
-        let heard: Vec<Vec<&FilterSubscribers>> = self.topics.iter().map(of_topic).collect();
+        let subscribers: Vec<Vec<&FilterSubscribers>> = self.topics.iter().map(of_topic).collect();
         let has = |client: &ClientNo, tag: Tag| {
             self.arrivals.binary_search_by_key(&(*client, tag), |(client, tag, ..)| (*client, *tag)).is_ok()
         };
@@ -242,7 +243,7 @@ impl<'a> Tally<'a> {
         for (publisher, own) in self.messages.iter().enumerate() {
             for (number, message) in own.iter().enumerate().filter(|(_, message)| message.is_accepted) {
                 let tag = Tag { publisher: ClientNo(publisher as u32), number: number as u32 };
-                for FilterSubscribers { filter, clients } in &heard[message.topic] {
+                for FilterSubscribers { filter, clients } in &subscribers[message.topic] {
                     let mut owed = clients.iter().filter(|client| self.is_owed(**client, message.sent));
                     lost += match filter.share() {
                         None => owed.filter(|client| !has(client, tag)).count() as u64,

@@ -79,7 +79,7 @@ async fn connect<N: Net>(
 ) -> Option<N::Stream> {
     poll_fn(|context| {
         let view = run_context.watch(conn, None, context);
-        let is_black_holed = view.weather.black_hole || view.state == ConnectionState::HalfOpen;
+        let is_black_holed = view.faults.black_hole || view.state == ConnectionState::HalfOpen;
         if is_black_holed { Poll::Pending } else { Poll::Ready(()) }
     })
     .await;
@@ -178,7 +178,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
         loop {
-            let ConnectionView { state, weather: faults } = this.run_context.watch(this.conn, None, context);
+            let ConnectionView { state, faults } = this.run_context.watch(this.conn, None, context);
             match state {
                 ConnectionState::Broken => return Poll::Ready(Some(Closer::Network)),
                 ConnectionState::HalfOpen => return Poll::Pending,

@@ -227,14 +227,14 @@ async fn drive(
     };
     let operator_task = operator.clone();
     spawn_local(async move { operator_task.run().await });
-    let mut heartbeat = interval(TICK);
-    heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = interval(TICK);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = std::time::Instant::now();
     loop {
         let stopped = poll_fn(|context| {
             match signals.as_mut().map_or(Poll::Pending, |signals| signals.poll_next(context)) {
                 Poll::Ready(name) => Poll::Ready(Some(name)),
-                Poll::Pending => heartbeat.poll_tick(context).map(|_| None),
+                Poll::Pending => ticker.poll_tick(context).map(|_| None),
             }
         });
         if let Some(name) = stopped.await {

@@ -69,7 +69,7 @@ pub(super) enum ConnectionState {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ConnectionView {
     pub(super) state: ConnectionState,
-    pub(super) weather: Weather,
+    pub(super) faults: Weather,
 }
 
 impl RunContext {
@@ -197,7 +197,7 @@ impl RunContext {
         let connection = state.connections.get_mut(&conn).expect("a connection exists until its task ends");
         connection.waker.clone_from(context.waker());
         connection.wake_at = wake_at;
-        ConnectionView { state: connection.state, weather: state.conductor.weather(connection.client) }
+        ConnectionView { state: connection.state, faults: state.conductor.weather(connection.client) }
     }
 
     /// The next bytes that a connection must send, at most `bytes_max` of them. Latency holds all

@@ -1,4 +1,4 @@
-//! The single-node stories, run on the architectures that have few or no stories of their own.
+//! The single-node scenario families, run on the architectures that have few or no families of their own.
 
 use super::{ScenarioFamily, federated};
 use crate::architectures;

@@ -109,8 +109,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     /// The topics of the messages that each client received, one entry for each message.
-    fn received(name: &str, mistake: SeededBug) -> BTreeMap<ClientNo, Vec<String>> {
-        let case = Case::of(find(name).expect("a story"), 1, mistake);
+    fn received(name: &str, bug: SeededBug) -> BTreeMap<ClientNo, Vec<String>> {
+        let case = Case::of(find(name).expect("the scenario family exists"), 1, bug);
         let mut received: BTreeMap<ClientNo, Vec<String>> = BTreeMap::new();
         for record in case.perform(RunOptions::default()).history.records {
             if let What::Received { client, packet: Packet::Publish(publish), .. } = record.what {
@@ -122,8 +122,7 @@ mod tests {
 
     #[test]
     fn message_arrives_once_unless_nodes_forward_like_bridges() {
-        let times =
-            |mistake| received("flooding/one-message", mistake).into_values().map(|topics| topics.len());
+        let times = |bug| received("flooding/one-message", bug).into_values().map(|topics| topics.len());
         assert_eq!(times(SeededBug::None).collect::<Vec<_>>(), [1, 1, 1]);
         let storm: Vec<usize> = times(SeededBug::PassedOn).collect();
         assert!(storm.len() == 3 && storm.iter().all(|times| *times > 50), "{storm:?}");
@@ -131,7 +130,8 @@ mod tests {
 
     #[test]
     fn both_sides_of_a_partition_serve_one_identifier() {
-        let case = Case::of(find("routes/two-sessions").expect("a story"), 1, SeededBug::None);
+        let case =
+            Case::of(find("routes/two-sessions").expect("the scenario family exists"), 1, SeededBug::None);
         let records = case.perform(RunOptions::default()).history.records;
         let when = |happens: fn(&What) -> bool| records.iter().position(|record| happens(&record.what));
         const SECOND: ClientNo = ClientNo(1);

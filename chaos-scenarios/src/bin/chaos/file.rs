@@ -31,8 +31,8 @@ pub(crate) fn case(name: &str, seed: Option<u64>) -> Result<Case, String> {
         return Case::load(name.as_ref());
     }
     let file = load(name)?;
-    let (seed, mistake) = (seed.unwrap_or(file.seed()), file.mistake());
-    Ok(Case::of(file.into_story(), seed, mistake))
+    let (seed, bug) = (seed.unwrap_or(file.seed()), file.mistake());
+    Ok(Case::of(file.into_story(), seed, bug))
 }
 
 fn load(name: &str) -> Result<ScenarioFile, String> {

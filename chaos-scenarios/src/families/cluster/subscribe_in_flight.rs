@@ -19,10 +19,10 @@ fn make(seed: u64) -> Scenario {
     let shards = *builder.rng.pick(&[1, 2, 4]);
     builder.scenario.architecture = Architecture::Ownership { shards, replicas: 3 };
     let subscriber_node = builder.any_node();
-    let hearer = builder.clean("hearer");
-    builder.prefer_node(hearer, subscriber_node);
+    let first_subscriber = builder.clean("hearer");
+    builder.prefer_node(first_subscriber, subscriber_node);
     let qos = builder.reliable();
-    builder.subscribe(50, hearer, "b/#", qos);
+    builder.subscribe(50, first_subscriber, "b/#", qos);
     let others: Vec<NodeId> = builder.nodes.iter().copied().filter(|node| *node != subscriber_node).collect();
     for node in &others {
         let name = format!("publisher{node}");
