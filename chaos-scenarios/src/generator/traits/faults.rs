@@ -19,7 +19,7 @@ pub(super) fn unequal_links(builder: &mut Builder<'_>) {
     let topic = TopicName::parse(builder.topics[0].as_str().into()).expect("a topic has no wildcard");
     let shards = u16::try_from(builder.scenario.shards()).expect("shards are few");
     let leader = builder.scenario.leaders()[&Placement::new(shards).topic_shard(&topic)];
-    let (is_outgoing, extra_ms) = (builder.rng.chance(2, 5), builder.rng.between(30, 80));
+    let (is_outgoing, extra_ms) = (builder.rng.chance(1, 5), builder.rng.between(30, 80));
     let mut peers = cluster::shuffled(&mut builder.rng, &builder.nodes);
     peers.retain(|peer| *peer != leader);
     if !is_outgoing {

@@ -40,6 +40,9 @@ pub(super) fn roaming_subscribers(builder: &mut Builder<'_>) {
             for at_ms in (period.min + 200..period.max).step_by(450) {
                 // The response proves that the broker has read the earlier acknowledgements.
                 builder.at(at_ms - 40, client, Action::Ping);
+                if builder.rng.chance(1, 3) {
+                    builder.leave(at_ms - 5, client);
+                }
                 builder.publish_after(
                     at_ms,
                     client,
