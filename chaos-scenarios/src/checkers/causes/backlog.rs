@@ -20,11 +20,21 @@ const USER_PROPERTY_BYTES: usize = 64;
 /// An upper bound on the bytes of a log entry beyond its message.
 const ENTRY_BYTES: u64 = 256;
 
+/// An upper bound on the bytes of a delivery beyond its message, with the responses around it.
+const DELIVERY_BYTES: u64 = 48;
+
 /// An amount of messages.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Load {
     pub(super) messages: u64,
     pub(super) bytes: u64,
+}
+
+impl Load {
+    /// An upper bound on the bytes that these messages take in a send buffer.
+    pub(super) fn wire_bytes(self) -> u64 {
+        self.bytes + self.messages * DELIVERY_BYTES
+    }
 }
 
 /// One PUBLISH or will, as a client sent it.

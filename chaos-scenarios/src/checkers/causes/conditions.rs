@@ -33,7 +33,7 @@ const OPERATOR_RETRY: Duration = Duration::from_secs(6);
 /// The time until a snapshot has released the disk space of delivered messages.
 const COMPACTION: Duration = Duration::from_secs(6);
 
-/// Scheduling delays of real processes.
+/// Scheduling delays of the production runtime.
 const NOISE: Duration = Duration::from_secs(2);
 
 /// Added latency up to this value cannot make a heartbeat or a lease renewal time out.
@@ -91,7 +91,7 @@ enum Impact {
 /// The faults of a run, arranged to answer whether a cause held in a period.
 pub(super) struct Conditions<'m, 'a> {
     pub(super) model: &'m Model<'a>,
-    /// Whether time is simulated, so that only injected faults delay anything.
+    /// Whether the deterministic simulator made the run, so that only injected faults delay anything.
     pub(super) is_simulated: bool,
     /// The longest time between a decision of a healthy node and its observation by a client.
     pub(super) transit: Duration,
@@ -104,8 +104,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
     pub(super) fn new(model: &'m Model<'a>) -> Self {
         let ground = &model.ground;
         let records = &model.history.records;
-        // Only the simulated engines can observe how a node reads its log.
-        let is_simulated = records.iter().any(|record| matches!(record.what, What::LogRead { .. }));
+        let is_simulated = ground.has_exact_timing();
         let transit = ground.healthy_delay() + if is_simulated { Duration::ZERO } else { NOISE };
         let recovery = if ground.is_cluster() { RECOVERY + transit } else { transit };
         let faults = ground.windows.iter().filter_map(|window| disruption(window, ground.last_at));
@@ -242,13 +241,6 @@ impl<'m, 'a> Conditions<'m, 'a> {
         drifts.sum()
     }
 
-    /// Whether `node` was low on memory in `period`. With `is_exhausted`, only exhausted memory counts.
-    pub(super) fn is_short_of_memory(&self, node: NodeId, period: Period, is_exhausted: bool) -> bool {
-        self.has_fault(period.since(self.transit), |kind| {
-            matches!(*kind, FaultKind::MemoryPressure { node: short, exhausted } if short == node && exhausted >= is_exhausted)
-        })
-    }
-
     /// Whether a disk that a request at `node` depends on may have lacked space in `period`.
     pub(super) fn lacks_disk_space_for(&self, node: NodeId, period: Period) -> bool {
         let mut nodes = self.model.scenario.topology.nodes.iter().map(|spec| spec.node);
@@ -278,6 +270,21 @@ impl<'m, 'a> Conditions<'m, 'a> {
         // The reserve file, the spare files and the active segment.
         let preallocated = spec.map_or(0, |spec| 8 * spec.segment_bytes);
         preallocated + 5 * self.backlogs().stored_bytes(period)
+    }
+
+    /// Whether `node` may have refused new sessions and subscriptions for lack of memory in `period`.
+    pub(super) fn is_short_of_memory(&self, node: NodeId, period: Period) -> bool {
+        self.has_fault(
+            period.since(self.transit),
+            |kind| matches!(*kind, FaultKind::MemoryPressure { node: short, .. } if short == node),
+        )
+    }
+
+    /// Whether `node` may have refused messages for lack of memory in `period`.
+    pub(super) fn is_out_of_memory(&self, node: NodeId, period: Period) -> bool {
+        self.has_fault(period.since(self.transit), |kind| {
+            *kind == FaultKind::MemoryPressure { node, exhausted: true }
+        })
     }
 
     /// Whether `node` may have been draining, or no longer a member, in `period`.
@@ -314,7 +321,7 @@ impl<'m, 'a> Conditions<'m, 'a> {
             })
     }
 
-    /// Whether a fault had erased or damaged the disk of `node` by `at`.
+    /// Whether a fault had erased, damaged or rolled back the disk of `node` by `at`.
     pub(super) fn has_lost_data(&self, node: NodeId, at: Instant) -> bool {
         self.had_fault(at, |kind| damaged_node(kind) == Some(node))
     }
@@ -350,9 +357,10 @@ impl<'m, 'a> Conditions<'m, 'a> {
             };
             let delays = match window.kind {
                 FaultKind::Pause { node } | FaultKind::RateLimit { node, .. } => *node == conn.node,
-                FaultKind::EnhancedAuth { .. } => false,
                 FaultKind::LateAck { .. } | FaultKind::NoAck { .. } | FaultKind::Stranger { .. } => false,
-                FaultKind::Reset { .. } | FaultKind::ClientCrash { .. } => false,
+                FaultKind::Reset { .. } | FaultKind::ClientCrash { .. } | FaultKind::EnhancedAuth { .. } => {
+                    false
+                }
                 kind => kind.client() == Some(conn.client),
             };
             delays && Period::of(window).overlaps(ends.since(self.transit))
@@ -405,7 +413,9 @@ fn disruption(window: &Window<'_>, last_at: Instant) -> Option<(Period, Impact)>
 
 /// The node that loses data through a fault.
 fn damaged_node(kind: &FaultKind) -> Option<NodeId> {
-    kind.node().filter(|_| matches!(kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }))
+    kind.node().filter(|_| {
+        matches!(kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. } | FaultKind::RestoreCopy { .. })
+    })
 }
 
 /// Whether a fault changes the members or the size of Raft groups.

@@ -16,19 +16,22 @@ const LOG_STALL: Duration = Duration::from_secs(10);
 /// A Maximum Packet Size below this value may be too small for a CONNACK or a SUBACK.
 const RESPONSE_BYTES_MAX: u32 = 64;
 
+/// A node without memory disconnects only clients for which it buffers this many bytes.
+const SHED_BYTES_MIN: u64 = 64 << 10;
+
 /// A reason code, the cause that it requires, and the test for that cause.
 type Rule = (u8, &'static str, fn(&Ending<'_, '_, '_>) -> bool);
 
 /// The reason codes of CONNACK.
 const REFUSALS: [Rule; 9] = [
     (0x85, "an invalid client identifier or keep alive", |end| end.has_invalid_identity()),
-    (0x87, "a will that the access rules deny, or a session of another user", |end| {
-        end.has_denied_will() || end.has_foreign_session()
+    (0x87, "a will that the access rules deny, a session of another user, or a late AUTH", |end| {
+        end.has_denied_will() || end.has_foreign_session() || end.has_late_auth()
     }),
     (0x88, "a lost quorum, a stalled disk or a fenced node", |end| end.cannot_attach()),
-    (0x89, "a CONNECT that timed out during a fault, or a clean start with low memory", |end| {
+    (0x89, "a CONNECT that timed out during a fault, or a clean start under memory pressure", |end| {
         end.has_timed_out()
-            || (end.connect.clean_start && end.cx.is_short_of_memory(end.conn.node, end.lifetime(), false))
+            || (end.connect.clean_start && end.cx.is_short_of_memory(end.conn.node, end.period))
     }),
     (0x8B, "a node that is shutting down", |end| end.cx.is_stopping(end.conn.node, end.period)),
     (0x90, "a will topic beyond the topic limits", |end| {
@@ -67,12 +70,11 @@ const DISCONNECTS: [Rule; 11] = [
         end.conn.is_v5() && end.exchanges.in_flight_max as u64 > receive_max
     }),
     (0x95, "a packet beyond a Maximum Packet Size", |end| end.exceeds_packet_size()),
-    (0x97, "exhausted memory, or an MQTT 3.1.1 publish to a full disk", |end| {
-        end.cx.is_short_of_memory(end.conn.node, end.since_request(), true)
-            || (!end.conn.is_v5()
-                && end.has_unanswered_publish()
-                && end.cx.lacks_disk_space_for(end.conn.node, end.since_request()))
-    }),
+    (
+        0x97,
+        "an MQTT 3.1.1 publish that cannot be stored, or a large backlog at a node without memory",
+        |end| end.has_unrefusable_publish() || end.may_be_shed(),
+    ),
     (0x9C, "a node that is being drained", |end| end.cx.is_draining(end.conn.node, end.period)),
 ];
 
@@ -251,6 +253,33 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 || cx.delayed_since(self.conn, lifetime).is_some())
     }
 
+    /// Whether the handshake timed out while the broker waited for the client's AUTH.
+    fn has_late_auth(&self) -> bool {
+        let authenticates = |kind: &FaultKind| *kind == FaultKind::EnhancedAuth { client: self.conn.client };
+        self.cx.has_fault(self.lifetime(), authenticates) && self.has_timed_out()
+    }
+
+    /// Whether a publish could not be stored, and the client's protocol has no negative
+    /// acknowledgement.
+    fn has_unrefusable_publish(&self) -> bool {
+        let (cx, node, period) = (self.cx, self.conn.node, self.since_request());
+        !self.conn.is_v5()
+            && self.has_unanswered_publish()
+            && (cx.lacks_disk_space_for(node, period) || cx.is_out_of_memory(node, period))
+    }
+
+    /// Whether memory was exhausted, and the broker may have buffered enough for the client to shed it.
+    fn may_be_shed(&self) -> bool {
+        let backlog = || {
+            let load = self.cx.backlogs().of(self.conn.client_id()?, self.period)?;
+            let unread =
+                self.exchanges.unanswered_publishes().map(|(_, publish)| exchanges::packet_bytes(publish));
+            Some(load.wire_bytes() + unread.sum::<u64>())
+        };
+        self.cx.is_out_of_memory(self.conn.node, self.period)
+            && backlog().is_none_or(|bytes| bytes >= SHED_BYTES_MIN)
+    }
+
     fn cannot_attach(&self) -> bool {
         let (cx, node) = (self.cx, self.conn.node);
         self.has_timed_out()
@@ -275,6 +304,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// Whether an unanswered publish would overtake a refused one that the client may resend.
     fn must_resend(&self) -> bool {
         let (cx, list) = (self.cx, &self.exchanges.list);
+        let blocks_all_topics = cx.is_out_of_memory(self.conn.node, self.lifetime());
         let may_be_refused = |exchange: &Exchange<'_>| {
             let period = Period::new(cx.model.at(exchange.sent), self.period.until);
             // A client ignores responses once it has opened another connection, and the refusal of a
@@ -286,7 +316,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             exchange.is_refused()
                 || (is_hidden
                     && (cx.lacks_disk_space_for(self.conn.node, period)
-                        || cx.is_short_of_memory(self.conn.node, period, true)
+                        || cx.is_out_of_memory(self.conn.node, period)
                         || refuses_in_partition(cx, period)))
         };
         list.iter().enumerate().filter(|(_, exchange)| may_be_refused(exchange)).any(|(index, exchange)| {
@@ -294,7 +324,9 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             // A client that reuses the packet identifier has received the refusal.
             let later = list[index + 1..].iter().filter_map(|later| Some((later.publish()?, later.response)));
             later.take_while(|(publish, _)| publish.id != refused.id).any(|(publish, response)| {
-                response.is_none() && publish.qos != Qos::AtMostOnce && publish.topic == refused.topic
+                response.is_none()
+                    && publish.qos != Qos::AtMostOnce
+                    && (blocks_all_topics || publish.topic == refused.topic)
             })
         })
     }

@@ -14,9 +14,6 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Publish, Qos, Tag, What};
 use std::collections::BTreeSet;
 
-/// An upper bound on the bytes of a delivery beyond its message, with the responses around it.
-const DELIVERY_BYTES: u64 = 48;
-
 /// The first recorded drop whose cause did not hold at that time.
 pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<Violation> {
     if model.drops.is_empty() {
@@ -72,11 +69,11 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 message.retain && occupancy::retained_store_is_full(cx, message.topic.as_str(), places),
                 "the retained store was below its limits at that time",
             ),
-            DropReason::NoRoom => {
-                let is_full = cx.lacks_disk_space_for(self.node, self.period)
-                    || cx.is_short_of_memory(self.node, self.period, true);
-                unless(is_full, "no disk was full at that time")
-            }
+            DropReason::NoRoom => unless(
+                cx.lacks_disk_space_for(self.node, self.period)
+                    || (message.retain && cx.is_out_of_memory(self.node, self.period)),
+                "neither a disk nor memory was full at that time",
+            ),
             DropReason::Apart => {
                 unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")
             }
@@ -226,7 +223,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
 
     /// A QoS 0 backlog persists only while a quarter of the send buffer is in use.
     fn fits_send_buffer(&self, load: Load) -> Option<String> {
-        let bytes = load.bytes + load.messages * DELIVERY_BYTES;
+        let bytes = load.wire_bytes();
         let fits = bytes < self.cx.limit(|limits| limits.outbox_bytes_max) / 4;
         fits.then(|| format!("at most {bytes} bytes can have waited for the client"))
     }

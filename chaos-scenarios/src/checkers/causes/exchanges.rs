@@ -48,7 +48,7 @@ pub(super) struct Exchanges<'a> {
     pub(super) unsolicited: BTreeSet<u16>,
     /// The largest number of QoS 1 and 2 publishes that the client had in flight.
     pub(super) in_flight_max: usize,
-    /// Whether the client sent a second CONNECT, or AUTH.
+    /// Whether the client sent a second CONNECT, or an AUTH out of turn.
     pub(super) has_misplaced_packet: bool,
 }
 
@@ -58,6 +58,7 @@ impl<'a> Exchanges<'a> {
         let mut requests: BTreeMap<(Awaits, u16), VecDeque<usize>> = BTreeMap::new();
         let mut deliveries: BTreeMap<(Awaits, u16), usize> = BTreeMap::new();
         let mut in_flight: Vec<u16> = Vec::new();
+        let (mut was_challenged, mut awaits_auth) = (false, false);
         for &place in &conn.places {
             match &model.record(place).what {
                 What::Sent { packet, .. } => {
@@ -78,12 +79,15 @@ impl<'a> Exchanges<'a> {
                             in_flight.push(publish.id)
                         }
                         Packet::Connect(_) if conn.connect.is_some_and(|(first, ..)| first == place) => {}
+                        Packet::Auth { .. } if was_challenged && !awaits_auth => awaits_auth = true,
                         Packet::Connect(_) | Packet::Auth { .. } => exchanges.has_misplaced_packet = true,
                         _ => {}
                     }
                     exchanges.in_flight_max = exchanges.in_flight_max.max(in_flight.len());
                 }
                 What::Received { packet, .. } => {
+                    was_challenged |= matches!(packet, Packet::Auth { .. });
+                    awaits_auth &= !matches!(packet, Packet::Auth { .. } | Packet::ConnAck(_));
                     if let Some(key) = awaited(packet) {
                         *deliveries.entry(key).or_default() += 1;
                     }

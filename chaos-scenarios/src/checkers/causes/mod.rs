@@ -33,7 +33,7 @@ pub(super) use drops::first_unjustified_drop;
 /// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
 ///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
-/// - On real processes, a lost link or an election counts as an outage, and times have 2 s of slack.
+/// - Outside `des`, a lost link or an election counts as an outage, and times have 2 s of slack.
 /// - Connections that sent garbage.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
     number: 50,
@@ -79,7 +79,7 @@ pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
 /// - Those of checker 50.
 /// - Kills and power losses, which only faults cause, and panics, which fail the run anyway.
 /// - Elections and expired leases within 12 s of a node fault or of the start. Each new leader starts
-///   the leases again. Elections on real processes.
+///   the leases again. Elections outside `des`.
 pub(super) const NODE_FAILURE_JUSTIFIED: Checker = Checker {
     number: 53,
     name: "NodeFailureJustified",

@@ -167,9 +167,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
             QUOTA_EXCEEDED => {
                 let is_retained = publish.retain && !publish.payload.is_empty();
                 let is_full = cx.lacks_disk_space_for(conn.node, period)
-                    || cx.is_short_of_memory(conn.node, period, true)
+                    || ((publish.retain || !publish.dup) && cx.is_out_of_memory(conn.node, period))
                     || (is_retained && occupancy::retained_store_is_full(cx, &publish.topic, places));
-                (is_full, "neither a disk nor the retained store was full at that time")
+                (is_full, "no disk, memory or retained store was full at that time")
             }
             _ => (false, UNKNOWN_REASON),
         };
@@ -192,12 +192,12 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
         let is_denied =
             filter.is_some_and(|filter| cx.denies(conn.client, period, |rules| rules.allows_filter(&filter)));
         let is_full = cx.lacks_disk_space_for(conn.node, period)
-            || (!conn.resumed() && cx.is_short_of_memory(conn.node, period, false))
+            || (!conn.resumed() && cx.is_short_of_memory(conn.node, period))
             || occupancy::subscriptions_are_full(cx, conn, &options.filter, places);
         let causes = [
             (NOT_AUTHORIZED, is_denied, ALLOWED),
             (TOPIC_FILTER_INVALID, cx.exceeds_topic_limits(&options.filter), WITHIN_TOPIC_LIMITS),
-            (QUOTA_EXCEEDED, is_full, "the session was below its limit and no disk was full at that time"),
+            (QUOTA_EXCEEDED, is_full, "the session was below its limit, and no disk or memory was full"),
             (IMPLEMENTATION_SPECIFIC_ERROR, refuses_in_partition(cx, period), NO_PARTITION),
         ];
         // MQTT 3.1.1 has one code for all causes.

@@ -21,7 +21,7 @@ const NODE: NodeId = NodeId(1);
 
 /// A simulated run, long after its start.
 fn started(mut run: HistoryBuilder) -> HistoryBuilder {
-    run.push(What::LogRead { node: NODE, records: 0, torn_tail: false, unreadable_snapshots: 0 });
+    run.push(What::ExactTiming);
     run.starts();
     run.wait_ms(30_000);
     run
@@ -134,6 +134,29 @@ fn a_full_disk_justifies_refusals_only_until_it_has_space() {
         answer_publish(&mut run, client, false, 0x97);
         run.push(What::Broker { node: NODE, event: Event::NoRoom });
         assert_eq!([holds(&run, NACKS), holds(&run, NODES)], [is_justified; 2]);
+    }
+}
+
+#[test]
+fn memory_pressure_justifies_refusals_only_while_it_lasts_and_by_its_severity() {
+    for (exhausted, after_ms, refuses_publish, refuses_subscription) in
+        [(true, 0, true, true), (false, 0, false, true), (true, 1_000, false, false)]
+    {
+        let pressed = || {
+            let mut run = single_node(Limits::default());
+            let client = run.durable("client");
+            run.fault(FaultKind::MemoryPressure { node: NODE, exhausted }, 1_000);
+            run.wait_ms(after_ms);
+            (run, client)
+        };
+        let (mut run, client) = pressed();
+        answer_publish(&mut run, client, false, 0x97);
+        assert_eq!(holds(&run, NACKS), refuses_publish);
+        let (mut run, client) = pressed();
+        answer_subscribe(&mut run, client, 0x97);
+        assert_eq!(holds(&run, NACKS), refuses_subscription);
+        disconnect(&mut run, client, 0x97);
+        assert!(!holds(&run, CLOSES), "the client has no backlog");
     }
 }
 
