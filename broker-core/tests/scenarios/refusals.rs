@@ -254,6 +254,21 @@ fn maximum_packet_size_is_enforced_to_the_byte() {
 }
 
 #[test]
+fn message_that_fits_only_without_its_established_alias_is_delivered() {
+    let mut harness = Harness::new();
+    harness.connect("pub", clean("p"));
+    let mut connect = with_packet_size_max(40, clean("s"));
+    connect.properties.topic_alias_max = Some(5);
+    harness.connect("sub", connect);
+    harness.send("sub", subscribe("#", QOS0));
+    harness.send("pub", publish("a", "introduces the alias", QOS0, 0));
+    harness.send("pub", publish("a", "34 bytes leave no room for alias..", QOS0, 0));
+    let timeline = harness.timeline();
+    assert!(timeline.contains("sub < PUBLISH a=introduces the alias q0 alias=1"), "{timeline}");
+    assert!(timeline.contains("sub < PUBLISH a=34 bytes leave no room for alias.. q0"), "{timeline}");
+}
+
+#[test]
 fn client_is_closed_if_a_response_exceeds_its_maximum_packet_size() {
     let mut harness = Harness::with_limits(Limits { topic_levels_max: 2, ..Limits::default() });
     harness.connect("connack", with_packet_size_max(10, clean("a")));

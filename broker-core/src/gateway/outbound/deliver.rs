@@ -368,11 +368,11 @@ impl Client<'_> {
         let max = self.conn.packet_bytes_max;
         let fits = |encoding| head.with_topic_encoding(encoding).fits(version, max);
         let always_fits = max == u32::MAX && message.payload.len() <= ALWAYS_FITS_PAYLOAD_BYTES;
-        // Introducing a topic alias makes the packet longer. If the packet then exceeds the
-        // client's Maximum Packet Size, try it without the alias.
+        // An alias makes the packet longer when it is introduced, or when it replaces a topic of under
+        // three bytes. If the packet then exceeds the client's Maximum Packet Size, try it without.
         let encoding = match encoding {
             _ if always_fits || fits(encoding) => encoding,
-            TopicEncoding::Introduce(_) if fits(TopicEncoding::Plain) => TopicEncoding::Plain,
+            _ if fits(TopicEncoding::Plain) => TopicEncoding::Plain,
             _ => return Err(DropReason::PacketTooLarge), // [MQTT-3.1.2-25]
         };
         self.mark_dirty();
