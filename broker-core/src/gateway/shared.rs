@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     resumed_at: Option<Instant>,
     pub(crate) timers: Timers<TimerKind>,
     pub(crate) intents: VecDeque<Intent>,
+    /// Batches of intents that a connection had held back. They precede `intents`, the last batch first.
+    pub(crate) requeued: Vec<VecDeque<Intent>>,
     /// Connections with bytes to send.
     pub(crate) dirty: Vec<ConnId>,
     /// Connections that are scheduled for delivery, because they may be able to send queued
@@ -59,6 +61,7 @@ impl Shared {
             resumed_at: None,
             timers: Timers::new(),
             intents: VecDeque::new(),
+            requeued: Vec::new(),
             dirty: Vec::new(),
             ready: Vec::new(),
             progressed: Vec::new(),

@@ -92,7 +92,7 @@ impl Gateway {
     /// clients that were waiting for those connections.
     pub fn next_intent(&mut self) -> Option<Intent> {
         loop {
-            while let Some(intent) = self.shared.intents.pop_front() {
+            while let Some(intent) = self.pop_intent() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
                 let Some(connected) = self.conns.connected_mut(id) else { return Some(intent) };
                 if let Some(intent) = connected.order.admit(intent, connected.uncommitted == 0) {
@@ -101,7 +101,12 @@ impl Gateway {
                     }
                     return Some(intent);
                 }
-                if connected.order.len() == HELD_MAX {
+                let held_before = connected.order.len() - 1;
+                // The rest of the intent's batch would be held too, so it moves in one step.
+                if let Some(rest) = self.shared.requeued.pop() {
+                    connected.order.hold_all(rest);
+                }
+                if held_before < HELD_MAX && connected.order.len() >= HELD_MAX {
                     self.pause(id, Pause::Order, true);
                 }
             }
@@ -115,9 +120,19 @@ impl Gateway {
         }
     }
 
+    /// Takes the oldest intent. If it is a requeued one, its batch remains the last, even if empty.
+    #[inline]
+    fn pop_intent(&mut self) -> Option<Intent> {
+        while self.shared.requeued.pop_if(|batch| batch.is_empty()).is_some() {}
+        self.shared.requeued.last_mut().unwrap_or(&mut self.shared.intents).pop_front()
+    }
+
     /// Whether [`Gateway::next_intent`] has work to do.
     pub fn has_intents(&self) -> bool {
-        !self.shared.intents.is_empty() || !self.closing.is_empty() || self.successors.has_changed()
+        !self.shared.intents.is_empty()
+            || self.shared.requeued.iter().any(|batch| !batch.is_empty())
+            || !self.closing.is_empty()
+            || self.successors.has_changed()
     }
 
     /// Sends the pending response, such as PUBACK or SUBACK, that `receipt` identifies. Does
@@ -157,7 +172,9 @@ impl Gateway {
         }
         // These intents were held back, so they are older than the connection's other queued
         // intents and go to the front of the queue.
-        held.into_iter().rev().for_each(|intent| self.shared.intents.push_front(intent));
+        if !held.is_empty() {
+            self.shared.requeued.push(held);
+        }
     }
 
     /// Schedules a connection to close once all packets received from it are applied.

@@ -65,6 +65,12 @@ impl InboundOrder {
         Some(intent)
     }
 
+    /// Holds `later` behind the intents that are already held, in time independent of its length.
+    pub(super) fn hold_all(&mut self, mut later: VecDeque<Intent>) {
+        self.0.held.drain(..).rev().for_each(|intent| later.push_front(intent));
+        self.0.held = later;
+    }
+
     /// Takes the requests that were held back to keep the connection's packets in order. Called
     /// once all of its earlier requests are applied.
     pub(super) fn take_held(&mut self) -> VecDeque<Intent> {
