@@ -234,9 +234,10 @@ impl Groups {
         Some(group.members[chosen])
     }
 
-    /// Chooses the shared subscription member for a message that bypasses the log: the connected
-    /// member at index `rotation`, wrapping around. Does not advance the replicated round-robin
-    /// cursor.
+    /// Chooses the shared subscription member for a message that bypasses the log: the member at
+    /// index `rotation`, wrapping around. The connected members take the turns of the others in
+    /// round-robin order, and only such a turn scans the group. Does not advance the replicated
+    /// round-robin cursor.
     fn pick_volatile(
         &self,
         filter: &TopicFilter,
@@ -244,10 +245,18 @@ impl Groups {
         connected: impl Fn(Incarnation) -> bool,
     ) -> Option<GroupMember> {
         let members = &self.groups.get(filter)?.members;
-        let candidates = members.iter().filter(|member| connected(member.session));
-        let count = candidates.clone().count() as u64;
-        let nth = usize::try_from(rotation.checked_rem(count)?).expect("the index is below the member count");
-        candidates.clone().nth(nth).copied()
+        let (round, index) = (rotation.checked_div(members.len() as u64)?, rotation % members.len() as u64);
+        let index = usize::try_from(index).expect("the index is below the member count");
+        if connected(members[index].session) {
+            return Some(members[index]);
+        }
+        let absent =
+            |members: &[GroupMember]| members.iter().filter(|it| !connected(it.session)).count() as u64;
+        let absent_count = absent(members);
+        let turn = round * absent_count + absent(&members[..index]);
+        let nth = turn.checked_rem(members.len() as u64 - absent_count)?;
+        let mut candidates = members.iter().filter(|member| connected(member.session));
+        candidates.nth(usize::try_from(nth).expect("the index is below the member count")).copied()
     }
 }
 
@@ -263,6 +272,24 @@ mod tests {
         let subscription =
             Subscription { options: SubscriptionOptions { qos, ..SubscriptionOptions::default() }, id: None };
         GroupMember { session: Incarnation(session), subscription }
+    }
+
+    #[test]
+    fn unlogged_messages_are_spread_evenly_and_scan_only_for_a_disconnected_member() {
+        let filter = TopicFilter::parse(&ByteString::from("$share/g/a")).expect("valid");
+        let mut groups = Groups::default();
+        (0..5).for_each(|session| assert_eq!(groups.join(&filter, member(session)), session == 0));
+        let mut shares = [0; 5];
+        for rotation in 0..30 {
+            let picked = groups.pick_volatile(&filter, rotation, |session| session.0 >= 2);
+            shares[picked.expect("three are connected").session.0 as usize] += 1;
+        }
+        assert_eq!(shares, [0, 0, 10, 10, 10]);
+        let lookups = std::cell::Cell::new(0);
+        let connected = |_| lookups.replace(lookups.get() + 1) < 100;
+        assert_eq!(groups.pick_volatile(&filter, 8, connected), Some(member(3)));
+        assert_eq!(lookups.get(), 1);
+        assert_eq!(groups.pick_volatile(&filter, 8, |_| false), None);
     }
 
     #[test]
