@@ -31,6 +31,8 @@ pub mod diagram;
 pub mod engines;
 pub mod failover;
 pub mod families;
+#[doc(hidden)]
+pub mod fault_free;
 pub mod generator;
 #[doc(hidden)]
 pub mod latency;

@@ -8,6 +8,7 @@ mod command;
 mod determinism;
 mod documents;
 mod farm;
+mod fault_free;
 mod full_disks;
 mod merge;
 mod regressions;

@@ -6,6 +6,7 @@
 
 use super::manifest::{Manifest, hash_text};
 use super::{Summary, Task, result_file, run_while};
+use crate::fault_free::Check;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use sim::TraceHash;
@@ -173,13 +174,16 @@ impl Checkpoints<'_> {
     }
 }
 
-/// Whether `summary` has as many runs of each scenario as `tasks`.
+/// Whether `summary` has as many runs of each scenario as `tasks`. A failed [`Check`] counts in the place
+/// of the run before it.
 fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
     let mut expected: BTreeMap<&str, u64> = BTreeMap::new();
     for task in tasks {
         *expected.entry(task.story.name).or_default() += 1;
     }
-    summary.stories.iter().map(|(name, (runs, _))| (*name, *runs)).eq(expected)
+    let is_expected = |name: &str, runs| Check::find(name).is_some() || expected.get(name) >= Some(runs);
+    summary.stories.iter().all(|(name, (runs, _))| is_expected(name, runs))
+        && summary.stories.values().map(|(runs, _)| runs).sum::<u64>() == tasks.len() as u64
 }
 
 #[cfg(test)]

@@ -33,6 +33,7 @@ pub(crate) fn command() -> Command {
         .subcommand(replay())
         .subcommand(shrink())
         .subcommand(why())
+        .subcommand(super::check::command())
         .subcommand(compare())
         .subcommand(failover())
         .subcommand(torture())

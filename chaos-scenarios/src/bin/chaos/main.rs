@@ -1,5 +1,6 @@
 //! The `chaos` command: runs scenario families under the checkers, and replays runs exactly.
 
+mod check;
 mod command;
 mod compare;
 mod failover;
@@ -81,9 +82,10 @@ fn dispatch(matches: &ArgMatches) -> Result<u8, String> {
         Some(("list", _)) => list(),
         Some(("run", options)) => run::run(options),
         Some(("merge", options)) => merge::merge(options),
-        Some(("replay", options)) => replay::replay(options),
+        Some(("replay", options)) => check::replay(options).unwrap_or_else(|| replay::replay(options)),
         Some((subprocess::SUBCOMMAND, options)) => worker::run(options),
-        Some(("shrink", options)) => shrink::shrink(options),
+        Some(("shrink", options)) => check::replay(options).unwrap_or_else(|| shrink::shrink(options)),
+        Some(("check", options)) => check::check(options),
         Some(("why", options)) => why::why(options),
         #[cfg(not(madsim))]
         Some(("torture", options)) => torture::torture(options),

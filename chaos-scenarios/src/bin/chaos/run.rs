@@ -116,6 +116,11 @@ fn run_in_simulator(
         Some(mistake) => Case::of(task.story, task.seed, mistake).trial(),
         None => trial::run(task.story, task.seed),
     };
+    let checked = super::check::architecture(options);
+    let perform = |task: &Task| match checked.filter(|_| !task.regression) {
+        Some(architecture) => super::check::after(perform(task), architecture),
+        None => perform(task),
+    };
     let mut progress = progress(options, Engine::Des, &bar);
     let mut done = |trial: &Trial| progress.done(trial);
     let summary = match options.get_one::<String>("pieces") {

@@ -17,7 +17,8 @@ Usage: ci/count [--check]
 Runs the core without sockets under valgrind, so every run gives the same numbers.
 
   --check   count only instructions, and fail if they exceed the figures in
-            docs/reference/performance.md by more than 10 %";
+            docs/reference/performance.md by more than 10 %, or if the instructions of a
+            function grow faster than the load (`chaos check instructions/ARCHITECTURE`)";
 
 const PAGE: &str = "docs/reference/performance.md";
 
@@ -58,6 +59,9 @@ const CASES: [Case; 12] = [
     Case { nodes: 3, shape: DURABLE, qos: 1 },
 ];
 
+/// The architectures in which the instructions of every function must grow linearly with the load.
+const LINEAR: [&str; 2] = ["ownership", "centralized"];
+
 /// Messages, frames, frame bytes, disk writes, written bytes, instructions and allocations.
 type Counters = [f64; 7];
 
@@ -75,10 +79,18 @@ fn run(args: &[String]) -> Result<()> {
     let totals = process::parallel_map(&runs, |&(case, rounds)| measure(&load, case, rounds, !check))?;
     let costs: Vec<Counters> = totals.chunks(2).map(|pair| per_message(pair[0], pair[1])).collect();
     if check {
-        return compare_with_page(&costs);
+        return compare_with_page(&costs).and_then(|()| check_growth());
     }
     print_table(&costs);
     Ok(())
+}
+
+fn check_growth() -> Result<()> {
+    let chaos = cargo::chaos_with_release_core().run()?;
+    let results = process::parallel_map(&LINEAR, |architecture| {
+        Command::new(&chaos).args(["check", &format!("instructions/{architecture}")]).run()
+    });
+    results.map(drop)
 }
 
 fn measure(load: &Path, case: &Case, rounds: u32, count_allocations: bool) -> Result<Counters> {

@@ -1,0 +1,135 @@
+//! Checks that the broker's work grows linearly with its load.
+//!
+//! A workload runs at two sizes, and the work of each phase is compared. Work is counted, never timed:
+//! [`check_counts`] counts I/O and event-loop turns, and [`instructions::check`] counts the instructions
+//! of each function, which also shows a scan that causes no I/O.
+
+pub(super) mod instructions;
+mod workload;
+
+use super::Report;
+use super::testbed::{Config, Work};
+use broker_core::limits::Limits;
+use sim::panics::guarded;
+use sim::scenario::Architecture;
+use workload::Phase;
+
+/// The two sizes of the workload.
+const SIZES: [usize; 2] = [20, 200];
+/// Ten times the load may cost this many times the work. Linear growth gives 10, quadratic growth 100.
+const GROWTH_MAX: u64 = 20;
+/// The growth allowed for a phase in which no client does anything.
+const IDLE_GROWTH_MAX: u64 = 2;
+
+/// A counter of [`Work`], with its name and the smallest value from which growth is measured.
+type Counter = (&'static str, u64, fn(&Work) -> u64);
+
+const COUNTERS: [Counter; 6] = [
+    ("turns", 20, |work| work.turns),
+    ("log records", 10, |work| work.records),
+    ("bytes written", 1_000, |work| work.record_bytes),
+    ("frames", 20, |work| work.frames),
+    ("frame bytes", 1_000, |work| work.frame_bytes),
+    ("client bytes", 100, |work| work.client_bytes),
+];
+
+/// The form of the workload that a seed selects.
+#[derive(Clone, Copy, Debug)]
+struct Variant {
+    burst: bool,
+    snapshots: bool,
+}
+
+impl Variant {
+    fn of(seed: u64) -> Self {
+        Variant { burst: seed % 2 == 1, snapshots: seed % 4 >= 2 }
+    }
+
+    fn run(self, architecture: Architecture, size: usize) -> Vec<Phase> {
+        let snapshot_log_bytes = if self.snapshots { 1 } else { u64::MAX };
+        let config = Config { snapshot_log_bytes, ..config(architecture) };
+        workload::run(&config, size, if self.burst { 0 } else { size })
+    }
+}
+
+fn config(architecture: Architecture) -> Config {
+    Config {
+        // With few shards, a scan of one shard is long.
+        architecture: match architecture {
+            Architecture::Ownership { shards, replicas } => {
+                Architecture::Ownership { shards: shards.min(2), replicas }
+            }
+            other => other,
+        },
+        nodes: if architecture == Architecture::Centralized { 1 } else { 3 },
+        limits: Limits::default(),
+        snapshot_log_bytes: u64::MAX,
+        seed: 1,
+        shuffle: false,
+    }
+}
+
+/// Compares the I/O and the turns of each phase at both sizes.
+pub(super) fn check_counts(architecture: Architecture, seed: u64) -> Report {
+    let variant = Variant::of(seed);
+    match guarded(|| SIZES.map(|size| variant.run(architecture, size))) {
+        // A snapshot is amortized over many phases, so only the total is meaningful.
+        Ok([small, large]) if variant.snapshots => compare(variant, &[total(&small)], &[total(&large)]),
+        Ok([small, large]) => compare(variant, &small, &large),
+        Err(panic) => Report { lines: Vec::new(), violation: Some(format!("panic: {panic}")) },
+    }
+}
+
+fn compare(variant: Variant, small: &[Phase], large: &[Phase]) -> Report {
+    let header: String = COUNTERS.iter().map(|(name, ..)| format!("{name:>17}")).collect();
+    let lines = vec![format!("{variant:?}, sizes {SIZES:?}"), format!("{:34}{header}", "phase")];
+    let mut report = Report { lines, violation: None };
+    for (small, large) in small.iter().zip(large) {
+        let growth_max = if small.name.starts_with("an idle second") { IDLE_GROWTH_MAX } else { GROWTH_MAX };
+        let mut line = format!("{:34}", small.name);
+        for (name, floor, count) in COUNTERS {
+            let (before, after) = (count(&small.work), count(&large.work));
+            line.push_str(&format!("{:>17}", format!("{before} {after}")));
+            if after > growth_max * before.max(floor) {
+                report.violation.get_or_insert(format!(
+                    "'{}' takes {before} {name} at size {} and {after} at size {}; expected at most \
+                     {growth_max} times as many",
+                    small.name, SIZES[0], SIZES[1]
+                ));
+            }
+        }
+        report.lines.push(line);
+    }
+    report
+}
+
+fn total(phases: &[Phase]) -> Phase {
+    let sum = |count: fn(&Work) -> u64| phases.iter().map(|phase| count(&phase.work)).sum();
+    let [turns, records, record_bytes, frames, frame_bytes, client_bytes] = COUNTERS.map(|it| sum(it.2));
+    let work = Work { turns, records, record_bytes, frames, frame_bytes, client_bytes };
+    Phase { name: "the workload with snapshots", work }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn violation(name: &'static str, before: u64, after: u64) -> Option<String> {
+        let phase = |frames| [Phase { name, work: Work { frames, ..Work::default() } }];
+        compare(Variant::of(0), &phase(before), &phase(after)).violation
+    }
+
+    #[test]
+    fn quadratic_growth_fails_and_linear_growth_passes() {
+        assert_eq!(violation("connect", 100, 1_100), None);
+        let expected =
+            "'connect' takes 100 frames at size 20 and 9000 at size 200; expected at most 20 times as many";
+        assert_eq!(violation("connect", 100, 9_000).as_deref(), Some(expected));
+    }
+
+    #[test]
+    fn idle_work_must_not_grow_at_all() {
+        assert_eq!(violation("an idle second", 100, 120), None);
+        assert!(violation("an idle second", 100, 1_000).is_some());
+    }
+}

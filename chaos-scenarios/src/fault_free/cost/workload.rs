@@ -1,0 +1,306 @@
+//! A workload in which each phase performs one kind of operation `size` times, on a state that is
+//! also proportional to `size`. So the work of each phase should grow linearly with `size`.
+
+use crate::fault_free::testbed::{Config, Observation, Testbed, Work};
+use broker_core::codec::ReasonCode;
+use broker_core::codec::packet::{
+    Ack, Connect, Disconnect, Packet, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
+    Unsubscribe, Version, Will,
+};
+use broker_core::ids::{ConnId, PacketId};
+use broker_core::time::Duration;
+use broker_core::{RoutingPolicy, TopicName};
+use sim::scenario::Architecture;
+
+const SESSION_EXPIRY_S: u32 = 8;
+const WILL_DELAY_S: u32 = 5;
+const MESSAGE_EXPIRY_S: u32 = 2;
+
+/// The name of [`end_of_phase`], as a pattern for callgrind.
+pub(super) const END_OF_PHASE: &str = "*end_of_phase*";
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Phase {
+    pub(super) name: &'static str,
+    pub(super) work: Work,
+}
+
+/// Runs all phases. Each of the first `sequential` operations of a phase completes before the next begins,
+/// and the others are all in flight at once.
+///
+/// # Panics
+/// If a phase does not have its intended effect, because its cost would then mean nothing.
+pub(super) fn run(config: &Config, size: usize, sequential: usize) -> Vec<Phase> {
+    let testbed = Testbed::start(config.clone());
+    let mut workload =
+        Workload { testbed, config, size, sequential, last_id: 0, delivered: 0, phases: Vec::new() };
+    workload.phase("start", 0, |_| {});
+    let clean = workload.connect_all("connect, clean", "clean", 0, 0, 0);
+    let durable = workload.connect_all("connect, durable", "durable", SESSION_EXPIRY_S, 0, 0);
+    let hub = workload.connect("hub".to_owned(), u32::MAX, 0);
+    workload.subscribe_and_publish(&clean, &durable, hub);
+    workload.retain(&clean, &durable, hub);
+    workload.phase("deferred progress", 0, |workload| workload.wait(1));
+    workload.phase("an idle second", 0, |workload| workload.wait(1));
+    let (durable, hub) = workload.queue_and_resume(&clean, &durable, hub);
+    workload.tear_down(&clean, &durable, hub);
+    workload.share_a_group();
+    workload.phases
+}
+
+struct Workload<'a> {
+    testbed: Testbed,
+    config: &'a Config,
+    size: usize,
+    sequential: usize,
+    last_id: u16,
+    /// The messages that clients have received in the current phase.
+    delivered: usize,
+    phases: Vec<Phase>,
+}
+
+impl Workload<'_> {
+    fn subscribe_and_publish(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
+        let size = self.size;
+        self.subscribe_all("subscribe, exact, clean", clean, 0, |index| format!("clean/{index}"));
+        self.subscribe_all("subscribe, exact, durable", durable, 0, |index| format!("durable/{index}"));
+        self.subscribe_all("subscribe, wildcard, clean", clean, 0, |index| format!("+/{index}/clean/#"));
+        self.subscribe_all("subscribe, wildcard, durable", durable, 0, |index| format!("+/{index}/durable"));
+        self.subscribe_all("subscribe, own group", durable, 0, |index| format!("$share/{index}/own/{index}"));
+
+        self.subscribe_all("subscribe, common topic, clean", clean, 0, |_| "news".to_owned());
+        self.subscribe_all("subscribe, common topic, durable", durable, 0, |_| "news".to_owned());
+        self.subscribe_all("subscribe, one session", &vec![hub; size], 0, |index| format!("hub/{index}"));
+        let publishes: [(&str, QoS, &dyn Fn(usize) -> String); 6] = [
+            ("publish QoS 0", QoS::AtMostOnce, &|index| format!("durable/{index}")),
+            ("publish QoS 1, to clean", QoS::AtLeastOnce, &|index| format!("x/{index}/clean")),
+            ("publish QoS 1, to durable", QoS::AtLeastOnce, &|index| format!("x/{index}/durable")),
+            ("publish QoS 2", QoS::ExactlyOnce, &|index| format!("durable/{index}")),
+            ("publish, to own group", QoS::AtLeastOnce, &|index| format!("own/{index}")),
+            ("publish, to one session", QoS::AtLeastOnce, &|index| format!("hub/{index}")),
+        ];
+        for (name, qos, topic) in publishes {
+            let publishers = if qos == QoS::ExactlyOnce { durable } else { clean };
+            self.publish_all(name, publishers, size, |index| message(topic(size - 1 - index), qos));
+        }
+        self.publish_all("publish, to all", &[hub], 2 * size, |_| message("news".into(), QoS::AtLeastOnce));
+    }
+
+    fn retain(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
+        let size = self.size;
+        self.publish_all("publish, retained", clean, 0, |index| {
+            let mut publish =
+                Publish { retain: true, ..message(format!("state/{index}/a"), QoS::AtLeastOnce) };
+            publish.properties.message_expiry_s = Some(SESSION_EXPIRY_S + 5);
+            publish
+        });
+        self.subscribe_all("subscribe, exact, retained", clean, size, |index| format!("state/{index}/a"));
+        self.subscribe_all("subscribe, wildcard, retained", durable, size, |index| {
+            format!("state/{index}/+")
+        });
+        self.subscribe_all("subscribe, all retained", &[hub], size, |_| "state/#".to_owned());
+    }
+
+    fn queue_and_resume(
+        &mut self,
+        clean: &[ConnId],
+        durable: &[ConnId],
+        hub: ConnId,
+    ) -> (Vec<ConnId>, ConnId) {
+        let size = self.size;
+        let disconnect = [Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION))];
+        self.each("disconnect, durable", 0, size, |this, index| {
+            this.testbed.send(durable[index], &disconnect)
+        });
+        self.testbed.send(hub, &disconnect);
+        self.finish();
+        self.publish_all("queue, for each", clean, 0, |index| {
+            message(format!("durable/{index}"), QoS::AtLeastOnce)
+        });
+        self.publish_all("queue, for one", clean, 0, |_| message("hub/0".to_owned(), QoS::AtLeastOnce));
+        self.publish_all("queue, expiring", clean, 0, |_| {
+            let mut publish = message("hub/0".to_owned(), QoS::AtLeastOnce);
+            publish.properties.message_expiry_s = Some(MESSAGE_EXPIRY_S);
+            publish
+        });
+        self.phase("an idle second, offline", 0, |this| this.wait(1));
+        self.phase("message expiry", 0, |this| this.wait(MESSAGE_EXPIRY_S));
+        // In `flooding` and `tree`, a session stays at its node.
+        let step = match self.config.architecture {
+            Architecture::Federated(federation) => usize::from(federation.policy == RoutingPolicy::Routes),
+            Architecture::Centralized | Architecture::Ownership { .. } => 1,
+        };
+        self.connect_all("resume, each", "durable", SESSION_EXPIRY_S, step, size);
+        let mut hub = hub;
+        self.phase("resume and acknowledge, one", size, |this| {
+            hub = this.connect("hub".into(), u32::MAX, step)
+        });
+        (self.connect_all("take over", "durable", SESSION_EXPIRY_S, 2 * step, 0), hub)
+    }
+
+    fn tear_down(&mut self, clean: &[ConnId], durable: &[ConnId], hub: ConnId) {
+        let size = self.size;
+        self.unsubscribe_all("unsubscribe, clean", clean, |index| format!("clean/{index}"));
+        self.unsubscribe_all("unsubscribe, durable", durable, |index| format!("durable/{index}"));
+        self.unsubscribe_all("unsubscribe, one session", &vec![hub; size], |index| format!("hub/{index}"));
+        self.subscribe_all("subscribe, wills", &[hub], 0, |_| "will/#".to_owned());
+        self.each("connection loss, clean", size, size, |this, index| this.testbed.close(clean[index]));
+        self.each("connection loss, durable", 0, size, |this, index| this.testbed.close(durable[index]));
+        self.phase("delayed wills", size, |this| this.wait(WILL_DELAY_S + 1));
+        self.phase("session and retained expiry", 0, |this| this.wait(SESSION_EXPIRY_S - WILL_DELAY_S));
+        self.phase("restart", 0, |this| this.testbed.restart(&[0]));
+    }
+
+    /// No member leaves the group: that takes time linear in its size, which is a documented limitation.
+    fn share_a_group(&mut self) {
+        let members = self.connect_all("connect, after a restart", "member", 0, 0, 0);
+        self.subscribe_all("subscribe, common group", &members, 0, |_| "$share/all/jobs".to_owned());
+        for (name, qos) in [
+            ("publish QoS 0, to common group", QoS::AtMostOnce),
+            ("publish QoS 1, to common group", QoS::AtLeastOnce),
+        ] {
+            self.publish_all(name, &members, self.size, |_| message("jobs".to_owned(), qos));
+        }
+    }
+
+    /// Connects `size` clients. The client with index 0 uses the node `first_node`.
+    fn connect_all(
+        &mut self,
+        name: &'static str,
+        prefix: &str,
+        expiry_s: u32,
+        first_node: usize,
+        deliveries: usize,
+    ) -> Vec<ConnId> {
+        let mut conns = Vec::new();
+        self.each(name, deliveries, self.size, |this, index| {
+            conns.push(this.open(format!("{prefix}-{index}"), expiry_s, first_node + index));
+        });
+        conns
+    }
+
+    fn connect(&mut self, client_id: String, expiry_s: u32, node: usize) -> ConnId {
+        let conn = self.open(client_id, expiry_s, node);
+        self.finish();
+        conn
+    }
+
+    fn open(&mut self, client_id: String, expiry_s: u32, node: usize) -> ConnId {
+        let topic = TopicName::parse(format!("will/{client_id}").into()).expect("the topic has no wildcard");
+        let (qos, payload) = (QoS::AtLeastOnce, "gone".into());
+        let mut will = Will { qos, retain: false, topic, payload, properties: Default::default() };
+        will.properties.delay_s = Some(WILL_DELAY_S);
+        let mut connect = Connect::new(Version::V5, client_id);
+        (connect.clean_start, connect.keep_alive_s, connect.will) = (expiry_s == 0, 600, Some(will));
+        connect.properties.session_expiry_s = Some(expiry_s);
+        let conn = self.testbed.open(node % self.config.nodes, Version::V5);
+        self.testbed.send(conn, &[Packet::Connect(Box::new(connect))]);
+        conn
+    }
+
+    fn subscribe_all(
+        &mut self,
+        name: &'static str,
+        conns: &[ConnId],
+        deliveries: usize,
+        filter: impl Fn(usize) -> String,
+    ) {
+        self.each(name, deliveries, conns.len(), |this, index| {
+            let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
+            let filters = vec![SubscribeFilter { filter: filter(index).into(), options }];
+            let subscribe = Subscribe { id: this.next_id(), properties: Default::default(), filters };
+            this.testbed.send(conns[index], &[Packet::Subscribe(subscribe)]);
+        });
+    }
+
+    fn unsubscribe_all(&mut self, name: &'static str, conns: &[ConnId], filter: impl Fn(usize) -> String) {
+        self.each(name, 0, conns.len(), |this, index| {
+            let packet =
+                Unsubscribe { id: this.next_id(), user: Vec::new(), filters: vec![filter(index).into()] };
+            this.testbed.send(conns[index], &[Packet::Unsubscribe(packet)]);
+        });
+    }
+
+    fn publish_all(
+        &mut self,
+        name: &'static str,
+        conns: &[ConnId],
+        deliveries: usize,
+        message: impl Fn(usize) -> Publish,
+    ) {
+        self.each(name, deliveries, conns.len(), |this, index| {
+            let mut publish = message(index);
+            publish.id = (publish.qos != QoS::AtMostOnce).then(|| this.next_id());
+            this.testbed.send(conns[index], &[Packet::Publish(publish)]);
+        });
+    }
+
+    /// A phase of `count` operations.
+    fn each(
+        &mut self,
+        name: &'static str,
+        deliveries: usize,
+        count: usize,
+        mut operation: impl FnMut(&mut Self, usize),
+    ) {
+        self.phase(name, deliveries, |this| {
+            for index in 0..count {
+                operation(this, index);
+                if index < this.sequential {
+                    this.finish();
+                }
+            }
+        });
+    }
+
+    /// Counts the work of `body`, which must deliver at least `deliveries` messages.
+    fn phase(&mut self, name: &'static str, deliveries: usize, body: impl FnOnce(&mut Self)) {
+        body(self);
+        self.finish();
+        let delivered = std::mem::take(&mut self.delivered);
+        assert!(delivered >= deliveries, "'{name}' delivered {delivered} of {deliveries} messages");
+        end_of_phase(&mut self.phases, Phase { name, work: std::mem::take(&mut self.testbed.work) });
+    }
+
+    fn wait(&mut self, seconds: u32) {
+        self.testbed.advance_to(self.testbed.now() + Duration::from_secs(seconds.into()));
+    }
+
+    /// Acknowledges the broker's packets until it sends no more.
+    fn finish(&mut self) {
+        self.testbed.settle();
+        while !self.testbed.observations.is_empty() {
+            for Observation { conn, packet, .. } in std::mem::take(&mut self.testbed.observations) {
+                let success = |id| Ack::new(id, ReasonCode::Success);
+                let reply = match packet {
+                    Some((Packet::Publish(publish), _)) => {
+                        self.delivered += 1;
+                        let kind =
+                            if publish.qos == QoS::AtLeastOnce { Packet::PubAck } else { Packet::PubRec };
+                        publish.id.map(success).map(kind)
+                    }
+                    Some((Packet::PubRec(ack), _)) => Some(Packet::PubRel(success(ack.id))),
+                    Some((Packet::PubRel(ack), _)) => Some(Packet::PubComp(success(ack.id))),
+                    _ => None,
+                };
+                reply.into_iter().for_each(|reply| self.testbed.send(conn, &[reply]));
+            }
+            self.testbed.settle();
+        }
+    }
+
+    fn next_id(&mut self) -> PacketId {
+        self.last_id = self.last_id % u16::MAX + 1;
+        PacketId::new(self.last_id).expect("it is not 0")
+    }
+}
+
+fn message(topic: String, qos: QoS) -> Publish {
+    Publish { qos, ..Publish::new(topic, "a payload") }
+}
+
+/// Callgrind writes its counters, and resets them, on each call of this function.
+#[inline(never)]
+fn end_of_phase(phases: &mut Vec<Phase>, phase: Phase) {
+    phases.push(phase);
+}

@@ -1,0 +1,121 @@
+//! Checks of fault-free runs: conformance to a reference model, and linear growth of cost.
+//!
+//! These checks drive the core directly, so they have no scenario and no history. A check is named
+//! `KIND/ARCHITECTURE`, and a seed selects its input. The general campaigns run the checks that
+//! [`Check::scheduled`] lists after each of their seeds.
+
+mod cost;
+mod reference;
+mod testbed;
+
+use crate::architectures::{self, Architecture};
+use crate::checkers::Violation;
+use crate::trial::{Trial, ViolatedInvariant};
+use broker_core::time::Instant;
+use std::fmt;
+use std::process::Command;
+
+/// The property that a check tests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// Every packet matches the reference model.
+    Reference,
+    /// Log records, frames, bytes and turns grow linearly with the load.
+    Cost,
+    /// The instructions of every function grow linearly with the load. Needs valgrind, and ignores the seed.
+    Instructions,
+}
+
+impl Kind {
+    const ALL: [Kind; 3] = [Kind::Reference, Kind::Cost, Kind::Instructions];
+
+    /// The name on the command line, and the number and name of the invariant. The numbers are
+    /// apart from those of the history checkers.
+    const fn names(self) -> (&'static str, u8, &'static str) {
+        match self {
+            Kind::Reference => ("reference", 201, "MatchesModel"),
+            Kind::Cost => ("cost", 202, "LinearCost"),
+            Kind::Instructions => ("instructions", 203, "LinearInstructions"),
+        }
+    }
+}
+
+/// A kind of check on one architecture.
+#[derive(Clone, Copy, Debug)]
+pub struct Check {
+    /// The property that is tested.
+    pub kind: Kind,
+    architecture: &'static Architecture,
+}
+
+/// The result of a check with one seed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// The packets of a script, or the counts of a workload.
+    pub lines: Vec<String>,
+    /// The reason why the check failed.
+    pub violation: Option<String>,
+}
+
+impl Check {
+    /// The check with a name such as `reference/ownership`.
+    pub fn find(name: &str) -> Option<Self> {
+        let (kind, architecture) = name.split_once('/')?;
+        let kind = Kind::ALL.into_iter().find(|it| it.names().0 == kind)?;
+        Some(Check { kind, architecture: architectures::find(architecture)? })
+    }
+
+    /// The checks and their seeds that a campaign on `architecture` runs after its run with `seed`.
+    pub fn scheduled(architecture: &'static Architecture, seed: u64) -> Vec<(Check, u64)> {
+        // The scenarios of a single node are cheaper, so more of them pass between two checks.
+        let is_single = architecture.kind == sim::scenario::Architecture::Centralized;
+        let scale = if is_single { 2 } else { 1 };
+        let periods = [(Kind::Reference, 5, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];
+        let due = periods.into_iter().filter(|(_, period, offset)| seed % (scale * period) == *offset);
+        due.map(|(kind, period, _)| (Check { kind, architecture }, seed / (scale * period))).collect()
+    }
+
+    /// Runs the check. A passing script has no lines unless `verbose` is set. `workload` returns a
+    /// command that prints [`Check::run_workload`] for a size, line by line.
+    ///
+    /// # Errors
+    /// If instructions cannot be counted, for example because valgrind is not installed.
+    pub fn run(
+        self,
+        seed: u64,
+        verbose: bool,
+        workload: impl Fn(usize) -> Result<Command, String>,
+    ) -> Result<Report, String> {
+        match self.kind {
+            Kind::Reference => Ok(reference::check(self.architecture.kind, seed, verbose)),
+            Kind::Cost => Ok(cost::check_counts(self.architecture.kind, seed)),
+            Kind::Instructions => cost::instructions::check(workload),
+        }
+    }
+
+    /// Runs the workload whose instructions are counted, and returns the names of its phases.
+    pub fn run_workload(self, size: usize) -> Vec<&'static str> {
+        cost::instructions::run_workload(self.architecture.kind, size)
+    }
+
+    /// Turns the passing `trial` of a campaign into a failure of this check with `seed`.
+    pub fn failure(self, seed: u64, violation: String, trial: Trial) -> Trial {
+        let (_, number, name) = self.kind.names();
+        let because = Violation {
+            what: violation,
+            client: None,
+            conn: None,
+            at: Instant::ZERO,
+            message: None,
+            causes: Vec::new(),
+        };
+        let broken = vec![ViolatedInvariant { number, name, because }];
+        Trial { story: self.to_string().leak(), seed, broken, ..trial }
+    }
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind.names().0, self.architecture.name)
+    }
+}

@@ -1,0 +1,385 @@
+//! Runs a script against the broker and the model in lockstep.
+//!
+//! An operation takes one or more *rounds*. In a round, clients send packets, the broker runs until it
+//! is idle, and its packets are matched with the model. The model is nondeterministic, so the driver
+//! keeps every model state that explains the packets so far. A mismatch leaves no such state.
+
+use super::choices::Choices;
+use super::client::{Client, tag};
+use super::describe;
+use super::model::Model;
+use super::queue::TOLERANCE_MS;
+use super::script::{Operation, Request, Script};
+use super::sessions::{Differences, Sessions};
+use crate::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
+use broker_core::RoutingPolicy;
+use broker_core::codec::packet::{Connect, Packet, Publish, SubscribeFilter, Version};
+use broker_core::ids::ConnId;
+use broker_core::time::Instant;
+use bytestring::ByteString;
+use sim::scenario::Architecture;
+use std::collections::BTreeMap;
+
+/// A script ends early if the model has more states than this.
+const STATES_MAX: usize = 256;
+
+/// The reason why a script did not run to its end.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Mismatch(String),
+    /// The choices of shared subscriptions have too many outcomes.
+    TooManyStates,
+}
+
+pub(super) struct Driver<'a> {
+    config: Config,
+    testbed: Testbed,
+    states: Vec<Model>,
+    clients: BTreeMap<ConnId, Client>,
+    /// The unreleased QoS 2 message of each client without a connection.
+    unreleased: BTreeMap<ByteString, Option<Publish>>,
+    serial: u32,
+    transcript: Option<&'a mut Vec<String>>,
+}
+
+impl<'a> Driver<'a> {
+    /// Runs `script`, and appends all packets to `transcript` if there is one.
+    pub(super) fn run(
+        architecture: Architecture,
+        seed: u64,
+        script: &Script,
+        transcript: Option<&'a mut Vec<String>>,
+    ) -> Result<(), Stop> {
+        let deployment = &script.deployment;
+        let config = Config {
+            architecture: match architecture {
+                Architecture::Ownership { shards, replicas } => {
+                    Architecture::Ownership { shards: shards.min(deployment.shards), replicas }
+                }
+                other => other,
+            },
+            nodes: if architecture == Architecture::Centralized { 1 } else { deployment.nodes },
+            limits: deployment.limits.clone(),
+            snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
+            seed,
+            shuffle: true,
+        };
+        let testbed = Testbed::start(config.clone());
+        let differences = Differences {
+            separate_nodes: policy(architecture).is_some(),
+            local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
+        };
+        let sessions = Sessions::new(testbed.now().as_millis(), differences);
+        let states = vec![Model::new(config.limits.clone(), sessions)];
+        let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
+        let mut driver = Driver { config, testbed, states, clients, unreleased, serial: 0, transcript };
+        let result = script.operations.iter().try_for_each(|operation| driver.perform(operation));
+        let result = result.and_then(|()| driver.audit());
+        if let (Err(Stop::TooManyStates), Some(lines)) = (&result, driver.transcript) {
+            lines.push(format!("the script ends early: the model has more than {STATES_MAX} states"));
+        }
+        result
+    }
+
+    fn perform(&mut self, operation: &Operation) -> Result<(), Stop> {
+        match operation {
+            Operation::Connect { node, packet, manual_acks } => {
+                self.connect(*node, (**packet).clone(), *manual_acks)
+            }
+            Operation::Send { client, requests } => {
+                let Some(conn) = self.pick(*client) else { return Ok(()) };
+                self.request(conn, requests)
+            }
+            Operation::End { client, how } => {
+                let Some(conn) = self.pick(*client) else { return Ok(()) };
+                match self.clients[&conn].last_packet(*how, &self.config.limits) {
+                    Some(packet) => self.send(conn, &[packet]).and_then(|()| self.finish()),
+                    None => self.close(conn),
+                }
+            }
+            Operation::Wait { millis } => self.wait(*millis, 0),
+            Operation::Restart { node } => self.restart(*node),
+        }
+    }
+
+    /// Makes the remaining state visible: resumes every session, and reads all retained messages.
+    fn audit(&mut self) -> Result<(), Stop> {
+        let client_ids: Vec<ByteString> =
+            self.unreleased.keys().filter(|id| !id.is_empty()).cloned().collect();
+        for (node, client_id) in client_ids.into_iter().enumerate() {
+            self.connect(
+                node,
+                Connect { clean_start: false, ..Connect::new(Version::V5, client_id) },
+                false,
+            )?;
+        }
+        self.connect(0, Connect::new(Version::V5, "auditor"), false)?;
+        let conn = *self.clients.keys().next_back().expect("the auditor is connected");
+        self.request(conn, &[Request::subscribe_to_all()])
+    }
+
+    fn pick(&self, client: usize) -> Option<ConnId> {
+        self.clients.keys().nth(client.checked_rem(self.clients.len())?).copied()
+    }
+
+    fn connect(&mut self, node: usize, mut packet: Connect, manual_acks: bool) -> Result<(), Stop> {
+        let policy = policy(self.config.architecture);
+        // In `flooding` and `tree`, a session exists only at its own node, so each client keeps to one.
+        let home =
+            packet.client_id.bytes().last().filter(|_| policy.is_some_and(|it| it != RoutingPolicy::Routes));
+        let node = home.map_or(node, usize::from) % self.config.nodes;
+        // In `routes`, a message that is published while its subscriber moves may arrive twice. The will
+        // of a takeover is such a message, so the old connection ends first.
+        if policy == Some(RoutingPolicy::Routes)
+            && self.states[0].sessions.receives_own_will(&packet.client_id)
+        {
+            let is_moving = |old: &Client| old.connect.client_id == packet.client_id && old.node != node;
+            if let Some((&conn, _)) = self.clients.iter().find(|(_, old)| is_moving(old)) {
+                self.close(conn)?;
+            }
+        }
+        if let Some(will) = &mut packet.will {
+            will.payload = tag(&will.payload, &mut self.serial);
+            will.retain &= is_replicated(
+                self.config.architecture,
+                will.topic.as_str(),
+                will.properties.message_expiry_s,
+            );
+        }
+        let mut client = Client::new(packet, node, manual_acks);
+        let packet = client.connect.clone();
+        let previous = self.clients.values().find(|other| other.connect.client_id == packet.client_id);
+        let stored = self.unreleased.entry(packet.client_id.clone()).or_default();
+        client.unreleased.clone_from(previous.map_or(stored, |previous| &previous.unreleased));
+        let conn = self.testbed.open(node, packet.version);
+        self.clients.insert(conn, client);
+        let wire = Packet::Connect(Box::new(packet.clone()));
+        self.log(conn, || format!("> {}", describe::packet(&wire)));
+        self.testbed.send(conn, &[wire]);
+        self.update(|model, choices| model.connect(conn, node, &packet, choices))?;
+        self.finish()
+    }
+
+    fn request(&mut self, conn: ConnId, requests: &[Request]) -> Result<(), Stop> {
+        let mut packets = Vec::new();
+        for request in requests {
+            let mut request = request.clone();
+            match &mut request {
+                Request::Publish { packet, copies, .. } => {
+                    if self.states[0].sessions.has_shared_subscription() {
+                        *copies = 1;
+                    }
+                    let expiry_s = packet.properties.message_expiry_s;
+                    packet.retain &= is_replicated(self.config.architecture, &packet.topic, expiry_s);
+                }
+                // A message in transit may get the old or the new options of a replaced subscription.
+                Request::Subscribe { filters, .. } if self.replaces_subscription(conn, filters, &packets) => {
+                    self.send(conn, &std::mem::take(&mut packets))?;
+                    self.finish()?;
+                }
+                _ => {}
+            }
+            let client = self.clients.get_mut(&conn).expect("requests do not end a connection");
+            client.request(&request, &self.config.limits, &mut self.serial, &mut packets);
+        }
+        self.send(conn, &packets)?;
+        self.finish()
+    }
+
+    /// Whether one of `filters` is subscribed already, or will be by one of the `earlier` packets.
+    fn replaces_subscription(&self, conn: ConnId, filters: &[SubscribeFilter], earlier: &[Packet]) -> bool {
+        filters.iter().any(|SubscribeFilter { filter, .. }| {
+            let subscribes = |packet: &Packet| {
+                matches!(packet, Packet::Subscribe(it) if it.filters.iter().any(|it| it.filter == *filter))
+            };
+            self.states[0].is_subscribed(conn, filter) || earlier.iter().any(subscribes)
+        })
+    }
+
+    fn send(&mut self, conn: ConnId, packets: &[Packet]) -> Result<(), Stop> {
+        if packets.is_empty() {
+            return Ok(());
+        }
+        packets.iter().for_each(|packet| self.log(conn, || format!("> {}", describe::packet(packet))));
+        self.testbed.send(conn, packets);
+        self.update(|model, choices| packets.iter().for_each(|packet| model.handle(conn, packet, choices)))
+    }
+
+    fn close(&mut self, conn: ConnId) -> Result<(), Stop> {
+        self.log(conn, || "closes its connection".to_owned());
+        self.forget(conn);
+        self.testbed.close(conn);
+        self.update(|model, choices| model.close(conn, choices))?;
+        self.finish()
+    }
+
+    fn forget(&mut self, conn: ConnId) {
+        if let Some(client) = self.clients.remove(&conn) {
+            self.unreleased.insert(client.connect.client_id, client.unreleased);
+        }
+    }
+
+    /// Waits for at least `millis`, and until no will or session expiry is due within the next
+    /// `clear_ms` or so near that a timer may or may not have fired.
+    fn wait(&mut self, millis: u64, clear_ms: u64) -> Result<(), Stop> {
+        let mut deadlines: Vec<u64> = self.states[0].sessions.deadlines_ms().collect();
+        deadlines.sort_unstable();
+        let mut end_ms = self.testbed.now().as_millis() + millis;
+        for at_ms in deadlines {
+            if at_ms <= end_ms + clear_ms + TOLERANCE_MS {
+                end_ms = end_ms.max(at_ms + TOLERANCE_MS);
+            }
+        }
+        self.testbed.advance_to(Instant::from_millis(end_ms));
+        self.update(|model, choices| model.sessions.advance_to(end_ms, choices))?;
+        self.finish()
+    }
+
+    fn restart(&mut self, node: Option<usize>) -> Result<(), Stop> {
+        let count = self.config.nodes;
+        let nodes: Vec<usize> = node.map_or_else(|| (0..count).collect(), |node| vec![node % count]);
+        while let Some((&conn, _)) = self.clients.iter().find(|(_, client)| nodes.contains(&client.node)) {
+            self.close(conn)?;
+        }
+        self.wait(0, RESTART_MAX.as_millis() as u64)?;
+        let names: Vec<String> = nodes.iter().map(|node| (node + 1).to_string()).collect();
+        let line = format!("{} restart of node {}", seconds(self.testbed.now()), names.join(", "));
+        self.transcript.iter_mut().for_each(|lines| lines.push(line.clone()));
+        self.testbed.restart(&nodes);
+        self.wait(0, 0)
+    }
+
+    /// Runs rounds until no client has a reply left.
+    fn finish(&mut self) -> Result<(), Stop> {
+        loop {
+            self.testbed.settle();
+            let observations = self.receive()?;
+            self.match_round(&observations)?;
+            let closed = observations.iter().filter(|observation| observation.packet.is_none());
+            closed.for_each(|observation| self.forget(observation.conn));
+            let replies = self.clients.iter_mut().map(|(conn, it)| (*conn, std::mem::take(&mut it.replies)));
+            let replies: Vec<_> = replies.filter(|(_, packets)| !packets.is_empty()).collect();
+            if replies.is_empty() {
+                return Ok(());
+            }
+            replies.iter().try_for_each(|(conn, packets)| self.send(*conn, packets))?;
+        }
+    }
+
+    /// Passes the broker's packets to the clients, and returns them in normalized form.
+    fn receive(&mut self) -> Result<Vec<Observation>, Stop> {
+        let mut observations = std::mem::take(&mut self.testbed.observations);
+        for observation in &mut observations {
+            let conn = observation.conn;
+            self.log_at(observation.at, conn, || format!("< {}", event(observation)));
+            if let (Some((packet, size)), Some(client)) =
+                (&mut observation.packet, self.clients.get_mut(&conn))
+                && let Err(objection) = client.receive(packet, *size)
+            {
+                return Err(Stop::Mismatch(self.unexpected(observation, &objection)));
+            }
+        }
+        Ok(observations)
+    }
+
+    /// Keeps the model states that explain a round. If none does, reports the state that got furthest.
+    fn match_round(&mut self, observations: &[Observation]) -> Result<(), Stop> {
+        let mut states = Vec::new();
+        let mut furthest: Option<(usize, String)> = None;
+        for state in &self.states {
+            let outcomes = Choices::explore(|choices| {
+                let mut model = state.clone();
+                for (index, observation) in observations.iter().enumerate() {
+                    let packet = observation.packet.as_ref().map(|(packet, _)| packet);
+                    let result = model.observe(observation.conn, packet, observation.at.as_millis(), choices);
+                    result.map_err(|objection| (index, self.unexpected(observation, &objection)))?;
+                }
+                model.check_idle().map(|()| model).map_err(|(conn, missing)| {
+                    (observations.len(), format!("{} did not receive {missing}", self.name(conn)))
+                })
+            });
+            for (count, outcome) in outcomes.enumerate() {
+                match outcome {
+                    _ if count > STATES_MAX => return Err(Stop::TooManyStates),
+                    Ok(model) => insert(&mut states, model)?,
+                    Err(mismatch) => furthest = furthest.max(Some(mismatch)),
+                }
+            }
+        }
+        self.states = states;
+        match furthest.filter(|_| self.states.is_empty()) {
+            Some((_, mismatch)) => Err(Stop::Mismatch(mismatch)),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces each model state with all its successors under `step`.
+    fn update(&mut self, step: impl Fn(&mut Model, &mut Choices)) -> Result<(), Stop> {
+        let mut states = Vec::new();
+        for state in &self.states {
+            let successors = Choices::explore(|choices| {
+                let mut model = state.clone();
+                step(&mut model, choices);
+                model
+            });
+            for (count, model) in successors.enumerate() {
+                if count > STATES_MAX {
+                    return Err(Stop::TooManyStates);
+                }
+                insert(&mut states, model)?;
+            }
+        }
+        self.states = states;
+        Ok(())
+    }
+
+    fn unexpected(&self, observation: &Observation, objection: &str) -> String {
+        format!("{} received {}: {objection}", self.name(observation.conn), event(observation))
+    }
+
+    fn name(&self, conn: ConnId) -> String {
+        let client = &self.clients[&conn];
+        format!("'{}' (connection {conn}, node {})", client.connect.client_id, client.node + 1)
+    }
+
+    fn log(&mut self, conn: ConnId, text: impl FnOnce() -> String) {
+        self.log_at(self.testbed.now(), conn, text);
+    }
+
+    fn log_at(&mut self, at: Instant, conn: ConnId, text: impl FnOnce() -> String) {
+        let line =
+            self.transcript.is_some().then(|| format!("{} {} {}", seconds(at), self.name(conn), text()));
+        if let Some(lines) = &mut self.transcript {
+            lines.extend(line);
+        }
+    }
+}
+
+fn policy(architecture: Architecture) -> Option<RoutingPolicy> {
+    match architecture {
+        Architecture::Federated(federation) => Some(federation.policy),
+        Architecture::Centralized | Architecture::Ownership { .. } => None,
+    }
+}
+
+/// Whether a retained message reaches every node. A federation replicates neither topics that start with
+/// `$` nor messages that have already expired.
+fn is_replicated(architecture: Architecture, topic: &str, expiry_s: Option<u32>) -> bool {
+    policy(architecture).is_none() || !(topic.starts_with('$') || expiry_s == Some(0))
+}
+
+fn insert(states: &mut Vec<Model>, model: Model) -> Result<(), Stop> {
+    if !states.contains(&model) {
+        states.push(model);
+    }
+    if states.len() > STATES_MAX { Err(Stop::TooManyStates) } else { Ok(()) }
+}
+
+fn event(observation: &Observation) -> String {
+    let packet = observation.packet.as_ref();
+    packet.map_or_else(|| "the close of its connection".to_owned(), |(packet, _)| describe::packet(packet))
+}
+
+fn seconds(at: Instant) -> String {
+    format!("{:7.3} s", at.as_millis() as f64 / 1_000.0)
+}

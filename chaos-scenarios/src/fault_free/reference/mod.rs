@@ -1,0 +1,110 @@
+//! A state-machine property test of the broker against an executable reference model of MQTT.
+//!
+//! | module | role |
+//! |---|---|
+//! | `script` | generates and shrinks operations |
+//! | `driver`, `client` | run the operations on the broker and the model |
+//! | `model`, `sessions`, `queue` | the model |
+//! | `choices` | enumerates the choices that MQTT leaves to the broker |
+
+mod choices;
+mod client;
+mod describe;
+mod driver;
+mod model;
+mod queue;
+mod script;
+mod sessions;
+
+use super::Report;
+use driver::{Driver, Stop};
+use proptest::strategy::{Strategy, ValueTree};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use script::{Operation, Request, Script};
+use sim::panics::guarded;
+use sim::scenario::Architecture;
+
+/// Bounds the time that shrinking takes.
+const SHRINK_RUNS_MAX: u32 = 4_000;
+
+/// Runs the script of `seed`, and removes the unnecessary operations if it fails. With `verbose`, the
+/// remaining operations are simplified too, and a script that passes also has a transcript.
+pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Report {
+    let run = |script: &Script, transcript: Option<&mut Vec<String>>| match guarded(|| {
+        Driver::run(architecture, seed, script, transcript)
+    }) {
+        Ok(Ok(()) | Err(Stop::TooManyStates)) => None,
+        Ok(Err(Stop::Mismatch(mismatch))) => Some(mismatch),
+        Err(panic) => Some(format!("panic: {panic}")),
+    };
+    let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    let mut runner = TestRunner::new_with_rng(Config::default(), rng);
+    let tree = script::script().new_tree(&mut runner).expect("the strategy rejects no value");
+    let mut script = tree.current();
+    let fails = |script: &Script| run(script, None).is_some();
+    if fails(&script) {
+        script = remove_operations(if verbose { simplify(tree, fails) } else { script }, fails);
+    } else if !verbose {
+        return Report::default();
+    }
+    let mut lines = vec![format!("{:?}", script.deployment)];
+    let mismatch = run(&script, Some(&mut lines));
+    let steps: Vec<&str> = script.operations.iter().flat_map(step_names).collect();
+    let violation = mismatch.map(|mismatch| format!("{mismatch} (after: {})", steps.join(", ")));
+    Report { lines, violation }
+}
+
+/// Returns the simplest failing script that proptest finds.
+fn simplify(mut tree: impl ValueTree<Value = Script>, fails: impl Fn(&Script) -> bool) -> Script {
+    let mut simplest = tree.current();
+    let mut has_candidate = tree.simplify();
+    for _ in 0..SHRINK_RUNS_MAX {
+        if !has_candidate {
+            break;
+        }
+        let candidate = tree.current();
+        has_candidate = match fails(&candidate) {
+            true => {
+                simplest = candidate;
+                tree.simplify()
+            }
+            false => tree.complicate() || tree.simplify(),
+        };
+    }
+    simplest
+}
+
+/// Removes ever shorter runs of operations, as long as the script still fails.
+fn remove_operations(mut script: Script, fails: impl Fn(&Script) -> bool) -> Script {
+    for length in [16, 4, 1, 1] {
+        for start in (0..script.operations.len()).step_by(length).rev() {
+            let mut candidate = script.clone();
+            candidate.operations.drain(start..script.operations.len().min(start + length));
+            if fails(&candidate) {
+                script = candidate;
+            }
+        }
+    }
+    script
+}
+
+fn step_names(operation: &Operation) -> Vec<&'static str> {
+    let request_name = |request: &Request| match request {
+        Request::Publish { packet, .. } if packet.retain => "publish retained",
+        Request::Publish { .. } => "publish",
+        Request::Resend => "resend",
+        Request::Release => "release",
+        Request::Subscribe { .. } => "subscribe",
+        Request::Unsubscribe { .. } => "unsubscribe",
+        Request::Acknowledge { .. } => "acknowledge",
+        Request::Ping => "ping",
+    };
+    match operation {
+        Operation::Connect { packet, .. } if packet.will.is_some() => vec!["connect with will"],
+        Operation::Connect { .. } => vec!["connect"],
+        Operation::Send { requests, .. } => requests.iter().map(request_name).collect(),
+        Operation::End { .. } => vec!["disconnect"],
+        Operation::Wait { .. } => vec!["wait"],
+        Operation::Restart { .. } => vec!["restart"],
+    }
+}

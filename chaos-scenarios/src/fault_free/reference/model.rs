@@ -1,0 +1,359 @@
+//! The reference model of an MQTT broker: connections and the packets that they exchange.
+//!
+//! The model follows MQTT 5.0, MQTT 3.1.1 and `docs/internals`. It shares only the packet types with
+//! the broker. Each client packet takes effect at once, and queues the responses that it requires.
+//! Each packet from the broker must then match a queued response or delivery.
+
+use super::choices::Choices;
+use super::describe;
+use super::queue::{Message, Receiver};
+use super::sessions::{Sessions, Subscription, shared_filter};
+use broker_core::codec::packet::{
+    Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, Publish, QoS, SubAck, Subscribe, UnsubAck,
+    Unsubscribe, Version,
+};
+use broker_core::codec::{ReasonCode, encoded_len};
+use broker_core::ids::ConnId;
+use broker_core::limits::Limits;
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+use std::num::{NonZeroU16, NonZeroU32};
+use std::rc::Rc;
+
+/// Stands for any Assigned Client Identifier.
+pub(super) const ASSIGNED: ByteString = ByteString::from_static("(assigned)");
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Connection {
+    connect: Rc<Connect>,
+    /// The key of the session; `None` once the broker must close the connection.
+    client_id: Option<ByteString>,
+    receiver: Receiver,
+    aliases: BTreeMap<NonZeroU16, ByteString>,
+    /// The packets that the broker owes, apart from PUBLISH and PUBREL.
+    responses: Vec<Packet>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Model {
+    limits: Rc<Limits>,
+    connections: BTreeMap<ConnId, Connection>,
+    pub(super) sessions: Sessions,
+}
+
+impl Model {
+    pub(super) fn new(limits: Limits, sessions: Sessions) -> Self {
+        Model { limits: Rc::new(limits), connections: BTreeMap::new(), sessions }
+    }
+
+    /// Handles the CONNECT of a new connection to `node`.
+    pub(super) fn connect(&mut self, conn: ConnId, node: usize, connect: &Connect, choices: &mut Choices) {
+        let (limits, properties) = (Rc::clone(&self.limits), &connect.properties);
+        let is_v3 = connect.version == Version::V3;
+        let receive_max = properties.receive_max.map_or(u16::MAX, NonZeroU16::get);
+        let mut connection = Connection {
+            connect: Rc::new(connect.clone()),
+            client_id: None,
+            receiver: Receiver {
+                version: connect.version,
+                window: usize::from(receive_max.min(limits.inflight_max)),
+                packet_bytes_max: properties.packet_bytes_max.map_or(usize::MAX, |max| max.get() as usize),
+            },
+            aliases: BTreeMap::new(),
+            responses: Vec::new(),
+        };
+        let overrides_keep_alive =
+            limits.keep_alive_max_s > 0 && !(1..=limits.keep_alive_max_s).contains(&connect.keep_alive_s);
+        if is_v3 && overrides_keep_alive {
+            connection
+                .responses
+                .push(Packet::ConnAck(ConnAck::new(false, ReasonCode::ClientIdentifierNotValid)));
+            self.connections.insert(conn, connection);
+            return;
+        }
+        let is_assigned = connect.client_id.is_empty();
+        let client_id =
+            if is_assigned { format!("{ASSIGNED}{conn}").into() } else { connect.client_id.clone() };
+        // [MQTT-3.1.4-3]
+        let previous =
+            self.connections.iter().find(|(_, other)| other.client_id.as_ref() == Some(&client_id));
+        if let Some((&previous, _)) = previous {
+            self.evict(previous, ReasonCode::SessionTakenOver, choices);
+        }
+        let requested_s = match is_v3 && !connect.clean_start {
+            true => u32::MAX,
+            false => properties.session_expiry_s.unwrap_or(0),
+        };
+        let expiry_s = requested_s.min(limits.session_expiry_max_s);
+        let present = self.sessions.attach(&client_id, node, connect, expiry_s, choices);
+        let mut connack = ConnAck::new(present, ReasonCode::Success);
+        if !is_v3 {
+            *connack.properties = ConnAckProperties {
+                session_expiry_s: (expiry_s != requested_s).then_some(expiry_s),
+                receive_max: NonZeroU16::new(limits.receive_max),
+                packet_bytes_max: NonZeroU32::new(limits.packet_bytes_max),
+                assigned_client_id: is_assigned.then_some(ASSIGNED),
+                topic_alias_max: (limits.topic_alias_max > 0).then_some(limits.topic_alias_max),
+                server_keep_alive_s: overrides_keep_alive.then_some(limits.keep_alive_max_s),
+                ..ConnAckProperties::default()
+            };
+        }
+        connection.responses.push(Packet::ConnAck(connack));
+        connection.client_id = Some(client_id);
+        self.connections.insert(conn, connection);
+    }
+
+    /// Whether the session of a connection has a subscription to `filter`.
+    pub(super) fn is_subscribed(&self, conn: ConnId, filter: &ByteString) -> bool {
+        self.connections[&conn].client_id.as_ref().is_some_and(|id| self.sessions.is_subscribed(id, filter))
+    }
+
+    /// Handles the loss of a connection.
+    pub(super) fn close(&mut self, conn: ConnId, choices: &mut Choices) {
+        if let Some(client_id) = self.connections.remove(&conn).and_then(|connection| connection.client_id) {
+            self.sessions.detach(&client_id, choices);
+        }
+    }
+
+    /// Handles a client's packet after its CONNECT.
+    pub(super) fn handle(&mut self, conn: ConnId, packet: &Packet, choices: &mut Choices) {
+        let connection = self.connection(conn);
+        let Some(client_id) = connection.client_id.clone() else { return };
+        let version = connection.receiver.version;
+        if encoded_len(version, packet) > self.limits.packet_bytes_max as usize {
+            return self.evict(conn, ReasonCode::PacketTooLarge, choices);
+        }
+        let session = self.sessions.get(&client_id);
+        let response = match packet {
+            Packet::Publish(publish) => self.publish(conn, &client_id, publish, choices),
+            Packet::Subscribe(subscribe) => Some(self.subscribe(&client_id, subscribe)),
+            Packet::Unsubscribe(unsubscribe) => Some(self.unsubscribe(&client_id, unsubscribe)),
+            Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => {
+                session.queue.acknowledge(ack, matches!(packet, Packet::PubRec(_)));
+                None
+            }
+            Packet::PubRel(ack) => {
+                let is_known = session.unreleased.remove(&ack.id);
+                let reason =
+                    if is_known { ReasonCode::Success } else { ReasonCode::PacketIdentifierNotFound };
+                Some(Packet::PubComp(Ack::new(ack.id, reason)))
+            }
+            Packet::PingReq => Some(Packet::PingResp),
+            Packet::Disconnect(disconnect) => return self.disconnect(conn, &client_id, disconnect, choices),
+            other => unreachable!("scripts do not send {other:?}"),
+        };
+        let response = response.map(|packet| if version == Version::V3 { to_v3(packet) } else { packet });
+        self.connection(conn).responses.extend(response);
+    }
+
+    fn publish(
+        &mut self,
+        conn: ConnId,
+        client_id: &ByteString,
+        publish: &Publish,
+        choices: &mut Choices,
+    ) -> Option<Packet> {
+        let mut packet = publish.clone();
+        if let Some(alias) = packet.properties.topic_alias.take() {
+            // [MQTT-3.3.2-9]
+            if alias.get() > self.limits.topic_alias_max {
+                self.evict(conn, ReasonCode::TopicAliasInvalid, choices);
+                return None;
+            }
+            let topic = self.connection(conn).aliases.entry(alias).or_default();
+            if !packet.topic.is_empty() {
+                topic.clone_from(&packet.topic);
+            }
+            packet.topic = topic.clone();
+        }
+        let unreleased_id = packet.id.filter(|_| packet.qos == QoS::ExactlyOnce);
+        let reason = if self.is_too_deep(&packet.topic) {
+            ReasonCode::TopicNameInvalid
+        } else if packet.topic.starts_with("$SYS/") {
+            ReasonCode::NotAuthorized
+        } else if unreleased_id.is_some_and(|id| !self.sessions.get(client_id).unreleased.insert(id)) {
+            // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
+            ReasonCode::NoMatchingSubscribers
+        } else {
+            let message =
+                Message { publisher: client_id.clone(), published_ms: self.sessions.now_ms, packet };
+            match self.sessions.publish(&Rc::new(message), choices) {
+                true => ReasonCode::Success,
+                false => ReasonCode::NoMatchingSubscribers,
+            }
+        };
+        let ack = Ack::new(publish.id?, reason);
+        Some(if publish.qos == QoS::AtLeastOnce { Packet::PubAck(ack) } else { Packet::PubRec(ack) })
+    }
+
+    /// Handles the filters in order, as if each had its own SUBSCRIBE. [MQTT-3.8.4-5]
+    fn subscribe(&mut self, client_id: &ByteString, subscribe: &Subscribe) -> Packet {
+        let reasons = subscribe.filters.iter().map(|request| {
+            let session = self.sessions.get(client_id);
+            // A clean session has the limit twice: for its shared and for its other subscriptions.
+            let is_separate = session.is_clean;
+            let is_shared = |filter: &str| shared_filter(filter).is_some();
+            let others = session.subscriptions.keys().filter(|other| {
+                **other != request.filter && (!is_separate || is_shared(other) == is_shared(&request.filter))
+            });
+            let others = others.count();
+            if self.is_too_deep(&request.filter) {
+                return ReasonCode::TopicFilterInvalid;
+            } else if others >= self.limits.subscriptions_max as usize {
+                return ReasonCode::QuotaExceeded;
+            }
+            let subscription =
+                Subscription { options: request.options, id: subscribe.properties.subscription_id };
+            self.sessions.subscribe(client_id, &request.filter, subscription);
+            match request.options.qos {
+                QoS::AtMostOnce => ReasonCode::GRANTED_QOS_0,
+                QoS::AtLeastOnce => ReasonCode::GrantedQoS1,
+                QoS::ExactlyOnce => ReasonCode::GrantedQoS2,
+            }
+        });
+        Packet::SubAck(SubAck {
+            id: subscribe.id,
+            properties: Default::default(),
+            reasons: reasons.collect(),
+        })
+    }
+
+    fn unsubscribe(&mut self, client_id: &ByteString, unsubscribe: &Unsubscribe) -> Packet {
+        let reasons = unsubscribe.filters.iter().map(|filter| {
+            match self.sessions.get(client_id).subscriptions.remove(filter) {
+                Some(_) => ReasonCode::Success,
+
+                None => ReasonCode::NoSubscriptionExisted,
+            }
+        });
+        let (id, reasons) = (unsubscribe.id, reasons.collect());
+        Packet::UnsubAck(UnsubAck { id, properties: Default::default(), reasons })
+    }
+
+    fn disconnect(
+        &mut self,
+        conn: ConnId,
+        client_id: &ByteString,
+        packet: &Disconnect,
+        choices: &mut Choices,
+    ) {
+        if let Some(expiry_s) = packet.properties.session_expiry_s {
+            // Section 3.14.2.2.2: DISCONNECT cannot make a session outlive its connection.
+            if expiry_s > 0 && self.connection(conn).connect.properties.session_expiry_s.unwrap_or(0) == 0 {
+                return self.evict(conn, ReasonCode::ProtocolError, choices);
+            }
+            self.sessions.get(client_id).expiry_s = expiry_s.min(self.limits.session_expiry_max_s);
+        }
+        // [MQTT-3.14.4-3]
+        if packet.reason == ReasonCode::NORMAL_DISCONNECTION {
+            self.sessions.get(client_id).will = None;
+        }
+        self.connection(conn).client_id = None;
+        self.sessions.detach(client_id, choices);
+    }
+
+    /// Ends a connection from the broker's side.
+    fn evict(&mut self, conn: ConnId, reason: ReasonCode, choices: &mut Choices) {
+        let connection = self.connection(conn);
+        if connection.receiver.version == Version::V5 {
+            connection.responses.push(Packet::Disconnect(Disconnect::new(reason)));
+        }
+        if let Some(client_id) = connection.client_id.take() {
+            self.sessions.detach(&client_id, choices);
+        }
+    }
+
+    /// Matches a packet that the broker sent at `at_ms`, or its closing of the connection.
+    pub(super) fn observe(
+        &mut self,
+        conn: ConnId,
+        packet: Option<&Packet>,
+        at_ms: u64,
+        choices: &mut Choices,
+    ) -> Result<(), String> {
+        let connection = self.connections.get_mut(&conn).ok_or("the connection is closed")?;
+        let Some(packet) = packet else {
+            return match (&connection.client_id, connection.responses.first()) {
+                (Some(_), _) => Err("the connection should stay open".to_owned()),
+                (None, Some(response)) => Err(format!("expected {} first", describe::packet(response))),
+                (None, None) => {
+                    self.connections.remove(&conn);
+                    Ok(())
+                }
+            };
+        };
+        // [MQTT-3.2.0-1]
+        let is_accepted = !matches!(connection.responses.first(), Some(Packet::ConnAck(_)));
+        let client_id = connection.client_id.as_ref().filter(|_| is_accepted);
+        match (packet, client_id.map(|client_id| &mut self.sessions.get(client_id).queue)) {
+            (Packet::Publish(publish), Some(queue)) => {
+                queue.on_publish(publish, connection.receiver, at_ms, choices)
+            }
+            (Packet::PubRel(ack), Some(queue)) => queue.on_release(ack, connection.receiver),
+            _ => {
+                // Responses of one type, except PUBCOMP, keep the order of their requests.
+                // [MQTT-4.6.0-2, -3]
+                let is_next = |response: &Packet| match (response, packet) {
+                    (Packet::PubComp(owed), Packet::PubComp(sent)) => owed.id == sent.id,
+                    _ => response.packet_type() == packet.packet_type(),
+                };
+                let index = connection.responses.iter().position(is_next).ok_or("no such packet is owed")?;
+                let expected = connection.responses.remove(index);
+                match satisfies(packet, &expected) {
+                    true => Ok(()),
+                    false => Err(format!("expected {}", describe::packet(&expected))),
+                }
+            }
+        }
+    }
+
+    /// Checks that an idle broker owes nothing. The error names a connection and its missing event.
+    pub(super) fn check_idle(&mut self) -> Result<(), (ConnId, String)> {
+        let now_ms = self.sessions.now_ms;
+        self.connections.iter().try_for_each(|(conn, connection)| {
+            let result = match (connection.responses.first(), &connection.client_id) {
+                (Some(response), _) => Err(describe::packet(response)),
+                (None, None) => Err("the close of its connection".to_owned()),
+                (None, Some(client_id)) => {
+                    self.sessions.get(client_id).queue.check_drained(connection.receiver, now_ms)
+                }
+            };
+            result.map_err(|missing| (*conn, missing))
+        })
+    }
+
+    fn connection(&mut self, conn: ConnId) -> &mut Connection {
+        self.connections.get_mut(&conn).expect("scripts send only on open connections")
+    }
+
+    fn is_too_deep(&self, topic: &str) -> bool {
+        topic.split('/').count() > usize::from(self.limits.topic_levels_max)
+    }
+}
+
+/// Whether `observed` is the `expected` response. Section 3.4.2.1 makes the reason 0x10 optional.
+fn satisfies(observed: &Packet, expected: &Packet) -> bool {
+    match (observed, expected) {
+        (Packet::PubAck(observed), Packet::PubAck(expected))
+        | (Packet::PubRec(observed), Packet::PubRec(expected))
+            if expected.reason == ReasonCode::NoMatchingSubscribers =>
+        {
+            observed == expected || *observed == Ack::new(expected.id, ReasonCode::Success)
+        }
+        _ => observed == expected,
+    }
+}
+
+/// Removes the reason codes that MQTT 3.1.1 lacks.
+fn to_v3(mut packet: Packet) -> Packet {
+    match &mut packet {
+        Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => ack.reason = ReasonCode::Success,
+        Packet::SubAck(ack) => {
+            let refusals = ack.reasons.iter_mut().filter(|reason| reason.is_error());
+            refusals.for_each(|reason| *reason = ReasonCode::UnspecifiedError);
+        }
+        Packet::UnsubAck(ack) => ack.reasons.clear(),
+        _ => {}
+    }
+    packet
+}

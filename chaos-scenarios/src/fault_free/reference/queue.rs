@@ -1,0 +1,284 @@
+//! The model of a session's outbound messages: their fields, order, flow control and resending.
+//!
+//! ```text
+//!            PUBLISH          PUBREC             PUBREL            PUBCOMP
+//!   Queued ─────────► Sent ─────────► Received ────────► Released ─────────► removed
+//!      ▲               │ PUBACK: removed  ▲                  │
+//!      └───────────────┘                  └──────────────────┘
+//!       connection ends                      connection ends
+//! ```
+
+use super::choices::Choices;
+use super::describe;
+use broker_core::codec::packet::{Ack, Packet, Publish, PublishProperties, QoS, Version};
+use broker_core::codec::{ReasonCode, encoded_len};
+use broker_core::ids::PacketId;
+use bytestring::ByteString;
+use std::rc::Rc;
+
+/// The lateness allowed for a timer, and so the tolerance of all times.
+pub(super) const TOLERANCE_MS: u64 = 250;
+
+/// The QoS 2 messages in flight to an MQTT 3.1.1 client, as documented for `limits.inflight_max`.
+const QOS2_WINDOW_V3: usize = 20;
+
+/// An application message.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Message {
+    pub(super) publisher: ByteString,
+    pub(super) published_ms: u64,
+    /// The PUBLISH as sent, with its topic alias resolved.
+    pub(super) packet: Publish,
+}
+
+impl Message {
+    /// The remaining lifetime at `now_ms`, which is negative after the expiry.
+    fn remaining_ms(&self, now_ms: u64) -> Option<i64> {
+        let interval_s = self.packet.properties.message_expiry_s?;
+        Some(i64::from(interval_s) * 1_000 + self.published_ms as i64 - now_ms as i64)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Queued,
+    Sent,
+    Received,
+    Released,
+}
+
+/// One copy of a message for one session.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Delivery {
+    pub(super) message: Rc<Message>,
+    pub(super) qos: QoS,
+    pub(super) retain: bool,
+    /// In ascending order.
+    pub(super) subscription_ids: Vec<u32>,
+    /// The shared subscription that selected this session.
+    pub(super) group: Option<ByteString>,
+    /// Whether the copy keeps its place among the messages of its topic.
+    pub(super) ordered: bool,
+    /// Whether the broker may have dropped the copy already.
+    pub(super) optional: bool,
+    pub(super) stage: Stage,
+    /// Set by the first transmission.
+    pub(super) id: Option<PacketId>,
+}
+
+/// The negotiated limits of the connection that a queue is sent to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Receiver {
+    pub(super) version: Version,
+    pub(super) window: usize,
+    pub(super) packet_bytes_max: usize,
+}
+
+impl Delivery {
+    /// The PUBLISH for this copy. `observed` supplies the values that the broker may choose.
+    fn packet(&self, version: Version, now_ms: u64, observed: Option<&Publish>) -> Publish {
+        let original = &self.message.packet;
+        // [MQTT-3.3.2-6]
+        let message_expiry_s = self.message.remaining_ms(now_ms).map(|remaining_ms| {
+            let seconds = |millis: i64| (millis.max(0) as u64).div_ceil(1_000);
+            let interval_s = u64::from(original.properties.message_expiry_s.unwrap_or(0));
+            let low = seconds(remaining_ms - TOLERANCE_MS as i64).min(interval_s);
+            // The resend of an expired message may carry an interval of 1.
+            let high = seconds(remaining_ms + TOLERANCE_MS as i64).min(interval_s).max(1);
+            let observed = observed.and_then(|publish| publish.properties.message_expiry_s);
+            observed.map_or(high, u64::from).clamp(low, high) as u32
+        });
+        let properties = match version {
+            Version::V3 => PublishProperties::default(),
+            // [MQTT-3.3.2-4, -15, -16, -17, -18, -20]
+            Version::V5 => PublishProperties {
+                message_expiry_s,
+                topic_alias: None,
+                subscription_ids: self.subscription_ids.clone(),
+                ..original.properties.clone()
+            },
+        };
+        let id = self.id.or(observed.and_then(|publish| publish.id)).or(PacketId::new(1));
+        Publish {
+            // [MQTT-3.3.1-1, -3]
+            dup: self.id.is_some(),
+            qos: self.qos,
+            retain: self.retain,
+            id: id.filter(|_| self.qos != QoS::AtMostOnce),
+            properties,
+            ..Publish::new(original.topic.clone(), original.payload.clone())
+        }
+    }
+
+    /// Whether the copy has been expired for at least `margin_ms`. A delivery that has begun does
+    /// not expire. [MQTT-3.3.2-5]
+    fn is_expired(&self, now_ms: u64, margin_ms: i64) -> bool {
+        self.id.is_none() && self.message.remaining_ms(now_ms).is_some_and(|left| left + margin_ms <= 0)
+    }
+
+    /// [MQTT-3.1.2-25]
+    fn is_too_large(&self, receiver: Receiver) -> bool {
+        let packet = || Packet::Publish(self.packet(receiver.version, 0, None));
+        receiver.packet_bytes_max < usize::MAX
+            && encoded_len(receiver.version, &packet()) > receiver.packet_bytes_max
+    }
+
+    fn may_be_dropped(&self, receiver: Receiver, now_ms: u64) -> bool {
+        self.optional || self.is_expired(now_ms, -(TOLERANCE_MS as i64)) || self.is_too_large(receiver)
+    }
+
+    /// Whether the client may hold the identifier of this copy, so that only PUBREL can drop the copy.
+    fn needs_release(&self) -> bool {
+        self.qos == QoS::ExactlyOnce && self.id.is_some()
+    }
+
+    /// [MQTT-4.6.0-5, -6]
+    fn precedes(&self, later: &Delivery) -> bool {
+        (self.ordered && later.ordered)
+            && (self.qos, &self.group) == (later.qos, &later.group)
+            && self.message.packet.topic == later.message.packet.topic
+            && self.message.packet.qos == later.message.packet.qos
+            && self.message != later.message
+    }
+}
+
+/// The unfinished deliveries of a session, in the order in which they were routed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Queue {
+    pub(super) deliveries: Vec<Delivery>,
+}
+
+impl Queue {
+    /// Handles the client's PUBACK, PUBREC or PUBCOMP.
+    pub(super) fn acknowledge(&mut self, ack: &Ack, is_pubrec: bool) {
+        if is_pubrec && !ack.reason.is_error() {
+            let received = self.deliveries.iter_mut().filter(|delivery| delivery.id == Some(ack.id));
+            received.for_each(|delivery| delivery.stage = Stage::Received);
+        } else {
+            self.deliveries.retain(|delivery| delivery.id != Some(ack.id));
+        }
+    }
+
+    /// Rewinds unacknowledged deliveries, which the next connection gets again. [MQTT-4.4.0-1]
+    pub(super) fn rewind(&mut self) {
+        for delivery in &mut self.deliveries {
+            delivery.optional |= delivery.qos == QoS::AtMostOnce;
+            delivery.stage = match delivery.stage {
+                Stage::Queued | Stage::Sent => Stage::Queued,
+                Stage::Received | Stage::Released => Stage::Received,
+            };
+        }
+    }
+
+    /// Matches a PUBLISH from the broker with a queued delivery.
+    pub(super) fn on_publish(
+        &mut self,
+        observed: &Publish,
+        receiver: Receiver,
+        now_ms: u64,
+        choices: &mut Choices,
+    ) -> Result<(), String> {
+        let mut matches: Vec<usize> = Vec::new();
+        let mut objections = Vec::new();
+        for (index, delivery) in self.deliveries.iter().enumerate() {
+            let original = &delivery.message.packet;
+            if original.payload != observed.payload || delivery.stage != Stage::Queued {
+                continue;
+            }
+            match self.check(index, observed, receiver, now_ms) {
+                Err(objection) => objections.push(objection),
+                Ok(()) if matches.iter().any(|other| self.deliveries[*other] == *delivery) => {}
+                Ok(()) => matches.push(index),
+            }
+        }
+        let Some(&index) = choices.pick(&matches) else {
+            let objection = objections.into_iter().min_by_key(String::len);
+            return Err(objection.unwrap_or_else(|| "no such message is owed to the session".to_owned()));
+        };
+        if observed.id.is_none() {
+            self.deliveries.remove(index);
+            return Ok(());
+        }
+        let delivery = &mut self.deliveries[index];
+        (delivery.stage, delivery.id, delivery.optional) = (Stage::Sent, observed.id, false);
+        // [MQTT-3.3.4-9]
+        match self.count(&[Stage::Sent]) > receiver.window {
+            true => Err(format!("the client's window of {} messages is already full", receiver.window)),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks that `observed` may be the transmission of the delivery at `index`.
+    fn check(&self, index: usize, observed: &Publish, receiver: Receiver, now_ms: u64) -> Result<(), String> {
+        let delivery = &self.deliveries[index];
+        let expected = delivery.packet(receiver.version, now_ms, Some(observed));
+        let is_overtaken = |earlier: &&Delivery| {
+            earlier.stage == Stage::Queued
+                && earlier.precedes(delivery)
+                && !earlier.may_be_dropped(receiver, now_ms)
+        };
+        let is_id_in_use =
+            || self.deliveries.iter().any(|other| other.id.is_some() && other.id == observed.id);
+        if expected != *observed {
+            Err(describe::difference(&expected, observed))
+        } else if now_ms < delivery.message.published_ms {
+            Err(format!("the will is {} ms early", delivery.message.published_ms - now_ms))
+        } else if delivery.is_expired(now_ms, TOLERANCE_MS as i64) {
+            Err("the message has expired".to_owned())
+        } else if delivery.id.is_none() && is_id_in_use() {
+            Err("its packet identifier is in use".to_owned())
+        } else if let Some(earlier) = self.deliveries[..index].iter().find(is_overtaken) {
+            let earlier = earlier.packet(receiver.version, now_ms, None);
+            Err(format!("it overtakes {}", describe::publish(&earlier)))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Matches a PUBREL from the broker.
+    pub(super) fn on_release(&mut self, observed: &Ack, receiver: Receiver) -> Result<(), String> {
+        let is_owed = |delivery: &&mut Delivery| {
+            let is_dropped = delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
+            *observed == Ack::new(observed.id, ReasonCode::Success)
+                && delivery.id == Some(observed.id)
+                && (delivery.stage == Stage::Received || (is_dropped && delivery.needs_release()))
+        };
+        let delivery = self.deliveries.iter_mut().find(is_owed).ok_or("no such PUBREL is owed")?;
+        delivery.stage = Stage::Released;
+        Ok(())
+    }
+
+    /// Checks that the broker has sent everything that the window allows.
+    pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
+        let qos2_in_flight =
+            self.deliveries.iter().filter(|it| it.qos == QoS::ExactlyOnce && it.stage != Stage::Queued);
+        if self.count(&[Stage::Sent, Stage::Released]) >= receiver.window
+            || (receiver.version == Version::V3 && qos2_in_flight.count() >= QOS2_WINDOW_V3)
+        {
+            // The broker may drop an oversized message now, or keep it for a later connection.
+            for delivery in &mut self.deliveries {
+                let is_droppable = delivery.stage == Stage::Queued && !delivery.needs_release();
+                delivery.optional |= is_droppable && delivery.is_too_large(receiver);
+            }
+            return Ok(());
+        }
+        self.deliveries.retain(|delivery| {
+            delivery.stage != Stage::Queued
+                || delivery.needs_release()
+                || !delivery.may_be_dropped(receiver, now_ms)
+        });
+        for delivery in &self.deliveries {
+            let packet = || describe::publish(&delivery.packet(receiver.version, now_ms, None));
+            match delivery.stage {
+                Stage::Queued => return Err(packet()),
+                Stage::Received => return Err(format!("the PUBREL for {}", packet())),
+                Stage::Sent | Stage::Released => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn count(&self, stages: &[Stage]) -> usize {
+        self.deliveries.iter().filter(|delivery| stages.contains(&delivery.stage)).count()
+    }
+}

@@ -1,0 +1,346 @@
+//! The model of the broker's durable state: sessions, wills, retained messages and routing.
+
+use super::choices::Choices;
+use super::queue::{Delivery, Message, Queue, Stage};
+use broker_core::codec::packet::{
+    Connect, Publish, PublishExtras, PublishProperties, QoS, RetainHandling, SubscriptionOptions, Will,
+};
+use broker_core::ids::PacketId;
+use bytestring::ByteString;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Subscription {
+    pub(super) options: SubscriptionOptions,
+    pub(super) id: Option<u32>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Session {
+    pub(super) subscriptions: BTreeMap<ByteString, Subscription>,
+    pub(super) queue: Queue,
+    /// The identifiers of the client's QoS 2 publishes that await PUBREL.
+    pub(super) unreleased: BTreeSet<PacketId>,
+    pub(super) will: Option<Rc<Will>>,
+    pub(super) expiry_s: u32,
+    /// The time at which the last connection ended; `None` while the client is connected.
+    offline_since_ms: Option<u64>,
+    /// The node of the last connection in a federation, and otherwise 0.
+    scope: usize,
+    /// Whether the session was created with an expiry of 0.
+    pub(super) is_clean: bool,
+}
+
+impl Session {
+    fn expires_ms(&self) -> Option<u64> {
+        let since_ms = self.offline_since_ms.filter(|_| self.expiry_s != u32::MAX)?;
+        Some(since_ms + u64::from(self.expiry_s) * 1_000)
+    }
+
+    /// The time at which the will is due or the session expires, whichever is earlier.
+    fn deadline_ms(&self) -> Option<u64> {
+        let delay_ms = self.will.as_ref().map(|will| u64::from(will.properties.delay_s.unwrap_or(0)) * 1_000);
+        let will_ms = self.offline_since_ms.zip(delay_ms).map(|(since_ms, delay_ms)| since_ms + delay_ms);
+        will_ms.into_iter().chain(self.expires_ms()).min()
+    }
+
+    /// Queues a copy, and returns whether the broker must keep it. Section 3.1.2.4 leaves it to the
+    /// broker whether an offline session gets QoS 0.
+    fn push(&mut self, mut delivery: Delivery) -> bool {
+        delivery.optional |= self.offline_since_ms.is_some() && delivery.qos == QoS::AtMostOnce;
+        let is_kept = !delivery.optional;
+        self.queue.deliveries.push(delivery);
+        is_kept
+    }
+}
+
+/// The documented differences of the federated architectures from a single broker.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Differences {
+    /// Each node gives a message to one of its own members of a shared subscription, and may answer
+    /// 0x10 if only other nodes have subscribers.
+    pub(super) separate_nodes: bool,
+    /// A message whose topic starts with `$` stays at the node of its publisher.
+    pub(super) local_dollar_topics: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Sessions {
+    pub(super) now_ms: u64,
+    differences: Differences,
+    by_client: BTreeMap<ByteString, Session>,
+    retained: BTreeMap<ByteString, Rc<Message>>,
+}
+
+impl Sessions {
+    pub(super) fn new(now_ms: u64, differences: Differences) -> Self {
+        Sessions { now_ms, differences, by_client: BTreeMap::new(), retained: BTreeMap::new() }
+    }
+
+    pub(super) fn get(&mut self, client_id: &ByteString) -> &mut Session {
+        self.by_client.get_mut(client_id).expect("a connected client has a session")
+    }
+
+    /// All times at which a will may be published or a session expires.
+    pub(super) fn deadlines_ms(&self) -> impl Iterator<Item = u64> {
+        self.by_client.values().flat_map(|session| [session.deadline_ms(), session.expires_ms()]).flatten()
+    }
+
+    pub(super) fn has_shared_subscription(&self) -> bool {
+        let mut filters = self.by_client.values().flat_map(|session| session.subscriptions.keys());
+        filters.any(|filter| shared_filter(filter).is_some())
+    }
+
+    pub(super) fn is_subscribed(&self, client_id: &ByteString, filter: &ByteString) -> bool {
+        self.by_client.get(client_id).is_some_and(|session| session.subscriptions.contains_key(filter))
+    }
+
+    /// Whether a client subscribes to the topic of its own will.
+    pub(super) fn receives_own_will(&self, client_id: &ByteString) -> bool {
+        let Some(Session { will: Some(will), subscriptions, .. }) = self.by_client.get(client_id) else {
+            return false;
+        };
+        subscriptions
+            .keys()
+            .any(|filter| matches(shared_filter(filter).unwrap_or(filter), will.topic.as_str()))
+    }
+
+    /// Attaches a connection to a session without one. Returns Session Present.
+    pub(super) fn attach(
+        &mut self,
+        client_id: &ByteString,
+        node: usize,
+        connect: &Connect,
+        expiry_s: u32,
+        choices: &mut Choices,
+    ) -> bool {
+        // [MQTT-3.1.2-4]
+        if connect.clean_start {
+            self.end(client_id, choices);
+        }
+        let present = self.by_client.contains_key(client_id);
+        let session = self.by_client.entry(client_id.clone()).or_default();
+        // A delayed will of the previous connection is cancelled. [MQTT-3.1.3-9]
+        session.will = connect.will.clone().map(Rc::new);
+        session.is_clean |= !present && expiry_s == 0;
+        (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
+        session.scope = if self.differences.separate_nodes { node } else { 0 };
+        present
+    }
+
+    /// Ends the connection of a session.
+    pub(super) fn detach(&mut self, client_id: &ByteString, choices: &mut Choices) {
+        let now_ms = self.now_ms;
+        let session = self.get(client_id);
+        session.offline_since_ms = Some(now_ms);
+        session.queue.rewind();
+        self.advance_to(now_ms, choices);
+    }
+
+    /// Publishes the wills and ends the sessions that are due by `end_ms`. [MQTT-3.1.2-8, MQTT-4.1.0-2]
+    pub(super) fn advance_to(&mut self, end_ms: u64, choices: &mut Choices) {
+        loop {
+            let deadlines =
+                self.by_client.iter().filter_map(|(id, session)| Some((session.deadline_ms()?, id)));
+            let Some((at_ms, client_id)) = deadlines.min().filter(|(at_ms, _)| *at_ms <= end_ms) else {
+                break;
+            };
+            let client_id = client_id.clone();
+            self.now_ms = at_ms;
+            let session = self.get(&client_id);
+            if session.expires_ms() == Some(at_ms) {
+                self.end(&client_id, choices);
+            } else if let Some(will) = session.will.take() {
+                self.publish_will(&client_id, &will, choices);
+            }
+        }
+        self.now_ms = end_ms;
+    }
+
+    fn end(&mut self, client_id: &ByteString, choices: &mut Choices) {
+        if let Some(will) = self.by_client.get_mut(client_id).and_then(|session| session.will.take()) {
+            self.publish_will(client_id, &will, choices);
+        }
+        let Some(session) = self.by_client.remove(client_id) else { return };
+        for delivery in session.queue.deliveries {
+            // Another member gets an unacknowledged message, except for QoS 2 that was sent.
+            // [MQTT-4.8.2-4, -5]
+            let may_move = match delivery.qos {
+                QoS::AtMostOnce => false,
+                QoS::AtLeastOnce => true,
+                QoS::ExactlyOnce => delivery.id.is_none(),
+            };
+            if let Some(group) = delivery.group.as_ref().filter(|_| may_move)
+                && let Some((member, copy)) =
+                    self.pick_member(group, session.scope, &delivery.message, choices)
+            {
+                member.push(Delivery { ordered: false, optional: delivery.optional, ..copy });
+            }
+        }
+    }
+
+    fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut Choices) {
+        let source = will.properties.clone();
+        let extras = PublishExtras {
+            response_topic: source.response_topic,
+            correlation_data: source.correlation_data,
+            content_type: source.content_type,
+        };
+        let properties = PublishProperties {
+            payload_format: source.payload_format,
+            message_expiry_s: source.message_expiry_s,
+            user: source.user,
+            extras: extras.boxed(),
+            ..PublishProperties::default()
+        };
+        let plain = Publish::new(will.topic.as_str(), will.payload.clone());
+        let packet = Publish { qos: will.qos, retain: will.retain, properties, ..plain };
+        let message = Message { publisher: client_id.clone(), published_ms: self.now_ms, packet };
+        self.publish(&Rc::new(message), choices);
+    }
+
+    /// Adds or replaces a subscription, and queues its retained messages. [MQTT-3.3.1-9, -10, -11]
+    pub(super) fn subscribe(&mut self, client_id: &ByteString, filter: &ByteString, new: Subscription) {
+        let is_new = self.get(client_id).subscriptions.insert(filter.clone(), new).is_none();
+        let sends_retained = match new.options.retain_handling {
+            RetainHandling::Always => true,
+            RetainHandling::IfNew => is_new,
+            RetainHandling::Never => false,
+        };
+        if !sends_retained || shared_filter(filter).is_some() {
+            return;
+        }
+        let retained = self.retained.values().filter(|message| matches(filter, &message.packet.topic));
+        let copies: Vec<_> = retained.filter_map(|message| copy_for(message, &[new])).collect();
+        for copy in copies {
+            // The broker does not apply No Local to retained messages, which is a documented limitation.
+            let optional = new.options.no_local && copy.message.publisher == *client_id;
+            self.get(client_id).push(Delivery { retain: true, optional, ..copy });
+        }
+    }
+
+    /// Retains and routes a message. Returns whether a subscription wants it.
+    pub(super) fn publish(&mut self, message: &Rc<Message>, choices: &mut Choices) -> bool {
+        let Publish { topic, retain, payload, .. } = &message.packet;
+        // [MQTT-3.3.1-5, -6, -7]
+        if *retain && payload.is_empty() {
+            self.retained.remove(topic);
+        } else if *retain {
+            self.retained.insert(topic.clone(), Rc::clone(message));
+        }
+        let origin = self.get(&message.publisher).scope;
+        let is_confined = self.differences.local_dollar_topics && topic.starts_with('$');
+        let mut groups = BTreeSet::new();
+        let mut is_wanted = false;
+        for (client_id, session) in
+            self.by_client.iter_mut().filter(|(_, it)| !is_confined || it.scope == origin)
+        {
+            let mut matching = Vec::new();
+            for (filter, subscription) in &session.subscriptions {
+                // [MQTT-3.8.3-3]
+                let is_local = subscription.options.no_local && message.publisher == *client_id;
+                match shared_filter(filter) {
+                    Some(inner) => {
+                        groups.extend(matches(inner, topic).then(|| (filter.clone(), session.scope)))
+                    }
+                    None => matching.extend((matches(filter, topic) && !is_local).then_some(*subscription)),
+                }
+            }
+            if let Some(copy) = copy_for(message, &matching) {
+                is_wanted |= session.push(copy) && session.scope == origin;
+            }
+        }
+        for (group, scope) in &groups {
+            if let Some((member, copy)) = self.pick_member(group, *scope, message, choices) {
+                is_wanted |= member.push(copy) && *scope == origin;
+            }
+        }
+        is_wanted
+    }
+
+    /// Picks any connected member of a shared subscription, or else any member that queues messages.
+    /// For a will, its own session may still or again count as connected.
+    fn pick_member(
+        &mut self,
+        group: &ByteString,
+        scope: usize,
+        message: &Rc<Message>,
+        choices: &mut Choices,
+    ) -> Option<(&mut Session, Delivery)> {
+        let members =
+            self.by_client.iter().filter(|(_, it)| it.scope == scope && it.subscriptions.contains_key(group));
+        let is_online = |session: &Session| session.offline_since_ms.is_none();
+        let is_any_online = members.clone().any(|(_, session)| is_online(session));
+        let candidates = members.filter(|(client_id, session)| {
+            let queues = session.subscriptions[group].options.qos != QoS::AtMostOnce;
+            is_online(session) || (queues && !is_any_online) || **client_id == message.publisher
+        });
+        let candidates: Vec<&ByteString> = candidates.map(|(client_id, _)| client_id).collect();
+        let client_id = (*choices.pick(&candidates)?).clone();
+        let member = self.get(&client_id);
+        let copy = copy_for(message, &[member.subscriptions[group]])?;
+        Some((member, Delivery { group: Some(group.clone()), ..copy }))
+    }
+}
+
+/// The single copy for overlapping subscriptions, with their highest QoS and all their identifiers.
+/// [MQTT-3.3.4-2, -4, MQTT-3.3.1-12, -13, MQTT-3.8.4-8]
+fn copy_for(message: &Rc<Message>, subscriptions: &[Subscription]) -> Option<Delivery> {
+    let granted = subscriptions.iter().map(|subscription| subscription.options.qos).max()?;
+    let mut subscription_ids: Vec<u32> =
+        subscriptions.iter().filter_map(|subscription| subscription.id).collect();
+    subscription_ids.sort_unstable();
+    Some(Delivery {
+        message: Rc::clone(message),
+        qos: granted.min(message.packet.qos),
+        retain: message.packet.retain && subscriptions.iter().any(|it| it.options.retain_as_published),
+        subscription_ids,
+        group: None,
+        ordered: true,
+        optional: false,
+        stage: Stage::Queued,
+        id: None,
+    })
+}
+
+/// The topic filter within a shared subscription's filter.
+pub(super) fn shared_filter(filter: &str) -> Option<&str> {
+    filter.strip_prefix("$queue/").or_else(|| Some(filter.strip_prefix("$share/")?.split_once('/')?.1))
+}
+
+/// Topic matching, as in section 4.7.
+fn matches(filter: &str, topic: &str) -> bool {
+    // [MQTT-4.7.2-1]
+    if topic.starts_with('$') && filter.starts_with(['#', '+']) {
+        return false;
+    }
+    let mut levels = topic.split('/');
+    for pattern in filter.split('/') {
+        if pattern == "#" {
+            return true;
+        } else if !levels.next().is_some_and(|level| pattern == "+" || pattern == level) {
+            return false;
+        }
+    }
+    levels.next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::matches;
+
+    #[test]
+    fn the_examples_of_the_specification_match() {
+        for (filter, topic) in
+            [("sport/#", "sport"), ("sport/+", "sport/"), ("+/+", "/finance"), ("$SYS/#", "$SYS/a")]
+        {
+            assert!(matches(filter, topic), "{filter} {topic}");
+        }
+        for (filter, topic) in
+            [("sport/+", "sport"), ("+", "/finance"), ("#", "$SYS/a"), ("ACCOUNTS", "Accounts")]
+        {
+            assert!(!matches(filter, topic), "{filter} {topic}");
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! The reference model and the cost counts, on every architecture.
+
+use chaos_scenarios::architectures;
+use chaos_scenarios::fault_free::Check;
+use std::ops::Range;
+
+fn assert_holds(kind: &str, seeds: Range<u64>) {
+    for architecture in architectures::ALL {
+        let check = Check::find(&format!("{kind}/{}", architecture.name)).expect("the check exists");
+        for seed in seeds.clone() {
+            let report = check.run(seed, false, |_| unreachable!("no process is profiled")).expect("it runs");
+            assert_eq!(report.violation, None, "chaos replay {check} {seed}\n{}", report.lines.join("\n"));
+        }
+    }
+}
+
+#[test]
+fn every_architecture_matches_the_reference_model() {
+    assert_holds("reference", 0..60);
+}
+
+#[test]
+fn io_and_turns_grow_linearly_in_every_architecture() {
+    assert_holds("cost", 0..3);
+}
+
+#[test]
+fn a_seed_selects_the_same_script_every_time() {
+    let check = Check::find("reference/ownership").expect("the check exists");
+    let lines =
+        |seed| check.run(seed, true, |_| unreachable!("no process is profiled")).expect("it runs").lines;
+    assert_eq!(lines(7), lines(7));
+    assert_ne!(lines(7), lines(8));
+}
