@@ -100,7 +100,7 @@ impl Trial {
     /// 1. a violation in the broker's internal state, which precedes its consequences;
     /// 2. a crash;
     /// 3. other violations, in the order in which the history proves them;
-    /// 4. lost messages, which many faults cause, and which only the end of the run proves;
+    /// 4. missing or duplicated messages, which many faults cause, by the invariant's number;
     /// 5. a run that did not converge.
     pub fn causes(&self) -> Vec<Cause> {
         let cause = |violated: Option<&ViolatedInvariant>| match violated {
@@ -129,7 +129,7 @@ impl Trial {
             Some(violated) if state::is_safety(violated.number) => (1, 0),
             None => (2, 0),
             Some(violated) if violated.number == CONVERGES => (5, 0),
-            Some(violated) if checkers::REPORT_LOSS.contains(&violated.number) => (4, 0),
+            Some(violated) if checkers::SYMPTOMS.contains(&violated.number) => (4, 0),
             // An invariant that the history could not decide cites no record.
             Some(violated) => violated.because.causes.last().map_or((4, 1), |proof| (3, *proof)),
         });

@@ -88,18 +88,22 @@ pub struct Violation {
 /// something is stuck, not that a client saw something false.
 pub const CONVERGES: u8 = 38;
 
-/// The checkers that report a message that never arrived.
-pub(crate) const REPORT_LOSS: [u8; 10] = [
+/// The checkers that report a missing or duplicated message. That is a symptom of many faults.
+pub(crate) const SYMPTOMS: [u8; 14] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
+    qos2::QOS2_NO_DUPLICATE.number,
     delivery::QOS2_NEW_AFTER_COMP.number,
     delivery::QOS1_NEW_AFTER_ACK.number,
+    qos2::NO_PUBLISH_AFTER_REL.number,
     delivery::RESUMED_ROUTABLE.number,
     client::sessions::KEEP_UNTIL_EXPIRY.number,
     delivery::SUBACK_EFFECTIVE.number,
     delivery::RESUBSCRIBE_NO_LOSS.number,
     delivery::PACKETS_IN_TURN.number,
     delivery::HEARD_OUT.number,
+    messages::NO_GAP.number,
+    timing::deliveries::DELIVERED_IN_TIME.number,
 ];
 
 /// All checkers, in the order of their numbers.
