@@ -64,7 +64,7 @@ impl<'a> Builder<'a> {
         let workloads = self.scenario.clients.iter().filter_map(|client| client.workload.as_ref());
         let count = |workload: &Workload| {
             let length_ms = workload.until.as_millis() - workload.from.as_millis();
-            2 * length_ms / (workload.pause_ms.min + workload.pause_ms.max)
+            2 * length_ms / (workload.pause_ms.min + workload.pause_ms.max).max(1)
         };
         workloads.map(count).sum()
     }
