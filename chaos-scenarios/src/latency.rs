@@ -165,6 +165,7 @@ fn is_healthy(
         model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
     let outages = availability.outages(conn.node, Scope::All, from);
     model.payload_bytes_max < 16 << 10
+        && availability.queueing(until).is_zero()
         && windows.all(|window| window.kind.client().is_some_and(|client| client != conn.client))
         && availability.impaired(from, until).next().is_none()
         && outages.iter().all(|(began_at, _)| *began_at > until)

@@ -32,7 +32,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - Messages that are not owed.
 /// - Only the first record of a reason for a message and a client is judged. Its cause counts at any
 ///   time since the message was sent, with the tolerances of checker 50.
-/// - `Expired` may be recorded 1 s plus the clock error early, and so may `SessionEnded` after a
+/// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
+///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
 ///   session expiry.
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
 ///   dropped, or a new session began; during a fault, for longer. For the queue of a gateway or of

@@ -224,7 +224,8 @@ fn surely_held<'w>(
     let lasts = |write: &Write| {
         write.expiry_s.is_none_or(|expiry_s| {
             let expires_at = model.at(write.first()) + Duration::from_secs(expiry_s.into());
-            expires_at > model.at(answered) + model.ground.clock_slack() + Duration::from_secs(1)
+            let slack = model.ground.clock_slack_between(model.at(write.first()), model.at(answered));
+            expires_at > model.at(answered) + slack + Duration::from_secs(1)
         })
     };
     let leaves = |write: &Write| write.tag.is_some() && lasts(write);

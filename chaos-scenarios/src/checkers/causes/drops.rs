@@ -197,7 +197,10 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let (shortest_s, _) = conn.expiry_s();
         let expires_at = conn.alive_at + Duration::from_secs(shortest_s.into());
         let may_expire = shortest_s != u32::MAX
-            && expires_at <= self.period.until + ground.clock_slack() + Duration::from_secs(1);
+            && expires_at
+                <= self.period.until
+                    + ground.clock_slack_between(conn.alive_at, self.period.until)
+                    + Duration::from_secs(1);
         (is_clean_start && started_at.is_none_or(|at| at >= self.period.from))
             || (may_expire && !(is_exact && is_resumed_later))
     }
@@ -207,8 +210,12 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             return Some("it has no expiry interval".to_owned());
         };
         let lasted = self.period.length();
-        let is_early = lasted + self.cx.model.ground.clock_slack() + Duration::from_secs(1)
-            < Duration::from_secs(expiry_s.into());
+        let ground = &self.cx.model.ground;
+        // Federated nodes forward the remaining interval in whole seconds.
+        let is_exact = ground.has_exact_timing() && !self.cx.is_federated();
+        let margin = Duration::from_millis(if is_exact { 250 } else { 1_000 });
+        let slack = ground.clock_slack_between(self.period.from, self.period.until) + margin;
+        let is_early = lasted + slack < Duration::from_secs(expiry_s.into());
         is_early.then(|| format!("only {:.1} s of {expiry_s} s had passed", lasted.as_secs_f64()))
     }
 

@@ -2,7 +2,7 @@
 
 use super::{client_delays, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Interval, Scope, deadline};
+use crate::model::availability::{Availability, Interval, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
 use broker_core::event::Event;
@@ -116,8 +116,13 @@ fn late_delivery(
             let from = from.max(model.at(place));
             let mut excused = availability.outages(conn.node, Scope::All, from);
             excused.extend(client_delays(model, conn));
-            let due_at =
-                deadline(from, bound + transfer_time(model, availability, conn, (until, until)), excused);
+            let due_at = deadline(
+                from,
+                bound
+                    + transfer_time(model, availability, conn, (before(until, bound), until))
+                    + availability.queueing(from),
+                excused,
+            );
             if due_at < until {
                 let what = format!(
                     "{} on '{}' had not reached the idle subscriber '{}' at node {} by {}; it was accepted at {} \

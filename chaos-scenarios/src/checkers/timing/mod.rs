@@ -43,7 +43,8 @@ fn client_delays<'m>(model: &'m Model<'_>, conn: &'m Conn<'_>) -> impl Iterator<
     })
 }
 
-/// The time that the payloads on `conn` between two times need to pass the stream's window.
+/// The time that the payloads on `conn` between two times need to pass the stream's window, and that
+/// requests may queue at a leader.
 fn transfer_time(
     model: &Model<'_>,
     availability: &Availability,
@@ -59,6 +60,7 @@ fn transfer_time(
     });
     let windows = (sizes.sum::<u64>() + model.payload_bytes_max) / u64::from(STREAM_WINDOW_BYTES);
     availability.budget.client_round_trip * u32::try_from(windows).unwrap_or(u32::MAX)
+        + availability.queueing(from).max(availability.queueing(until))
 }
 
 /// When the client first sent bytes that are no packet. The broker may take the following packets for

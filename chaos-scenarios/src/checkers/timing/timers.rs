@@ -253,7 +253,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             let pending = requests
                 .iter()
                 .filter(|one| one.answered.is_none_or(|place| self.model.at(place) >= closed_at));
-            let bound = budget.commits(3 + 3 * pending.count() as u32);
+            let bound = budget.commits(3 + 3 * pending.count() as u32) + availability.queueing(closed_at);
             let recent = before(closed_at, LEASE);
             let outages = availability.outages(conn.node, Scope::All, recent);
             let served_at = deadline(closed_at, bound, outages.clone());
@@ -312,7 +312,11 @@ impl<'m, 'a> Timers<'m, 'a> {
         let pauses = availability.impaired(from, from).filter(|one| one.target == Target::Node(leader));
         let from = pauses.map(|one| one.until).fold(from.max(elected_at + LEASE_GRACE), Instant::max);
         let expired_at = from + budget.timeout(LEASE);
-        let dropped_at = deadline(expired_at, budget.commits(2), availability.shard_outages(shard).to_vec());
+        let dropped_at = deadline(
+            expired_at,
+            budget.commits(2) + availability.queueing(expired_at),
+            availability.shard_outages(shard).to_vec(),
+        );
         let ended_at = leadership.successor(Some(term)).map_or(NEVER, |next| next.from);
         (dropped_at < ended_at.min(until)).then_some(dropped_at)
     }
@@ -363,7 +367,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             true => availability.outages(self.model.scenario.topology.nodes[0].node, Scope::All, due_at),
             false => availability.shard_outages(shard).to_vec(),
         };
-        let bound = budget.commits(3) + budget.timeout(Duration::ZERO);
+        let bound = budget.commits(3) + budget.timeout(Duration::ZERO) + availability.queueing(due_at);
         // A later deadline may include more leader changes and more drift.
         let mut fires_at = due_at;
         loop {

@@ -21,6 +21,9 @@ const SPACE_CHECK: Duration = Duration::from_millis(1_500);
 /// The bound for the transfer of a snapshot, including one retry after a timeout of 2 s.
 const SNAPSHOT_TRANSFER: Duration = Duration::from_secs(3);
 
+/// With smaller pieces, the transfer of a snapshot has no bound.
+const SMALL_PIECE_BYTES: usize = 4 << 10;
+
 /// The part of the system that an impairment affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
@@ -258,15 +261,18 @@ impl Reader<'_, '_> {
 
     /// A replica that has fallen behind the leader's log is slow until it has installed a snapshot.
     fn read_snapshots(&mut self) {
-        let is_hindered = self.model.ground.windows.iter().any(|window| {
-            matches!(
-                window.kind,
-                FaultKind::Buggify {
-                    point: BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::SlowSnapshotEncoding,
-                    ..
-                }
-            )
-        });
+        let mut nodes = self.model.scenario.topology.nodes.iter();
+        let has_small_pieces = nodes.any(|spec| spec.groups.piece_bytes_max < SMALL_PIECE_BYTES);
+        let is_hindered = has_small_pieces
+            || self.model.ground.windows.iter().any(|window| {
+                matches!(
+                    window.kind,
+                    FaultKind::Buggify {
+                        point: BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::SlowSnapshotEncoding,
+                        ..
+                    }
+                )
+            });
         for (at, node, event) in self.model.history.events() {
             let Event::StateTaken { from: leader, .. } = event else { continue };
             let earlier =

@@ -14,6 +14,7 @@ mod budget;
 mod connectivity;
 mod impairments;
 mod leadership;
+mod throttling;
 
 pub(crate) use budget::{Budget, LEASE};
 pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
@@ -28,6 +29,7 @@ use connectivity::{NodeSet, Quorum, Segment};
 use leadership::Conditions;
 use sim::history::What;
 use sim::scenario::{Architecture, FaultKind};
+use throttling::Throttling;
 
 /// A start and an end.
 pub(crate) type Interval = (Instant, Instant);
@@ -77,6 +79,7 @@ pub(crate) struct Availability {
     /// When the operator first changed the membership.
     pub(crate) reconfigured_at: Instant,
     nodes: Vec<NodeId>,
+    throttling: Option<Throttling>,
     /// By node and shard: when the node, or its link to the shard's leader, was not healthy.
     unreachable: Vec<Vec<Vec<Interval>>>,
     /// When the leaders of two shards were not connected.
@@ -107,6 +110,7 @@ impl Availability {
             shards: read_terms(model),
             reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),
             nodes,
+            throttling: Throttling::new(model),
             unreachable: Vec::new(),
             leaders_apart: Vec::new(),
         };
@@ -137,6 +141,11 @@ impl Availability {
     /// The intervals in which a shard of a cluster may have been unable to commit.
     pub(crate) fn shard_outages(&self, shard: ShardId) -> &[Interval] {
         self.shards.get(usize::from(shard.0)).map_or(&[], |shard| &shard.outages)
+    }
+
+    /// How long a request that is pending at `at` may wait because leaders limit their uncommitted entries.
+    pub(crate) fn queueing(&self, at: Instant) -> Duration {
+        self.throttling.as_ref().map_or(Duration::ZERO, |throttling| throttling.delay(&self.budget, at))
     }
 
     /// The impairments of members and their links that overlap an interval.

@@ -1,0 +1,47 @@
+//! The delay that a low limit on uncommitted entries adds under load.
+
+use super::before;
+use super::budget::{Budget, LEASE};
+use crate::model::Model;
+use broker_core::time::{Duration, Instant};
+use sim::history::{Packet, What};
+
+/// No simulated workload is held up by a limit of this size.
+const AMPLE_BYTES: u64 = 1 << 20;
+/// An upper bound on the size of the entries for one packet, without its payload.
+const ENTRY_BYTES: u64 = 128;
+
+/// The load of a run whose leaders accept few bytes at a time.
+#[derive(Debug)]
+pub(super) struct Throttling {
+    /// A leader that has refused a proposal accepts at least this much in each round.
+    bytes_per_round: u64,
+    /// The time of each packet that clients sent, and the size of the entries for all packets so far.
+    load: Vec<(Instant, u64)>,
+}
+
+impl Throttling {
+    /// `None` if the limits are ample.
+    pub(super) fn new(model: &Model<'_>) -> Option<Self> {
+        let limits = model.scenario.topology.nodes.iter().map(|spec| spec.groups.uncommitted_bytes_max);
+        let limit = limits.min().filter(|limit| model.ground.is_cluster() && *limit < AMPLE_BYTES)?;
+        let mut total = 0;
+        let load = model.history.records.iter().filter_map(|record| {
+            let What::Sent { packet, .. } = &record.what else { return None };
+            let payload = if let Packet::Publish(publish) = packet { publish.payload.len() } else { 0 };
+            total += ENTRY_BYTES + payload as u64;
+            Some((record.at, total))
+        });
+        Some(Throttling { bytes_per_round: limit.max(1), load: load.collect() })
+    }
+
+    /// The time to commit the requests that may be queued at `at`. No request outlasts a lease.
+    pub(super) fn delay(&self, budget: &Budget, at: Instant) -> Duration {
+        let total = |until: Instant| {
+            let sent = &self.load[..self.load.partition_point(|(at, _)| *at <= until)];
+            sent.last().map_or(0, |(_, total)| *total)
+        };
+        let rounds = (total(at) - total(before(at, LEASE))) / self.bytes_per_round;
+        (budget.commit + budget.timeout(Duration::ZERO)) * u32::try_from(rounds).unwrap_or(u32::MAX)
+    }
+}
