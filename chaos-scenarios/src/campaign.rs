@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One run to be made.
 #[derive(Clone, Copy, Debug)]
 pub struct Task {
-    /// The story.
+    /// The family.
     pub story: &'static ScenarioFamily,
     /// The seed.
     pub seed: u64,
@@ -32,7 +32,7 @@ pub struct Task {
     pub regression: bool,
 }
 
-/// The tasks for `seeds` seeds from `from` on. The regressions come first. Then all stories take
+/// The tasks for `seeds` seeds from `from` on. The regressions come first. Then all families take
 /// turns, unless `only` names a single one.
 pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Vec<Task> {
     let known = known(|story| match only {
@@ -47,14 +47,14 @@ pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Ve
     known.into_iter().chain(fresh).collect()
 }
 
-/// Like [`tasks`], with the stories of several nodes.
+/// Like [`tasks`], with the families of several nodes.
 pub fn tasks_of_cluster(from: u64, seeds: u64) -> Vec<Task> {
     let seeds = from..from.saturating_add(seeds);
     let fresh = seeds.map(|seed| Task { story: families::cluster::turn(seed), seed, regression: false });
     known(ScenarioFamily::is_of_cluster).into_iter().chain(fresh).collect()
 }
 
-/// Like [`tasks`], with the stories of an architecture.
+/// Like [`tasks`], with the families of an architecture.
 pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<Task> {
     match name {
         "centralized" => return tasks(from, seeds, None),
@@ -70,7 +70,7 @@ pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<Task> {
     known(|story| families::by_architecture::belongs_to(story, name)).into_iter().chain(fresh).collect()
 }
 
-/// The regressions of the stories that `concerned` selects.
+/// The regressions of the families that `concerned` selects.
 fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<Task> {
     let known = regressions::all().into_iter().filter_map(|regression| {
         let story = families::find(&regression.story).filter(|story| concerned(story))?;
@@ -151,7 +151,7 @@ fn is_failure(trial: &Trial) -> bool {
     trial.ending() != Ending::Holds
 }
 
-/// Removes the tasks that are known to have failed once. If the others find a mistake, they find it
+/// Removes the tasks that are known to have failed once. If the others find a seeded bug, they find it
 /// by searching, not because somebody knew the seed.
 pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
     let known: BTreeSet<(&'static str, u64)> =

@@ -1,5 +1,5 @@
-//! Stories, the swarm generator, the checkers and the `chaos` command. This crate decides which
-//! promises are checked, on which runs.
+//! Families, the swarm generator, the checkers and the `chaos` command. This crate decides which
+//! invariants are checked, on which runs.
 //!
 //! A [`sim::scenario::Scenario`] comes from a seed and from a [`families::ScenarioFamily`], the
 //! [`generator`] or a [`scenario_file`]. The simulator runs it and records a history. [`model::Model`]

@@ -14,10 +14,10 @@ use sim::scenario::Scenario;
 use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
 use std::collections::BTreeMap;
 
-/// The result of a run. Two runs of the same story and seed have the same result.
+/// The result of a run. Two runs of the same family and seed have the same result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// The story.
+    /// The family.
     pub story: &'static str,
     /// The seed.
     pub seed: u64,
@@ -33,7 +33,7 @@ pub struct Trial {
     pub connections: u64,
     /// The faults that happened, by name, and how often.
     pub faults: BTreeMap<&'static str, u64>,
-    /// The promises that were broken, in the order of their numbers.
+    /// The invariants that were violated, in the order of their numbers.
     pub broken: Vec<ViolatedInvariant>,
     /// The message of the program under test, if it panicked or did not come to an end.
     pub crash: Option<String>,
@@ -43,7 +43,7 @@ pub struct Trial {
     pub coverage: Coverage,
 }
 
-/// A promise that was broken.
+/// An invariant that was violated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViolatedInvariant {
     /// Its number.
@@ -57,7 +57,7 @@ pub struct ViolatedInvariant {
 /// A cause of a failed run. Two runs with the same cause may differ in everything else.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Cause {
-    /// The number of the broken promise; `None` if the program under test panicked.
+    /// The number of the violated invariant; `None` if the program under test panicked.
     pub promise: Option<u8>,
     /// The reason, without the names and numbers of that run.
     pub reason: String,
@@ -68,11 +68,11 @@ pub struct Cause {
 pub enum Ending {
     /// The program under test panicked.
     Crash,
-    /// A promise was broken.
+    /// An invariant was violated.
     Violation,
     /// Nothing false was seen, but something stayed stuck.
     Liveness,
-    /// All promises hold.
+    /// All invariants hold.
     Holds,
 }
 
@@ -252,7 +252,7 @@ fn general(sentence: &str) -> String {
     words.collect::<Vec<&str>>().join(" ")
 }
 
-/// A promise that the history should decide and cannot. That is as bad as a broken promise.
+/// An invariant that the history should decide and cannot. That is as bad as a violated invariant.
 fn unjudged(model: &Model<'_>, why: &str) -> Violation {
     Violation {
         what: format!("the history cannot tell, and the story says that it can: {why}"),

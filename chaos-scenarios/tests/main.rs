@@ -3,7 +3,7 @@
 #![cfg(not(madsim))]
 
 mod campaign;
-mod cluster_stories;
+mod cluster_families;
 mod command;
 mod determinism;
 mod documents;

@@ -17,7 +17,7 @@ pub struct Summary {
     pub seeds: u64,
     /// Regressions that were run first.
     pub regressions: u64,
-    /// Runs in which a promise was broken.
+    /// Runs in which an invariant was violated.
     pub violations: u64,
     /// Runs in which nothing false was seen, but something stayed stuck.
     pub liveness_failures: u64,
@@ -33,9 +33,9 @@ pub struct Summary {
     pub connections: u64,
     /// How often each fault happened, by name.
     pub faults: BTreeMap<&'static str, u64>,
-    /// For each story, the number of runs and the number of runs that did not hold.
+    /// For each family, the number of runs and the number of runs that did not hold.
     pub stories: BTreeMap<&'static str, (u64, u64)>,
-    /// For each promise, the number of runs that broke it.
+    /// For each invariant, the number of runs that broke it.
     pub broken: BTreeMap<&'static str, u64>,
     /// For each situation, the number of runs that reached it.
     pub situations: BTreeMap<&'static str, u64>,

@@ -1,4 +1,4 @@
-//! The promises that a broker must keep. Each checker judges one promise, as a pure function of the
+//! The invariants that a broker must keep. Each checker judges one invariant, as a pure function of the
 //! history.
 //!
 //! A checker judges only what the history proves, and mostly what clients saw. An operation without
@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use sim::history::{ClientNo, Tag};
 use std::fmt;
 
-/// One promise, with the function that judges it.
+/// One invariant, with the function that judges it.
 #[derive(Clone, Copy, Debug)]
 pub struct Checker {
     /// Its number in `docs/reference/invariants.md`.
@@ -50,7 +50,7 @@ pub struct Checker {
     pub name: &'static str,
     /// What it promises, in a sentence.
     pub statement: &'static str,
-    /// Where the promise comes from: clauses of MQTT 5.0, or `ours`.
+    /// Where the invariant comes from: clauses of MQTT 5.0, or `ours`.
     pub clause: &'static str,
     /// The function that judges it.
     pub check: fn(&Model<'_>) -> Verdict,
@@ -59,15 +59,15 @@ pub struct Checker {
 /// What a checker says about a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Verdict {
-    /// The history does not contradict the promise.
+    /// The history does not contradict the invariant.
     Holds,
-    /// The history contradicts the promise.
+    /// The history contradicts the invariant.
     Violated(Violation),
     /// The history cannot tell.
     Unknown(String),
 }
 
-/// Why a promise is broken.
+/// Why an invariant is violated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// What is wrong, in one sentence.
@@ -84,7 +84,7 @@ pub struct Violation {
     pub causes: Vec<RecordIndex>,
 }
 
-/// The number of the promise in [`liveness`] that is counted apart. Its violation means that
+/// The number of the invariant in [`liveness`] that is counted apart. Its violation means that
 /// something is stuck, not that a client saw something false.
 pub const CONVERGES: u8 = 38;
 
@@ -222,7 +222,7 @@ impl Verdict {
         found.map_or(Verdict::Holds, Verdict::Violated)
     }
 
-    /// Why the promise is broken, if it is.
+    /// Why the invariant is violated, if it is.
     pub fn violation(&self) -> Option<&Violation> {
         match self {
             Verdict::Violated(because) => Some(because),

@@ -4,27 +4,27 @@ use super::{ScenarioFamily, federated};
 use crate::architectures;
 use std::sync::LazyLock;
 
-/// The architectures that have stories of their own: those for one node and those for clusters.
+/// The architectures that have families of their own: those for one node and those for clusters.
 const HAVE_THEIR_OWN: [&str; 2] = ["centralized", "ownership"];
 
-/// Single-node stories that say nothing, or take too long, on several nodes.
-const ALONE: [&str; 3] = ["id-wrap", "bit-rot", "async-crash"];
+/// Single-node families that are meaningless or too slow on several nodes.
+const SINGLE_NODE_ONLY: [&str; 3] = ["id-wrap", "bit-rot", "async-crash"];
 
-/// All stories for these architectures.
+/// All families for these architectures.
 pub fn all() -> &'static [ScenarioFamily] {
-    static STORIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
-        let alone = super::ALL.iter().filter(|story| !ALONE.contains(&story.name));
-        let of = |architecture| alone.clone().map(move |story| story.in_architecture(architecture));
-        let told = architectures::ALL.iter().filter(|one| !HAVE_THEIR_OWN.contains(&one.name)).flat_map(of);
-        let own = federated::ALL.into_iter().map(|(name, story)| story.with_shortcomings_of(name));
-        told.chain(own).collect()
+    static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
+        let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
+        let of = |architecture| portable.clone().map(move |family| family.in_architecture(architecture));
+        let ported = architectures::ALL.iter().filter(|one| !HAVE_THEIR_OWN.contains(&one.name)).flat_map(of);
+        let own = federated::ALL.into_iter().map(|(name, family)| family.with_shortcomings_of(name));
+        ported.chain(own).collect()
     });
-    &STORIES
+    &FAMILIES
 }
 
-/// Whether `story` runs on the named architecture.
-pub(crate) fn belongs_to(story: &ScenarioFamily, architecture: &str) -> bool {
-    story.name.strip_prefix(architecture).is_some_and(|rest| rest.starts_with('/'))
+/// Whether `family` runs on the named architecture.
+pub(crate) fn belongs_to(family: &ScenarioFamily, architecture: &str) -> bool {
+    family.name.strip_prefix(architecture).is_some_and(|rest| rest.starts_with('/'))
 }
 
 /// The family of an architecture for `seed`. Even seeds get a swarm, and odd seeds get the other families
@@ -33,9 +33,9 @@ pub(crate) fn belongs_to(story: &ScenarioFamily, architecture: &str) -> bool {
 /// # Panics
 /// If there is no such architecture.
 pub fn turn(architecture: &str, seed: u64) -> &'static ScenarioFamily {
-    let stories: Vec<&ScenarioFamily> =
-        all().iter().filter(|story| belongs_to(story, architecture)).collect();
-    let (swarm, others) = (super::general::turn(&stories, seed), &stories[2..]);
+    let families: Vec<&ScenarioFamily> =
+        all().iter().filter(|family| belongs_to(family, architecture)).collect();
+    let (swarm, others) = (super::general::turn(&families, seed), &families[2..]);
     let round = usize::try_from(seed / 2 % others.len() as u64).expect("below a length");
     if seed.is_multiple_of(2) { swarm } else { others[round] }
 }

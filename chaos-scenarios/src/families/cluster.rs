@@ -1,4 +1,4 @@
-//! Stories for clusters.
+//! Families for clusters.
 
 mod bounds;
 mod busy_shard;
@@ -20,7 +20,7 @@ mod upgrades;
 use super::ScenarioFamily;
 use std::sync::LazyLock;
 
-/// Stories that are made for several nodes, the swarm first.
+/// Families that are made for several nodes, the swarm first.
 const OWN: [ScenarioFamily; 66] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
@@ -90,22 +90,22 @@ const OWN: [ScenarioFamily; 66] = [
     failover::quorum_loss::FAMILY,
 ];
 
-/// Single-node stories that say nothing, or take too long, in a cluster.
-const ALONE: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
+/// Single-node families that are meaningless or too slow in a cluster.
+const SINGLE_NODE_ONLY: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
 
-/// All stories for clusters: the swarm first, and the single-node stories last.
+/// All families for clusters: the swarm first, and the single-node families last.
 pub fn all() -> &'static [ScenarioFamily] {
-    static STORIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
-        let alone = super::ALL.iter().filter(|story| !ALONE.contains(&story.name));
-        OWN.into_iter().chain(endurance::ALL).chain(alone.map(ScenarioFamily::in_cluster)).collect()
+    static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
+        let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
+        OWN.into_iter().chain(endurance::ALL).chain(portable.map(ScenarioFamily::in_cluster)).collect()
     });
-    &STORIES
+    &FAMILIES
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
 pub fn turn(seed: u64) -> &'static ScenarioFamily {
     let (swarm, others) = (super::general::turn(all(), seed), &all()[2..]);
     let round = seed / 2 % others.len() as u64;
-    let story = &others[usize::try_from(round).expect("below a length")];
-    if seed.is_multiple_of(2) { swarm } else { story }
+    let family = &others[usize::try_from(round).expect("below a length")];
+    if seed.is_multiple_of(2) { swarm } else { family }
 }

@@ -4,11 +4,11 @@ use super::ScenarioFamily;
 use crate::generator;
 
 pub(super) const SWARM: ScenarioFamily =
-    ScenarioFamily::new("swarm", "anything may happen to anybody", "ours", generator::scenario);
+    ScenarioFamily::new("swarm", "random clients, limits and faults", "ours", generator::scenario);
 
 pub(super) const CLUSTER_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-swarm",
-    "anything may happen to anybody, and to what nodes say to each other",
+    "random clients, limits, node faults and network faults on a cluster",
     "ours",
     generator::cluster_scenario,
 );

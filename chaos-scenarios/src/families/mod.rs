@@ -1,5 +1,5 @@
-//! Stories. A story is a family of scenarios about one way in which brokers are known to fail. The
-//! seed varies the times, the clients and the rates.
+//! Scenario families. A family maps a seed to a scenario. The general families are random; each of the
+//! others targets one known failure of brokers, and the seed varies its times, clients and rates.
 
 mod access_list_replay;
 mod another_user;
@@ -33,24 +33,24 @@ use std::panic::RefUnwindSafe;
 pub struct ScenarioFamily {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What goes wrong in it, in a sentence.
+    /// The failure that the family looks for, in a sentence.
     pub about: &'static str,
-    /// Where it happened: a public issue, or `ours`.
+    /// The source of that failure: a public issue, or `ours`.
     pub source: &'static str,
     /// The scenario of a seed.
     make: Source,
     /// The seeded bug that its campaigns enable by default.
     pub(crate) mistake: SeededBug,
-    /// The promises that its histories may leave undecided.
-    open: Open,
-    /// The story takes only one in this many of its turns. The number is above one for stories that
+    /// Whether acknowledged data may be lost, through asynchronous writes or damage to the disk.
+    may_lose_data: bool,
+    /// The family takes only one in this many of its turns. The number is above one for families that
     /// take long.
     rarity: u64,
-    /// The nodes that the story runs on.
-    scene: Scene,
-    /// Whether some of its nodes may start with an older program.
+    /// The nodes that the family runs on.
+    placement: Placement,
+    /// Whether some of its nodes may start with an older version.
     mixed: bool,
-    /// What the architecture that the story runs on cannot do.
+    /// The known limitations of the family's architecture.
     shortcomings: &'static [Shortcoming],
     /// Whether a nemesis adds faults to its scenarios.
     is_guided: bool,
@@ -62,32 +62,22 @@ pub(crate) trait Template: Debug + Sync + RefUnwindSafe {
     fn scenario(&self, seed: u64) -> Scenario;
 }
 
-/// Creates the scenarios of a story.
+/// Creates the scenarios of a family.
 #[derive(Clone, Copy, Debug)]
 enum Source {
     BuiltIn(fn(u64) -> Scenario),
     Template(&'static dyn Template),
 }
 
-/// The nodes that a story runs on.
+/// The nodes that a family runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scene {
-    /// Those that the scenario itself has.
-    Own,
+enum Placement {
+    /// The nodes of the generated scenario.
+    AsGenerated,
     /// A cluster, although the scenario is made for one node.
     Cluster,
     /// Nodes of this architecture, although the scenario is made for one node.
     Architecture(sim::scenario::Architecture),
-}
-
-/// Which promises a story's histories may leave undecided.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Open {
-    /// None: the histories can decide every promise.
-    None,
-    /// Those about acknowledged data. This data may be lost, through background writes or damage to
-    /// the disk, so nothing about it is certain.
-    AfterCrash,
 }
 
 /// All single-node families. The swarm and the guided swarm are first.
@@ -136,7 +126,7 @@ pub const ALL: &[ScenarioFamily] = &[
 ];
 
 impl ScenarioFamily {
-    /// A story whose histories can decide every promise.
+    /// A family whose histories can decide every invariant.
     pub(crate) const fn new(
         name: &'static str,
         about: &'static str,
@@ -149,16 +139,16 @@ impl ScenarioFamily {
             source,
             make: Source::BuiltIn(make),
             mistake: SeededBug::None,
-            open: Open::None,
+            may_lose_data: false,
             rarity: 1,
-            scene: Scene::Own,
+            placement: Placement::AsGenerated,
             mixed: true,
             shortcomings: &[],
             is_guided: false,
         }
     }
 
-    /// A story whose scenarios come from a file.
+    /// A family whose scenarios come from a file.
     pub(crate) fn from_template(
         name: &'static str,
         template: &'static dyn Template,
@@ -172,26 +162,26 @@ impl ScenarioFamily {
             source: name,
             make: Source::Template(template),
             mistake,
-            open: if may_lose_data { Open::AfterCrash } else { Open::None },
+            may_lose_data,
             rarity: 1,
-            scene: Scene::Own,
+            placement: Placement::AsGenerated,
             mixed: false,
             shortcomings,
             is_guided: false,
         }
     }
 
-    /// Whether the story's scenarios come from a file.
+    /// Whether the family's scenarios come from a file.
     pub(crate) fn is_from_file(&self) -> bool {
         matches!(self.make, Source::Template(_))
     }
 
-    /// The same story, but acknowledged data may be lost in it.
+    /// The same family, but acknowledged data may be lost in it.
     const fn may_forget(self) -> Self {
-        ScenarioFamily { open: Open::AfterCrash, ..self }
+        ScenarioFamily { may_lose_data: true, ..self }
     }
 
-    /// The same story, with today's program on every node.
+    /// The same family, with the current version on every node.
     pub(crate) const fn of_one_version(self) -> Self {
         ScenarioFamily { mixed: false, ..self }
     }
@@ -213,44 +203,45 @@ impl ScenarioFamily {
         swarm.filter(|_| self.is_guided).unwrap_or(self)
     }
 
-    /// The same story, but taken in only one of so many turns.
+    /// The same family, but taken in only one of so many turns.
     const fn one_in(self, rarity: u64) -> Self {
         ScenarioFamily { rarity, ..self }
     }
 
-    /// The same story on a cluster. Its name is made once a process and kept.
+    /// The same family on a cluster. Its name is made once a process and kept.
     fn in_cluster(&self) -> Self {
         let name = Box::leak(format!("cluster/{}", self.name).into_boxed_str());
-        ScenarioFamily { name, scene: Scene::Cluster, ..*self }
+        ScenarioFamily { name, placement: Placement::Cluster, ..*self }
     }
 
-    /// The same story on another architecture.
+    /// The same family on another architecture.
     fn in_architecture(&self, architecture: &Architecture) -> Self {
         let name = Box::leak(format!("{}/{}", architecture.name, self.name).into_boxed_str());
-        let (scene, shortcomings) = (Scene::Architecture(architecture.kind), architecture.shortcomings);
-        ScenarioFamily { name, scene, shortcomings, ..*self }
+        let (placement, shortcomings) =
+            (Placement::Architecture(architecture.kind), architecture.shortcomings);
+        ScenarioFamily { name, placement, shortcomings, ..*self }
     }
 
-    /// The same story, with the shortcomings of an architecture that its name and scenario already
+    /// The same family, with the shortcomings of an architecture that its name and scenario already
     /// have.
     fn with_shortcomings_of(self, architecture: &str) -> Self {
-        let architecture = architectures::find(architecture).expect("it is one");
+        let architecture = architectures::find(architecture).expect("the architecture exists");
         ScenarioFamily { shortcomings: architecture.shortcomings, mixed: false, ..self }
     }
 
-    /// What the architecture that the story runs on cannot do.
+    /// The known limitations of the family's architecture.
     pub fn shortcomings(&self) -> &'static [Shortcoming] {
         self.shortcomings
     }
 
-    /// The same story, judged also by the promises that its architecture cannot keep.
+    /// The same family, without exemptions for the known limitations of its architecture.
     pub fn without_excuses(&self) -> Self {
         ScenarioFamily { shortcomings: &[], ..*self }
     }
 
-    /// Whether it is a story for clusters.
+    /// Whether it is a family for clusters.
     pub fn is_of_cluster(&self) -> bool {
-        cluster::all().iter().any(|story| story.name == self.name)
+        cluster::all().iter().any(|family| family.name == self.name)
     }
 
     /// The scenario of `seed`.
@@ -280,10 +271,10 @@ impl ScenarioFamily {
             Source::BuiltIn(make) => make(seed),
             Source::Template(template) => return template.scenario(seed),
         };
-        match self.scene {
-            Scene::Own => {}
-            Scene::Cluster => scenario = generator::cluster::in_cluster(scenario),
-            Scene::Architecture(kind) => {
+        match self.placement {
+            Placement::AsGenerated => {}
+            Placement::Cluster => scenario = generator::cluster::in_cluster(scenario),
+            Placement::Architecture(kind) => {
                 scenario = generator::by_architecture::in_architecture(scenario, kind);
             }
         }
@@ -294,17 +285,17 @@ impl ScenarioFamily {
         scenario
     }
 
-    /// Whether its histories may leave the promise with this number undecided.
+    /// Whether its histories may leave the invariant with this number undecided.
     pub fn leaves_open(&self, number: u8) -> bool {
         // These can be decided whatever was lost: answers, flags, flow, access and bounds.
-        const ALWAYS_TOLD: [u8; 9] = [9, 10, 11, 12, 14, 33, 36, 39, 40];
-        self.open == Open::AfterCrash && !ALWAYS_TOLD.contains(&number)
+        const ALWAYS_DECIDED: [u8; 9] = [9, 10, 11, 12, 14, 33, 36, 39, 40];
+        self.may_lose_data && !ALWAYS_DECIDED.contains(&number)
     }
 }
 
-/// The story with this name.
+/// The family with this name.
 pub fn find(name: &str) -> Option<&'static ScenarioFamily> {
-    ALL.iter().chain(cluster::all()).chain(by_architecture::all()).find(|story| story.name == name)
+    ALL.iter().chain(cluster::all()).chain(by_architecture::all()).find(|family| family.name == name)
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -315,8 +306,8 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
     }
     let count = others.len() as u64;
     let round = seed / 2 / count;
-    let story = &others[usize::try_from(seed / 2 % count).expect("below a length")];
-    if round.is_multiple_of(story.rarity) { story } else { swarm }
+    let family = &others[usize::try_from(seed / 2 % count).expect("below a length")];
+    if round.is_multiple_of(family.rarity) { family } else { swarm }
 }
 
 #[cfg(test)]
@@ -324,20 +315,20 @@ mod tests {
     use super::{ALL, find, turn};
 
     #[test]
-    fn names_are_unique_and_every_story_has_its_turn() {
-        for story in ALL {
-            assert_eq!(find(story.name).map(|found| found.about), Some(story.about));
-            assert!((0..ALL.len() as u64 * 2).any(|seed| turn(seed).name == story.name), "{}", story.name);
+    fn names_are_unique_and_every_family_has_its_turn() {
+        for family in ALL {
+            assert_eq!(find(family.name).map(|found| found.about), Some(family.about));
+            assert!((0..ALL.len() as u64 * 2).any(|seed| turn(seed).name == family.name), "{}", family.name);
         }
     }
 
     #[test]
     fn a_scenario_depends_on_its_seed_and_on_nothing_else() {
-        for story in ALL {
+        for family in ALL {
             let text =
-                |seed| serde_json::to_string(&story.scenario(seed)).expect("a scenario can be written");
-            assert_eq!(text(7), text(7), "{}", story.name);
-            assert_ne!(text(7), text(8), "{}", story.name);
+                |seed| serde_json::to_string(&family.scenario(seed)).expect("a scenario can be written");
+            assert_eq!(text(7), text(7), "{}", family.name);
+            assert_ne!(text(7), text(8), "{}", family.name);
         }
     }
 }

@@ -129,7 +129,7 @@ impl ScenarioFile {
         &self.warnings
     }
 
-    /// Converts the file into a story for campaigns. The story is never freed.
+    /// Converts the file into a family for campaigns. The family is never freed.
     ///
     /// All invariants apply, except those that the architecture cannot keep. Invariants about
     /// acknowledged data may stay undecided if the file configures a way to lose such data.

@@ -21,7 +21,7 @@ fn tasks(engine: Engine, count: usize) -> Vec<Task> {
     tasks.filter(|task| engine.plays(task.story, task.seed)).take(count).collect()
 }
 
-/// Checks that every promise holds in `count` runs.
+/// Checks that every invariant holds in `count` runs.
 pub(crate) fn seeds_hold(engine: Engine, count: usize) {
     let perform = |task: &Task| subprocess::trial(program(), engine, task, &[]);
     let summary = campaign::run_by(&tasks(engine, count), cores(), perform, |_| {});

@@ -55,6 +55,12 @@ fn the_simulation_engine_has_no_import_cycle() {
 }
 
 #[test]
+fn chaos_scenarios_has_no_import_cycle() {
+    let cycles = cycles(&sibling_imports(&modules_of("chaos-scenarios"), &[]));
+    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
+}
+
+#[test]
 fn no_library_module_imports_the_commands() {
     let graph = sibling_imports(&modules_of("real-runtime"), &[]);
     assert!(graph["commands"].contains("node"), "the imports of `commands` were not found");

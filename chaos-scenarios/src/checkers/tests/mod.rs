@@ -1,4 +1,4 @@
-//! Tests each checker on histories written by hand: some that keep the promise, and one for each
+//! Tests each checker on histories written by hand: some that keep the invariant, and one for each
 //! way to break it.
 
 mod acknowledgements;

@@ -184,7 +184,7 @@ fn a_message_of_an_expired_session_is_found() {
 #[test]
 fn the_expiry_of_a_goodbye_that_was_heard_counts_and_no_other() {
     // Each case holds the expiry in CONNECT, the expiry in DISCONNECT, whether the session is
-    // present five seconds later, and the promise that this breaks.
+    // present five seconds later, and the invariant that this breaks.
     let cases = [
         (3_600, 0, true, Some(20)),
         (3_600, 2, true, Some(23)),

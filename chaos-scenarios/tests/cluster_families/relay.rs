@@ -1,8 +1,8 @@
 //! A stand-in for a cluster: one broker, and nodes that relay their clients to it over the links
 //! between nodes.
 //!
-//! The stand-in keeps every promise, but does not survive the loss of its first node. That is
-//! enough to test the network and the stories, and to test that the checkers find no fault with it.
+//! The stand-in keeps every invariant, but does not survive the loss of its first node. That is
+//! enough to test the network and the families, and to test that the checkers find no fault with it.
 
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
@@ -28,7 +28,7 @@ const LEVEL_AT: [usize; 2] = [8, 9];
 /// Opens the broker on the first node, and relays on the others.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Relayed {
-    /// Plants a mistake that the checkers must find: a relay that has lost its link acknowledges
+    /// Plants a seeded bug that the checkers must find: a relay that has lost its link acknowledges
     /// QoS 1 by itself until the link is back.
     pub(super) acknowledges: bool,
 }
