@@ -1,12 +1,14 @@
 //! The conditions of a run: which faults were active when, when nodes were down, and how wrong the
 //! clocks may have been.
 
+mod clocks;
+
 use super::RecordIndex;
-use super::clocks::ClockErrors;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Durability, FeatureLevel};
+use clocks::ClockErrors;
 use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 

@@ -6,7 +6,6 @@
 //! never becomes clear later. Each derived fact therefore says which of the two readings it is for.
 
 pub(crate) mod availability;
-mod clocks;
 mod connections;
 mod deliveries;
 mod fault_timeline;

@@ -25,7 +25,7 @@ const CRATES: [(&str, &[&str]); 6] = [
 /// The floors of broker-core, from the ground up. A module imports from lower floors only, not from
 /// its own.
 const FLOORS: [&[&str]; 12] = [
-    &["base"],
+    &["base", "markers"],
     &["topic", "wal"],
     &["membership"],
     &["auth", "codec", "event"],

@@ -3,7 +3,7 @@
 //! A message counts from its sending until the broker has surely released it: the client has
 //! acknowledged it, its drop is on record, or the client has started a new session.
 
-use super::conditions::Period;
+use super::period::Period;
 use crate::model::{Began, Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
 use broker_core::{TopicFilter, TopicName};

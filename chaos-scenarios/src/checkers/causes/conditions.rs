@@ -4,6 +4,7 @@
 //! reports a full disk does not justify its refusals with that.
 
 use super::backlog::Backlogs;
+use super::period::Period;
 use crate::model::{Conn, Model, Window};
 use broker_core::TopicName;
 use broker_core::auth::{Action, Permissions};
@@ -38,42 +39,6 @@ const NOISE: Duration = Duration::from_secs(2);
 
 /// Added latency up to this value cannot make a heartbeat or a lease renewal time out.
 const HARMLESS_DELAY_MS: u64 = 50;
-
-/// A closed interval of time.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Period {
-    pub(super) from: Instant,
-    pub(super) until: Instant,
-}
-
-impl Period {
-    pub(super) fn new(from: Instant, until: Instant) -> Self {
-        Period { from: from.min(until), until }
-    }
-
-    /// The period of length `span` that ends at `until`.
-    pub(super) fn ending(until: Instant, span: Duration) -> Self {
-        Period { from: until, until }.since(span)
-    }
-
-    /// This period, beginning `span` earlier.
-    pub(super) fn since(self, span: Duration) -> Self {
-        let from = self.from.as_nanos().saturating_sub(span.as_nanos() as u64);
-        Period { from: Instant::from_nanos(from), ..self }
-    }
-
-    pub(super) fn overlaps(self, other: Period) -> bool {
-        self.from <= other.until && other.from <= self.until
-    }
-
-    pub(super) fn length(self) -> Duration {
-        self.until.saturating_since(self.from)
-    }
-
-    fn of(window: &Window<'_>) -> Self {
-        Period { from: window.from, until: window.until.max(window.from) }
-    }
-}
 
 /// The worst effect of a fault on the service of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

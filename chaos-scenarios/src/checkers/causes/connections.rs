@@ -1,8 +1,9 @@
 //! The causes of refused CONNECTs and of connections that the broker closes.
 
-use super::conditions::{Conditions, Period};
+use super::conditions::Conditions;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
+use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, RecordIndex};
 use broker_core::time::{Duration, Instant};

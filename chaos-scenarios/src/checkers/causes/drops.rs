@@ -1,8 +1,9 @@
 //! The causes of the drop reasons that the broker records.
 
 use super::backlog::Load;
-use super::conditions::{Conditions, Period};
+use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
+use super::period::Period;
 use super::{exchanges, occupancy};
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, Published, RecordIndex, Sub};

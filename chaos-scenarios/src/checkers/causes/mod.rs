@@ -18,6 +18,7 @@ mod drops;
 mod exchanges;
 mod nodes;
 mod occupancy;
+mod period;
 mod responses;
 
 use super::{Checker, Verdict};

@@ -1,6 +1,7 @@
 //! The causes of nodes that exit, refuse their disks or their peers, or lose a lease or a leadership.
 
-use super::conditions::{Conditions, Period};
+use super::conditions::Conditions;
+use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{RecordIndex, SETTLING};
 use broker_core::event::Event;

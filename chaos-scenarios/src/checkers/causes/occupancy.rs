@@ -1,7 +1,8 @@
 //! Whether the connections, sessions, subscriptions and retained messages that may exist in a period
 //! can have reached their limits.
 
-use super::conditions::{Conditions, Period};
+use super::conditions::Conditions;
+use super::period::Period;
 use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
 use broker_core::time::{Duration, Instant};
 use sim::history::Closer;

@@ -1,9 +1,10 @@
 //! The causes of negative acknowledgements.
 
-use super::conditions::{Conditions, Period};
+use super::conditions::Conditions;
 use super::connections::refuses_in_partition;
 use super::exchanges::{self, Exchange, Exchanges};
 use super::occupancy;
+use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
 use broker_core::TopicName;

@@ -1,6 +1,6 @@
 //! The clock errors of a run, which make timers fire early or late.
 
-use super::fault_timeline::FaultTimeline;
+use super::FaultTimeline;
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
