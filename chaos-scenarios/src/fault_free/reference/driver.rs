@@ -9,8 +9,8 @@ use super::client::{Client, tag};
 use super::describe;
 use super::model::Model;
 use super::queue::TOLERANCE_MS;
-use super::script::{Operation, Request, Script};
-use super::sessions::{Differences, Sessions};
+use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Request, Script};
+use super::sessions::{Differences, Sessions, shared_filter};
 use crate::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{Connect, Packet, Publish, SubscribeFilter, Version};
@@ -161,6 +161,7 @@ impl<'a> Driver<'a> {
     }
 
     fn request(&mut self, conn: ConnId, requests: &[Request]) -> Result<(), Stop> {
+        let has_low_quota = self.config.limits.subscriptions_max == LOW_SUBSCRIPTIONS_MAX;
         let mut packets = Vec::new();
         for request in requests {
             let mut request = request.clone();
@@ -172,17 +173,27 @@ impl<'a> Driver<'a> {
                     let expiry_s = packet.properties.message_expiry_s;
                     packet.retain &= is_replicated(self.config.architecture, &packet.topic, expiry_s);
                 }
+                // The shared filters of a clean session take their quota on arrival, ahead of earlier
+                // filters that are still pending. So shared filters go first, and nothing is pending.
+                Request::Subscribe { filters, .. } if has_low_quota => {
+                    filters.sort_by_key(|request| shared_filter(&request.filter).is_none());
+                    self.flush(conn, &mut packets)?;
+                }
+                Request::Unsubscribe { .. } if has_low_quota => self.flush(conn, &mut packets)?,
                 // A message in transit may get the old or the new options of a replaced subscription.
                 Request::Subscribe { filters, .. } if self.replaces_subscription(conn, filters, &packets) => {
-                    self.send(conn, &std::mem::take(&mut packets))?;
-                    self.finish()?;
+                    self.flush(conn, &mut packets)?;
                 }
                 _ => {}
             }
             let client = self.clients.get_mut(&conn).expect("requests do not end a connection");
             client.request(&request, &self.config.limits, &mut self.serial, &mut packets);
         }
-        self.send(conn, &packets)?;
+        self.flush(conn, &mut packets)
+    }
+
+    fn flush(&mut self, conn: ConnId, packets: &mut Vec<Packet>) -> Result<(), Stop> {
+        self.send(conn, &std::mem::take(packets))?;
         self.finish()
     }
 

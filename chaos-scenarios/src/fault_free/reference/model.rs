@@ -7,7 +7,7 @@
 use super::choices::Choices;
 use super::describe;
 use super::queue::{Message, Receiver};
-use super::sessions::{Sessions, Subscription, shared_filter};
+use super::sessions::{Sessions, Subscription};
 use broker_core::codec::packet::{
     Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, Publish, QoS, SubAck, Subscribe, UnsubAck,
     Unsubscribe, Version,
@@ -189,14 +189,8 @@ impl Model {
     /// Handles the filters in order, as if each had its own SUBSCRIBE. [MQTT-3.8.4-5]
     fn subscribe(&mut self, client_id: &ByteString, subscribe: &Subscribe) -> Packet {
         let reasons = subscribe.filters.iter().map(|request| {
-            let session = self.sessions.get(client_id);
-            // A clean session has the limit twice: for its shared and for its other subscriptions.
-            let is_separate = session.is_clean;
-            let is_shared = |filter: &str| shared_filter(filter).is_some();
-            let others = session.subscriptions.keys().filter(|other| {
-                **other != request.filter && (!is_separate || is_shared(other) == is_shared(&request.filter))
-            });
-            let others = others.count();
+            let subscriptions = &self.sessions.get(client_id).subscriptions;
+            let others = subscriptions.len() - usize::from(subscriptions.contains_key(&request.filter));
             if self.is_too_deep(&request.filter) {
                 return ReasonCode::TopicFilterInvalid;
             } else if others >= self.limits.subscriptions_max as usize {

@@ -18,6 +18,8 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof};
 use proptest::sample::select;
 use std::num::{NonZeroU16, NonZeroU32};
 
+/// The quota of subscriptions in the scripts that reach it.
+pub(super) const LOW_SUBSCRIPTIONS_MAX: u32 = 3;
 /// The last client connects with an empty identifier.
 const CLIENT_IDS: [&str; 9] = ["c0", "c1", "c2", "c3", "c0", "c1", "c2", "c3", ""];
 const TOPICS: &[&str] = &[
@@ -160,7 +162,7 @@ pub(super) fn script() -> impl Strategy<Value = Script> {
 fn deployment() -> impl Strategy<Value = Deployment> {
     let limits = (
         select(&[256_u16, 256, 3][..]),
-        select(&[1_000_u32, 1_000, 3][..]),
+        select(&[1_000, 1_000, LOW_SUBSCRIPTIONS_MAX][..]),
         select(&[(64_u16, 16_u16), (2, 2), (0, 0)][..]),
         select(&[u32::MAX, u32::MAX, 15][..]),
         select(&[0_u16, 0, 0, 7_200][..]),

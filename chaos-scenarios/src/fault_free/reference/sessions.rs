@@ -28,8 +28,6 @@ pub(super) struct Session {
     offline_since_ms: Option<u64>,
     /// The node of the last connection in a federation, and otherwise 0.
     scope: usize,
-    /// Whether the session was created with an expiry of 0.
-    pub(super) is_clean: bool,
 }
 
 impl Session {
@@ -123,7 +121,6 @@ impl Sessions {
         let session = self.by_client.entry(client_id.clone()).or_default();
         // A delayed will of the previous connection is cancelled. [MQTT-3.1.3-9]
         session.will = connect.will.clone().map(Rc::new);
-        session.is_clean |= !present && expiry_s == 0;
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
         session.scope = if self.differences.separate_nodes { node } else { 0 };
         present
