@@ -23,6 +23,13 @@ pub(crate) struct Failure {
     pub(crate) violated: String,
 }
 
+impl Failure {
+    /// Whether the runs together violate a bound on latency. `seed` is then their number, and cannot be replayed.
+    pub(crate) fn is_campaign_wide(&self) -> bool {
+        self.scenario == "campaign"
+    }
+}
+
 impl Summary {
     pub(crate) fn parse(line: &str) -> Option<Self> {
         let (seeds, counts) = line.split_once(" seeds, ")?;

@@ -106,30 +106,42 @@ impl Subject {
                     }
                     break;
                 };
-                if self.holds_without_bug(&failure)? {
+                if self.holds_without_bug(&stage, &failure)? {
                     let report = report_line(&run.stdout, &failure).to_owned();
                     return Ok(SearchResult { failure: Some(failure), report, ..result });
                 }
                 result
                     .warnings
                     .push(format!("{} {} also fails without the bug", failure.scenario, failure.seed));
-                stage.seeds.start = failure.seed + 1;
+                // A fault-free check numbers its own seeds. The count alone lacks the skipped regression seeds.
+                let (counted, next) = (stage.seeds.start + summary.seeds.max(1), failure.seed + 1);
+                stage.seeds.start = counted.max(next);
             }
         }
         Ok(result)
     }
 
-    fn holds_without_bug(&self, failure: &Failure) -> Result<bool> {
-        let mut replay = self.baseline_command();
-        replay.args(["replay", &failure.scenario, &failure.seed.to_string()]);
-        Ok(replay.capture()?.status.success())
+    fn holds_without_bug(&self, stage: &Stage, failure: &Failure) -> Result<bool> {
+        let mut command = self.baseline_command();
+        if failure.is_campaign_wide() {
+            let seeds = stage.seeds.start..stage.seeds.start + failure.seed;
+            command
+                .args(Stage { selection: stage.selection.clone(), seeds }.arguments())
+                .arg("--until-failure");
+        } else {
+            command.args(["replay", &failure.scenario, &failure.seed.to_string()]);
+        }
+        Ok(command.capture()?.status.success())
     }
 }
 
 /// The description of `failure` in the output of `chaos run`.
 fn report_line<'a>(output: &'a str, failure: &Failure) -> &'a str {
-    let replay = format!("replay {} {}: ", failure.scenario, failure.seed);
-    output.lines().find_map(|line| Some(line.split_once(&replay)?.1)).unwrap_or_default()
+    let prefix = match failure.is_campaign_wide() {
+        true => "too slow: ".to_owned(),
+        false => format!("replay {} {}: ", failure.scenario, failure.seed),
+    };
+    output.lines().find_map(|line| Some(line.split_once(&prefix)?.1)).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -139,11 +151,12 @@ mod tests {
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
-    /// Stands in for `chaos`. Seed 3 fails in any case, and seed 7 fails only with switch 1.
+    /// Stands in for `chaos`. Seed 3 fails in any case, seed 7 fails only with switch 1, and switch 4 is slow.
     const CHAOS: &str = r#"#!/bin/sh
 case "$QUORATE_CHANGE $*" in
 " replay swarm 3") exit 1 ;;
-" replay"*) exit 0 ;;
+" replay swarm 7" | " run --jobs=1 --from=0 --seeds=2 --until-failure") exit 0 ;;
+4*) echo "  too slow: p50 of failover"; echo "2 seeds, 0 violations; first: campaign 2: Latency"; exit 3 ;;
 *--from=0*) echo "4 seeds, 1 violations; first: swarm 3: Order"; exit 1 ;;
 1*--from=4*) echo "chaos replay swarm 7: AckOwned: lost"; echo "4 seeds, 1 violations; first: swarm 7: AckOwned"; exit 1 ;;
 2*) echo "6 seeds, 0 violations" ;;
@@ -172,6 +185,9 @@ esac
 
         let missed = search("2");
         assert_eq!((missed.seeds, missed.failure), (10, None));
+
+        let slow = search("4");
+        assert_eq!((slow.report.as_str(), slow.warnings.len()), ("p50 of failover", 0));
 
         let aborted = search("3");
         assert!(aborted.failure.is_none() && aborted.warnings[1].starts_with("no summary"), "{aborted:?}");

@@ -45,7 +45,8 @@ These options measure the search alone. They skip the judge tests and exclude --
   --cluster         use the cluster campaign for every patch
   --cpu-seconds N   the CPU time for each bug; lifts the default limit on seeds
   --general         run only the general scenario families (`swarm` in their names), and list the
-                    named families that catch no further bug
+                    named families that catch no further bug; omits the campaign's fault-free
+                    checks and latency percentiles
   --sample N        check N bugs that were caught within 500 seeds when last measured: first with
                     the scenario family that caught them, then with the whole campaign
   --sample-key KEY  selects the sample (default: the current commit)";

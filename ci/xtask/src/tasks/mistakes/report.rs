@@ -42,9 +42,11 @@ pub(super) fn table(measurements: &[Measurement<'_>]) -> String {
                 warnings.extend(result.warnings.iter().map(|warning| format!("- {name}: {warning}\n")));
                 let run =
                     result.failure.as_ref().map(|failure| format!("{} {}", failure.scenario, failure.seed));
-                commands.extend(
-                    run.iter().map(|run| format!("    {} shrink {run}  # {name}\n", subject.command_line())),
-                );
+                let is_replayable =
+                    result.failure.as_ref().is_some_and(|failure| !failure.is_campaign_wide());
+                if let Some(run) = run.as_ref().filter(|_| is_replayable) {
+                    commands += &format!("    {} shrink {run}  # {name}\n", subject.command_line());
+                }
                 let cpu = format!("{:.1}", result.cpu.as_secs_f64());
                 markdown::row(&[name, &seeds, &cpu, &run.unwrap_or_default(), &result.report])
             }
