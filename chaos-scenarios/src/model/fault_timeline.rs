@@ -296,13 +296,12 @@ impl<'a> FaultTimeline<'a> {
     /// and reads a wall clock only when a process or a replica starts. So wall clocks matter only if such a
     /// process or replica may have begun to lead in the interval.
     pub(crate) fn clock_skew_between(&self, from: Instant, until: Instant) -> Duration {
-        let has_restarted = |since| self.outages.iter().any(|(_, down, up)| *down <= until && since <= *up);
-        let has_new_replicas =
-            || self.windows.iter().any(|window| window.changes_membership() && window.from <= until);
         let reads_wall_clock = match self.scenario.architecture {
-            Architecture::Centralized => has_restarted(from),
+            Architecture::Centralized => {
+                self.outages.iter().any(|(_, down, up)| *down <= until && from <= *up)
+            }
             Architecture::Ownership { .. } => {
-                (has_restarted(Instant::ZERO) || has_new_replicas()) && self.disturbed(from, until)
+                self.may_have_read_wall_clock(until) && self.disturbed(from, until)
             }
             Architecture::Federated(_) => true,
         };
@@ -310,6 +309,18 @@ impl<'a> FaultTimeline<'a> {
             true => self.clock_errors.with_wall_clocks(until),
             false => self.clock_errors.drift(from, until),
         }
+    }
+
+    /// Whether a member has restarted, or a replica may have begun, by `at`. Such a replica follows its node's
+    /// wall clock until it receives an entry.
+    pub(crate) fn may_have_read_wall_clock(&self, at: Instant) -> bool {
+        self.outages.iter().any(|(.., up)| *up <= at)
+            || self.windows.iter().any(|window| window.changes_membership() && window.from <= at)
+    }
+
+    /// The drift of the monotonic clocks between two times.
+    pub(crate) fn clock_drift_between(&self, from: Instant, until: Instant) -> Duration {
+        self.clock_errors.drift(from, until)
     }
 
     /// Whether the simulator made the run, so that the scenario names all its delays.

@@ -190,6 +190,20 @@ fn a_paused_gateway_is_dropped_after_its_lease() {
 }
 
 #[test]
+fn skewed_wall_clocks_do_not_excuse_an_early_timer_after_a_failover() {
+    let mut run = cluster();
+    run.scenario.topology.nodes[2].wall_ms += 2_000;
+    let alice = timed_client(&mut run);
+    run.closes(alice, Closer::Client);
+    kill(&mut run, 2);
+    run.wait_ms(200);
+    elect(&mut run, 3, 2);
+    run.wait_ms(1_000);
+    emit(&mut run, 3, Event::WillSent { client_id: "alice".into() });
+    assert!(violates(run, &timers::WILL_ON_TIME));
+}
+
+#[test]
 fn a_clock_fault_excuses_only_the_timers_that_it_can_affect() {
     let mut run = cluster();
     run.fault(FaultKind::ClockRate { node: NodeId(2), ppm: 100_000 }, 20_000);

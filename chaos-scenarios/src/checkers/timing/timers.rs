@@ -137,7 +137,7 @@ impl<'m, 'a> Timers<'m, 'a> {
         let is_current = self.leader_at(shard, at) == Some(*node) && outages.all(|(from, _)| from > at);
         let is_timeout = !matches!(event, Event::SessionEnded { why, .. } if *why != SessionEnd::Expired);
         let ended_at = self.earliest_end(conn);
-        let tolerance = model.ground.clock_skew_between(ended_at.min(at), at) + CLOCK_RESOLUTION;
+        let tolerance = self.clock_error(shard, ended_at.min(at), at) + CLOCK_RESOLUTION;
         let is_early = !length.is_zero() && at + tolerance < ended_at + length;
         (is_early && is_timeout && is_current && !self.has_rival(conn, at)).then(|| {
             let what = format!(
@@ -371,13 +371,27 @@ impl<'m, 'a> Timers<'m, 'a> {
         // A later deadline may include more leader changes and more drift.
         let mut fires_at = due_at;
         loop {
-            let error = self.model.ground.clock_skew_between(started_at, fires_at)
-                + self.clock_lag(shard, started_at, fires_at);
+            let error =
+                self.clock_error(shard, started_at, fires_at) + self.clock_lag(shard, started_at, fires_at);
             let later = deadline(due_at + error, bound, outages.clone());
             if later <= fires_at + Duration::from_millis(1) {
                 return later;
             }
             fires_at = later;
+        }
+    }
+
+    /// By how much shard time may be wrong between two times. Wall clocks affect it only at an election.
+    fn clock_error(&self, shard: ShardId, from: Instant, until: Instant) -> Duration {
+        let ground = &self.model.ground;
+        let may_jump = self.availability.shards.get(usize::from(shard.0)).is_none_or(|leadership| {
+            let mut elections = leadership.terms.iter().map(|term| term.from);
+            elections.any(|at| (from..=until).contains(&at) && ground.may_have_read_wall_clock(at))
+        });
+        if may_jump {
+            ground.clock_skew_between(from, until)
+        } else {
+            ground.clock_drift_between(from, until)
         }
     }
 
