@@ -18,7 +18,7 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     name: "MessageExpiry",
     statement: "an expired message that was not sent yet is dropped, and the interval shrinks by the time it waited",
     clause: "MQTT-3.3.2-5, MQTT-3.3.2-6",
-    check: |model| Verdict::first(model.lives.iter().find_map(|life| message_expiry(model, life))),
+    check: |model| Verdict::first(model.lives.iter().find_map(|lifetime| message_expiry(model, lifetime))),
 };
 
 /// Exemptions:
@@ -42,8 +42,8 @@ const MARGIN: Duration = Duration::from_secs(1);
 /// A client that receives fewer bytes within [`MARGIN`] has no backlog in its connection.
 const BACKLOG_BYTES: usize = 16 << 10;
 
-fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
-    for delivery in model.deliveries_of(life.no) {
+fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<Violation> {
+    for delivery in model.deliveries_of(lifetime.no) {
         let Some(message) = delivery.tag.and_then(|tag| model.published.get(&tag)) else { continue };
         let Some(expiry_s) = message.expiry_s else { continue };
         let conn = &model.conns[&delivery.conn];
@@ -65,7 +65,7 @@ fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Viola
                 Some(_) => {}
             }
         }
-        let Some(waited) = waited(model, life, message, delivery, conn) else { continue };
+        let Some(waited) = waited(model, lifetime, message, delivery, conn) else { continue };
         let (sent_at, delivered_at) = (model.at(message.first().place), model.at(delivery.place));
         let is_exact = model.ground.has_exact_timing() && !model.ground.disturbed(sent_at, delivered_at);
         let margin = if is_exact { model.ground.healthy_delay().min(MARGIN) } else { MARGIN };
@@ -95,7 +95,7 @@ fn message_expiry(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Viola
 /// does not expire.
 fn waited(
     model: &Model<'_>,
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
     message: &Published<'_>,
     delivery: &Delivery<'_>,
     conn: &Conn<'_>,
@@ -104,10 +104,10 @@ fn waited(
     let (asked, asked_at, _) = conn.connect?;
     // A message of a shared subscription may have been sent to another member before. A retained
     // message is judged like a queued one.
-    let shared = model.subs_of(life.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
+    let shared = model.subs_of(lifetime.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic));
     // A connection without an answer counts too. The broker may have accepted it and sent the
     // message on it.
-    let list = model.by_client_id.get(life.client_id).into_iter().flatten().map(|id| &model.conns[id]);
+    let list = model.by_client_id.get(lifetime.client_id).into_iter().flatten().map(|id| &model.conns[id]);
     let sent_at = model.at(message.first().place);
     let earlier_conn = list.filter(|other| other.id != conn.id).any(|other| {
         !ended_before(model, other, sent_at)

@@ -1,4 +1,4 @@
-//! Nothing is stuck (checkers 37 and 38).
+//! Keep-alive timeouts, and convergence after all faults heal (checkers 37 and 38).
 
 use super::client::owners;
 use super::{CONVERGES, Checker, Verdict, Violation, levels};
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 pub(super) const KEEP_ALIVE: Checker = Checker {
     number: 37,
     name: "KeepAlive",
-    statement: "a silent client is closed at 1.5 times its keep alive, and one that is not silent is not",
+    statement: "a connection is closed after 1.5 times its keep alive of silence, and no earlier",
     clause: "MQTT-3.1.2-22",
     check: |model| Verdict::first(model.conns.values().find_map(|conn| keep_alive(model, conn))),
 };
@@ -38,7 +38,7 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 pub(super) const CONVERGES_CHECKER: Checker = Checker {
     number: CONVERGES,
     name: "Converges",
-    statement: "after everything heals every node serves, every client that retries is served, nothing is left open, members use the newest level, and leadership is where it should be (in stories that wait for that)",
+    statement: "after all faults heal, every node serves, every client that retries is served, all exchanges complete, members use the newest feature level, and the preferred leaders lead (if the scenario waits for them)",
     clause: "ours",
     check: converges,
 };
@@ -206,9 +206,10 @@ fn converges(model: &Model<'_>) -> Verdict {
                 "{client} waits for the end of an exchange that may be forgotten: {why}"
             ));
         }
-        return Verdict::Violated(restlessness(model, end, *client, restless.len()));
+        return Verdict::Violated(unfinished_client(model, end, *client, restless.len()));
     }
-    let draining = model.lives.iter().filter_map(|life| life.conns.last()).map(|conn| &model.conns[conn]);
+    let draining =
+        model.lives.iter().filter_map(|lifetime| lifetime.conns.last()).map(|conn| &model.conns[conn]);
     let draining = draining.filter(|conn| conn.closed.is_none() && model.ground.healed.is_some());
     if let Some(conn) = draining.into_iter().find(|conn| conn.hears_until_the_end(&model.ground)) {
         let what = format!(
@@ -219,11 +220,11 @@ fn converges(model: &Model<'_>) -> Verdict {
         because.client = Some(conn.client);
         return Verdict::Violated(because);
     }
-    Verdict::first(misled(model, end).or_else(|| levels::left_behind(model, end)))
+    Verdict::first(wrong_leader(model, end).or_else(|| levels::left_behind(model, end)))
 }
 
 /// A shard with the wrong leader at the end of a run that waited for the right ones.
-fn misled(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
+fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     if !model.scenario.phases.until_led {
         return None;
     }
@@ -317,8 +318,8 @@ fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
     })
 }
 
-fn restlessness(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
-    let (client_id, waits_for) = last_words(model, client);
+fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
+    let (client_id, waits_for) = last_connection(model, client);
     let clients = if count == 1 { "client" } else { "clients" };
     let what = format!("{count} {clients} did not come to rest, first {client} ('{client_id}'), {waits_for}");
     let mut because = Violation::at(model, end, what);
@@ -330,7 +331,7 @@ fn restlessness(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: us
 }
 
 /// The MQTT client identifier of `client`, and what became of its last connection.
-fn last_words(model: &Model<'_>, client: ClientNo) -> (String, String) {
+fn last_connection(model: &Model<'_>, client: ClientNo) -> (String, String) {
     let Some(conn) = model.conns.values().rfind(|conn| conn.client == client) else {
         return (String::new(), "which never connected".to_owned());
     };

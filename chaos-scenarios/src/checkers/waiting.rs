@@ -1,4 +1,4 @@
-//! Nobody waits for long while nothing is at fault (checker 46).
+//! Response times without faults, on every engine (checker 46).
 
 use super::{Checker, Verdict, Violation};
 use crate::model::{Conn, Model, RecordIndex};
@@ -17,13 +17,13 @@ use std::collections::BTreeMap;
 pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     number: 46,
     name: "AnsweredInTime",
-    statement: "while nothing is at fault a request is answered within 3 s of the one before it, and a client that tries again is let in as soon",
+    statement: "without faults, a request is answered within 3 s of the previous answer, and a client that retries is accepted as soon",
     clause: "ours",
     check: |model| Verdict::first(unanswered(model).or_else(|| shut_out(model))),
 };
 
 /// How long an answer may take while nothing is at fault.
-const PATIENCE: Duration = Duration::from_secs(3);
+const RESPONSE_MAX: Duration = Duration::from_secs(3);
 
 /// The reason codes that tell a client to try again: server unavailable, server busy, server
 /// shutting down, use another server, server moved.
@@ -118,11 +118,11 @@ fn waited(
     until: Instant,
 ) -> bool {
     let from = model.at(asked).max(answered_at);
-    let due_at = from + PATIENCE;
-    until.min(conn.kept_until) > due_at && all_is_well(model, conn, from, due_at)
+    let due_at = from + RESPONSE_MAX;
+    until.min(conn.kept_until) > due_at && is_faultless(model, conn, from, due_at)
 }
 
-fn all_is_well(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instant) -> bool {
+fn is_faultless(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instant) -> bool {
     let ground = &model.ground;
     ground.calm(from, until)
         && ground.is_up_throughout(conn.node, from, until)
@@ -143,7 +143,7 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
         }
         let pause = Duration::from_millis(conduct.backoff.max_ms + conduct.patience_ms);
         for (number, first) in conns.iter().enumerate() {
-            let due_at = first.opened_at + PATIENCE + pause;
+            let due_at = first.opened_at + RESPONSE_MAX + pause;
             let (meanwhile, later) = conns[number..]
                 .split_at(conns[number..].iter().take_while(|conn| conn.opened_at <= due_at).count());
             let last = meanwhile.last().expect("the first is among them");
@@ -151,7 +151,7 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
                 conn.connack
                     .is_some_and(|(_, at, connack)| at <= due_at && !TRY_AGAIN.contains(&connack.reason))
             };
-            let is_earnest = |conn: &&Conn<'_>| {
+            let waits_for_connack = |conn: &&Conn<'_>| {
                 let patience = Duration::from_millis(conduct.patience_ms);
                 conn.closed.is_none_or(|(_, at, by)| by != Closer::Client || at >= conn.opened_at + patience)
             };
@@ -159,10 +159,10 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
             let goes_on =
                 closed_at > due_at || later.first().is_some_and(|next| next.opened_at <= closed_at + pause);
             if goes_on
-                && meanwhile.iter().all(is_earnest)
+                && meanwhile.iter().all(waits_for_connack)
                 && !meanwhile.iter().any(is_settled)
                 && model.ground.last_at > due_at
-                && all_is_well(model, first, first.opened_at, due_at)
+                && is_faultless(model, first, first.opened_at, due_at)
             {
                 let waited_s = due_at.saturating_since(first.opened_at).as_secs_f64();
                 let what = format!(

@@ -39,7 +39,7 @@ pub struct FaultTimeline<'a> {
     pub ups: Vec<(RecordIndex, NodeId)>,
     /// When the nodes of a cluster were disturbed: by faults, by nodes that were down, by links
     /// that came up or broke, or by a change of leader. Unordered. Empty for a single node.
-    unrest: Vec<(Instant, Instant)>,
+    disturbances: Vec<(Instant, Instant)>,
     /// Each time that a node was down: the node, the beginning and the end.
     outages: Vec<(NodeId, Instant, Instant)>,
     clock_errors: ClockErrors,
@@ -91,7 +91,7 @@ impl<'a> FaultTimeline<'a> {
             windows: Vec::new(),
             downs: Vec::new(),
             ups: Vec::new(),
-            unrest: Vec::new(),
+            disturbances: Vec::new(),
             outages: Vec::new(),
             clock_errors: ClockErrors::default(),
             has_exact_timing: false,
@@ -107,7 +107,7 @@ impl<'a> FaultTimeline<'a> {
                         _ => None,
                     });
                     if let Some(kind) = scenario.faults.iter().find(|known| known.id == *fault) {
-                        let until = moves_end(history, &kind.kind).or(until).unwrap_or(last_at);
+                        let until = last_move_at(history, &kind.kind).or(until).unwrap_or(last_at);
                         let from = record.at;
                         ground.windows.push(Window { kind: &kind.kind, from, until });
                     }
@@ -125,7 +125,7 @@ impl<'a> FaultTimeline<'a> {
         ground.outages = outages(&ground, history);
         ground.clock_errors = ClockErrors::new(&ground, history, scenario);
         if ground.is_cluster() {
-            ground.unrest = unrest(&ground, history);
+            ground.disturbances = disturbances(&ground, history);
         }
         ground
     }
@@ -139,30 +139,30 @@ impl<'a> FaultTimeline<'a> {
     /// single node that is at once. In a cluster it is once the nodes had stayed undisturbed for
     /// long enough. `None` if they never did.
     pub fn settles_at(&self, at: Instant) -> Option<Instant> {
-        self.in_peace_for(at, SETTLING)
+        self.undisturbed_for(at, SETTLING)
     }
 
     /// When every shard had surely learned what any shard had decided by `at`. `None` if that may
     /// never have happened.
     pub fn caught_up_at(&self, at: Instant) -> Option<Instant> {
-        self.in_peace_for(at, CATCHING_UP)
+        self.undisturbed_for(at, CATCHING_UP)
     }
 
     /// Whether the nodes of a cluster were disturbed between the two times, or shortly before.
     /// Never true for a single node.
     pub fn disturbed(&self, from: Instant, until: Instant) -> bool {
         let from = Instant::from_nanos(from.as_nanos().saturating_sub(ELECTION.as_nanos() as u64));
-        self.unrest.iter().any(|(begin, end)| *begin <= until && from <= *end)
+        self.disturbances.iter().any(|(begin, end)| *begin <= until && from <= *end)
     }
 
-    fn in_peace_for(&self, at: Instant, span: Duration) -> Option<Instant> {
+    fn undisturbed_for(&self, at: Instant, span: Duration) -> Option<Instant> {
         if !self.is_cluster() {
             return Some(at);
         }
         let mut from = at;
         loop {
             let until = from + span;
-            let disturbing = self.unrest.iter().filter(|(begin, end)| *begin <= until && from < *end);
+            let disturbing = self.disturbances.iter().filter(|(begin, end)| *begin <= until && from < *end);
             match disturbing.map(|(_, end)| *end).max() {
                 Some(end) => from = end,
                 None => return (until <= self.last_at).then_some(until),
@@ -345,7 +345,7 @@ fn outages(ground: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instan
 }
 
 /// When the nodes of a cluster were disturbed.
-fn unrest(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
+fn disturbances(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instant)> {
     let faults = ground.windows.iter().map(|window| (window.from, window.until));
     let downs = ground.outages.iter().map(|(_, down, up)| (*down, *up));
     let moments = history.records.iter().filter_map(|record| match record.what {
@@ -360,7 +360,7 @@ fn unrest(ground: &FaultTimeline<'_>, history: &History) -> Vec<(Instant, Instan
 
 /// When the last replica had moved because of a change of the members. Leaders change until then,
 /// as they do during a fault.
-fn moves_end(history: &History, kind: &FaultKind) -> Option<Instant> {
+fn last_move_at(history: &History, kind: &FaultKind) -> Option<Instant> {
     if !changes_membership(kind) {
         return None;
     }

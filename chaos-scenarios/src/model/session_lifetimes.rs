@@ -1,9 +1,9 @@
-//! The lives of sessions. A life is what one MQTT client identifier had from one beginning of a
+//! The lifetimes of sessions. A lifetime is what one MQTT client identifier had from one beginning of a
 //! session to the next.
 //!
-//! A life begins with a CONNACK without Session Present. Sometimes Session Present is set, but the
+//! A lifetime begins with a CONNACK without Session Present. Sometimes Session Present is set, but the
 //! session may have been replaced before: by a CONNECT with Clean Start whose answer never came.
-//! Then a new life begins *perhaps*. The checkers demand nothing of the old life any more, but its
+//! Then a new lifetime begins *perhaps*. The checkers demand nothing of the old lifetime any more, but its
 //! subscriptions and messages may still show.
 
 use super::connections::Conn;
@@ -14,7 +14,7 @@ use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, History, What};
 use std::collections::BTreeMap;
 
-/// A life of a session.
+/// A lifetime of a session.
 #[derive(Debug)]
 pub struct SessionLifetime<'a> {
     /// Its place in `Model::lives`.
@@ -25,21 +25,21 @@ pub struct SessionLifetime<'a> {
     pub conns: Vec<ConnId>,
     /// How it began.
     pub began: Began,
-    /// The life of the same identifier before it.
+    /// The lifetime of the same identifier before it.
     pub previous: Option<LifetimeId>,
-    /// The place from which on the life may have ended, if it may have ended at all.
+    /// The place from which on the lifetime may have ended, if it may have ended at all.
     pub may_end: Option<RecordIndex>,
     /// Whether its client is connected and at rest at the end of the run. If so, everything that is
     /// owed to it must have arrived.
     pub at_rest: bool,
 }
 
-/// How a life began.
+/// How a lifetime began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Began {
     /// With a CONNACK without Session Present.
     Anew,
-    /// With Session Present, but the session may not be the one of the life before.
+    /// With Session Present, but the session may not be the one of the lifetime before.
     Perhaps,
 }
 
@@ -94,13 +94,13 @@ pub(super) fn read<'a>(
     by_client_id: &ByClientId<'a>,
 ) -> Vec<SessionLifetime<'a>> {
     let restless = restless(history, ground);
-    let mut lives = Vec::new();
+    let mut lifetimes = Vec::new();
     for (client_id, list) in by_client_id {
         let list: &[&Conn<'a>] = &list.iter().map(|id| &conns[id]).collect::<Vec<_>>();
-        let first_life = lives.len();
+        let first_lifetime = lifetimes.len();
         for conn in in_order_of_acceptance(list) {
-            let last = lives.get(first_life..).and_then(<[SessionLifetime<'a>]>::last);
-            let previous = last.and_then(|life| life.conns.last()).map(|before| &conns[before]);
+            let last = lifetimes.get(first_lifetime..).and_then(<[SessionLifetime<'a>]>::last);
+            let previous = last.and_then(|lifetime| lifetime.conns.last()).map(|before| &conns[before]);
             let began = match previous {
                 Some(previous) if conn.resumed() => {
                     may_have_changed(ground, list, previous, conn).then_some(Began::Perhaps)
@@ -109,12 +109,12 @@ pub(super) fn read<'a>(
                 _ => Some(Began::Anew),
             };
             match began {
-                None => lives.last_mut().expect("a life to go on with").conns.push(conn.id),
+                None => lifetimes.last_mut().expect("a lifetime to go on with").conns.push(conn.id),
                 Some(began) => {
-                    let previous = last.map(|life| life.no);
-                    let no = LifetimeId(lives.len());
+                    let previous = last.map(|lifetime| lifetime.no);
+                    let no = LifetimeId(lifetimes.len());
                     let conns = vec![conn.id];
-                    lives.push(SessionLifetime {
+                    lifetimes.push(SessionLifetime {
                         no,
                         client_id,
                         conns,
@@ -126,15 +126,15 @@ pub(super) fn read<'a>(
                 }
             }
         }
-        let count = lives.len();
-        for (position, life) in lives.iter_mut().enumerate().skip(first_life) {
-            life.may_end = may_end(ground, conns, list, life);
-            let last = &conns[life.conns.last().expect("a life has a connection")];
-            let whole = life.may_end.is_none() && position + 1 == count;
-            life.at_rest = whole && is_at_rest(ground, last, &restless);
+        let count = lifetimes.len();
+        for (position, lifetime) in lifetimes.iter_mut().enumerate().skip(first_lifetime) {
+            lifetime.may_end = may_end(ground, conns, list, lifetime);
+            let last = &conns[lifetime.conns.last().expect("a lifetime has a connection")];
+            let whole = lifetime.may_end.is_none() && position + 1 == count;
+            lifetime.at_rest = whole && is_at_rest(ground, last, &restless);
         }
     }
-    lives
+    lifetimes
 }
 
 /// What must be true of Session Present in the CONNACK of `conn`.
@@ -263,14 +263,14 @@ fn may_have_changed(
         || (crossed && may_reset(conn))
 }
 
-/// The place from which on `life` may have ended.
+/// The place from which on `lifetime` may have ended.
 fn may_end(
     ground: &FaultTimeline<'_>,
     conns: &BTreeMap<ConnId, Conn<'_>>,
     list: &[&Conn<'_>],
-    life: &SessionLifetime<'_>,
+    lifetime: &SessionLifetime<'_>,
 ) -> Option<RecordIndex> {
-    let last = &conns[life.conns.last().expect("a life has a connection")];
+    let last = &conns[lifetime.conns.last().expect("a lifetime has a connection")];
     let accepted = last.accepted().expect("an accepted connection");
     let mut ends: Vec<RecordIndex> = Vec::new();
     // The next client with this identifier may find the session gone, or end it.

@@ -16,7 +16,7 @@ use std::ops::Range;
 pub(in crate::checkers) const CLEAN_START_DISCARDS: Checker = Checker {
     number: 18,
     name: "CleanStartDiscards",
-    statement: "a clean start discards the session: nothing of it is seen again",
+    statement: "a clean start discards the session, with its subscriptions, messages and exchanges",
     clause: "MQTT-3.1.2-4",
     check: |model| Verdict::first(leftover(model, true).or_else(|| stray_pubrel(model))),
 };
@@ -57,7 +57,7 @@ pub(in crate::checkers) const SESSION_PRESENT_TRUE: Checker = Checker {
 pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
     number: 22,
     name: "KeepUntilExpiry",
-    statement: "a session is kept, with what is queued for it, while its client is away and until its expiry",
+    statement: "a disconnected session keeps its queued messages until it expires",
     clause: "MQTT-4.1.0-1, MQTT-3.1.2-23",
     check: |model| if_durable(model, || not_resumed(model, was_away).or_else(|| lost_while_away(model))),
 };
@@ -73,7 +73,7 @@ pub(in crate::checkers) const KEEP_UNTIL_EXPIRY: Checker = Checker {
 pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
     number: 23,
     name: "DiscardAtExpiry",
-    statement: "a session is discarded at its expiry: it is not resumed, and nothing of it is seen again",
+    statement: "an expired session is not resumed, and its subscriptions and messages are discarded",
     clause: "MQTT-4.1.0-2",
     check: |model| {
         Verdict::first(
@@ -82,31 +82,31 @@ pub(in crate::checkers) const DISCARD_AT_EXPIRY: Checker = Checker {
     },
 };
 
-/// A delivery that only a subscription of an earlier life explains. `clean` picks the lives that
+/// A delivery that only a subscription of an earlier lifetime explains. `clean` picks the lifetimes that
 /// began with a clean start, or the others.
 fn leftover(model: &Model<'_>, clean: bool) -> Option<Violation> {
-    let lives = model.lives.iter().filter(|life| life.began == Began::Anew);
-    lives.filter(|life| began_clean(model, life) == clean).find_map(|life| {
-        let found = unsolicited(model, life)?;
+    let lifetimes = model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew);
+    lifetimes.filter(|lifetime| began_clean(model, lifetime) == clean).find_map(|lifetime| {
+        let found = unsolicited(model, lifetime)?;
         let of_before = matches!(found.1, Unsolicited::OfEarlierLife(_));
         of_before.then_some(found.0)
     })
 }
 
-fn began_clean(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
-    let first = &model.conns[life.conns.first().expect("a life has a connection")];
+fn began_clean(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> bool {
+    let first = &model.conns[lifetime.conns.first().expect("a lifetime has a connection")];
     first.connect.is_some_and(|(_, _, connect)| connect.clean_start)
 }
 
-/// A PUBREL for an exchange that did not begin in the life that receives it. One case is allowed.
+/// A PUBREL for an exchange that did not begin in the lifetime that receives it. One case is allowed.
 /// The broker may drop a message that was perhaps sent on a lost connection and may not be sent
 /// again. It records the reason and still sends the PUBREL that ends the exchange, even to a client
 /// that never saw the message.
 fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
-    for life in model.lives.iter().filter(|life| life.began == Began::Anew) {
+    for lifetime in model.lives.iter().filter(|lifetime| lifetime.began == Began::Anew) {
         let mut begun: BTreeSet<u16> = BTreeSet::new();
         let mut places: Vec<RecordIndex> =
-            life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
+            lifetime.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
         places.sort_unstable();
         let mut strays = 0;
         for place in places {
@@ -121,8 +121,8 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
                 }
                 What::Received { packet: Packet::PubRel(ack), .. } if !begun.contains(&ack.id) => {
                     strays += 1;
-                    let first = &model.conns[life.conns.first().expect("a life has a connection")];
-                    if strays <= withheld(model, life.client_id, first.opened..place) {
+                    let first = &model.conns[lifetime.conns.first().expect("a lifetime has a connection")];
+                    if strays <= withheld(model, lifetime.client_id, first.opened..place) {
                         // It comes again on the next connection if it was not answered.
                         begun.insert(ack.id);
                         continue;
@@ -197,9 +197,11 @@ fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
         let conn = model.conn_before(model.life(owed.life), owed.sent);
         owed.group.is_none() && conn.is_some_and(|conn| !conn.open_at(owed.sent))
     })?;
-    let life = model.life(away.life);
-    let what =
-        format!("{} was acknowledged while '{}' was away, and did not reach it", away.tag, life.client_id);
-    let back = model.conns[life.conns.last().expect("a life has a connection")].accepted();
+    let lifetime = model.life(away.life);
+    let what = format!(
+        "{} was acknowledged while '{}' was away, and did not reach it",
+        away.tag, lifetime.client_id
+    );
+    let back = model.conns[lifetime.conns.last().expect("a lifetime has a connection")].accepted();
     Some(Violation::at(model, away.acknowledged, what).about(away.tag).after([away.sent]).after(back))
 }

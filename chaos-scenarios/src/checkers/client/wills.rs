@@ -62,7 +62,7 @@ fn wills<'m, 'a>(model: &'m Model<'a>) -> impl Iterator<Item = (&'m Published<'a
 }
 
 fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
-    for (life, subs, deliveries) in model.sessions() {
+    for (lifetime, subs, deliveries) in model.sessions() {
         let copies: Vec<RecordIndex> = deliveries
             .iter()
             .filter(|delivery| delivery.tag == Some(will.tag) && delivery.begins() && !delivery.retained)
@@ -70,8 +70,12 @@ fn twice(model: &Model<'_>, will: &Published<'_>) -> Option<Violation> {
             .collect();
         let groups = subs.iter().filter(|sub| sub.is_shared() && sub.matches(&will.topic)).count();
         if copies.len() > 1 + groups {
-            let what =
-                format!("the will {} was delivered {} times to '{}'", will.tag, copies.len(), life.client_id);
+            let what = format!(
+                "the will {} was delivered {} times to '{}'",
+                will.tag,
+                copies.len(),
+                lifetime.client_id
+            );
             return Some(Violation::at(model, copies[copies.len() - 1], what).about(will.tag).after(copies));
         }
     }
@@ -92,11 +96,11 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     let delay = Duration::from_secs(delay_s.into());
     let margin =
         model.ground.clock_slack_between(conn.alive_at, model.ground.last_at) + Duration::from_secs(1);
-    let in_peace = || {
+    let when_calm = || {
         let soon = conn.closed?.1 + delay + margin;
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
     };
-    let due_at = in_peace().or_else(|| due_after_faults(model, conn, delay, margin))?;
+    let due_at = when_calm().or_else(|| due_after_faults(model, conn, delay, margin))?;
     // A client that comes back before that may have been in time to stop the will.
     let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
     let mut later = list.into_iter().flatten().map(|id| &model.conns[id]).filter(|other| other.id != conn.id);
@@ -133,8 +137,8 @@ const IDLE: Duration = Duration::from_secs(1);
 /// A will that came to an idle subscriber long after it was due.
 fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn)?;
-    for life in &model.lives {
-        let Some(place) = got(model, life, will) else { continue };
+    for lifetime in &model.lives {
+        let Some(place) = got(model, lifetime, will) else { continue };
         let (reader, at) = (&model.conns[&model.record(place).what.conn()?], model.at(place));
         let was_idle = || {
             let busy = reader.places.iter().map(|place| model.at(*place));
@@ -144,22 +148,22 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
             let mut idle = |until: Instant| until.saturating_since(std::mem::replace(&mut since, until));
             busy.any(|until| idle(until) >= IDLE + Duration::from_millis(conduct.ack_ms.max))
         };
-        let hindered = || {
+        let is_delayed = || {
             let delayed = model.ground.delayed_until(reader.client, reader.node, due_at, at);
             delayed.is_some() || model.ground.half_open(reader.client, reader.opened_at, at)
         };
-        let was_there = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
+        let was_connected = reader.accepted().is_some_and(|accepted| model.at(accepted) < due_at);
         // A later SUBSCRIBE reads a retained will.
         let is_asked_later = || {
-            let mut subs = model.subs_of(life.no).iter();
+            let mut subs = model.subs_of(lifetime.no).iter();
             will.retain
                 && subs.any(|sub| sub.matches(&will.topic) && (due_at..at).contains(&model.at(sub.requested)))
         };
         if at > due_at + LATENESS_MAX
             && !is_asked_later()
-            && was_there
+            && was_connected
             && model.ground.calm(due_at, at)
-            && !hindered()
+            && !is_delayed()
             && was_idle()
         {
             let late_s = at.saturating_since(due_at).as_secs_f64();
@@ -177,11 +181,11 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
 fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at)?;
     let sent = will.first().place;
-    for life in model.lives.iter().filter(|life| life.at_rest) {
-        let subs = model.subs_of(life.no);
+    for lifetime in model.lives.iter().filter(|lifetime| lifetime.at_rest) {
+        let subs = model.subs_of(lifetime.no);
         let sub = subs.iter().find(|sub| {
-            let local = sub.options.no_local && conn.client_id() == Some(life.client_id);
-            let surely = model.surely(life.no, sub, sent, usize::MAX);
+            let local = sub.options.no_local && conn.client_id() == Some(lifetime.client_id);
+            let surely = model.surely(lifetime.no, sub, sent, usize::MAX);
             !sub.is_shared()
                 && sub.matches(&will.topic)
                 && !local
@@ -190,7 +194,7 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
         let Some(sub) = sub.filter(|_| will.qos != Qos::AtMostOnce && will.expiry_s.is_none()) else {
             continue;
         };
-        if !may_have(model, life, will) || got(model, life, will).is_some() {
+        if !may_receive(model, lifetime, will) || got(model, lifetime, will).is_some() {
             continue;
         }
         let what = format!(
@@ -198,7 +202,7 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
             will.tag,
             will.topic,
             due_at.as_nanos() as f64 / 1e9,
-            life.client_id,
+            lifetime.client_id,
             sub.options.filter
         );
         let closed = conn.closed.map(|(place, _, _)| place);
@@ -209,26 +213,27 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
 }
 
 /// Whether nothing lawful keeps the will from the session.
-fn may_have(model: &Model<'_>, life: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
-    let allowed = life.conns.iter().all(|conn| {
+fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
+    let allowed = lifetime.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
         let limited = conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some());
         !limited && model.may(conn, Action::Subscribe, &will.topic) == Some(true)
     });
-    allowed && model.reasons(life.client_id, will.tag).next().is_none()
+    allowed && model.reasons(lifetime.client_id, will.tag).next().is_none()
 }
 
-fn got(model: &Model<'_>, life: &SessionLifetime<'_>, will: &Published<'_>) -> Option<RecordIndex> {
-    let mut deliveries = model.deliveries_of(life.no).iter();
+fn got(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> Option<RecordIndex> {
+    let mut deliveries = model.deliveries_of(lifetime.no).iter();
     deliveries.find(|delivery| delivery.tag == Some(will.tag)).map(|delivery| delivery.place)
 }
 
 fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
-    let (life, place) = model.lives.iter().find_map(|life| Some((life, got(model, life, will)?)))?;
+    let (lifetime, place) =
+        model.lives.iter().find_map(|lifetime| Some((lifetime, got(model, lifetime, will)?)))?;
     let (why, cause) = suppressed(model, conn, place)?;
     let what = format!(
         "the will {} on '{}' was delivered to '{}', although {why}",
-        will.tag, will.topic, life.client_id
+        will.tag, will.topic, lifetime.client_id
     );
     Some(Violation::at(model, place, what).about(will.tag).after([will.first().place, cause]))
 }
