@@ -48,8 +48,30 @@ pub enum Occasion {
 impl Shortcoming {
     /// Whether this limitation explains a violation of the invariant with this `number`.
     pub fn excuses(&self, model: &Model<'_>, number: u8, violation: &Violation) -> bool {
-        self.breaks.contains(&number) && self.when.is_met(model, violation)
+        self.breaks.contains(&number)
+            && self.when.is_met(model, violation)
+            && (number != MESSAGE_EXPIRY || may_have_aged_in_transit(model, violation))
     }
+}
+
+/// The number of the invariant that bounds the age of a delivered message.
+const MESSAGE_EXPIRY: u8 = 31;
+
+/// Whether the message of `violation` came from another node while the nodes were disturbed, with a valid
+/// expiry interval. Time in transit does not count against that interval.
+fn may_have_aged_in_transit(model: &Model<'_>, violation: &Violation) -> bool {
+    let message = violation.message.and_then(|tag| model.published.get(&tag));
+    let Some((message, conn)) = message.zip(violation.conn.map(|id| &model.conns[&id])) else { return false };
+    let mut copies = model
+        .deliveries
+        .iter()
+        .flatten()
+        .filter(|copy| copy.tag == Some(message.tag) && copy.conn == conn.id);
+    let has_valid_interval = !conn.is_v5()
+        || copies.all(|copy| copy.publish.expiry_s.is_some() && copy.publish.expiry_s <= message.expiry_s);
+    has_valid_interval
+        && message.sent.iter().any(|sending| model.conns[&sending.conn].node != conn.node)
+        && model.ground.disturbed(model.at(message.first().place), violation.at)
 }
 
 impl Occasion {
@@ -94,14 +116,14 @@ const RETAINED: Shortcoming = Shortcoming {
 
 /// MQTT allows this.
 const TWICE: Shortcoming = Shortcoming {
-    what: "QoS 1 comes again, and late, when a link between nodes breaks while it is under way",
-    breaks: &[15, 28, 29],
+    what: "a message in transit on a link that breaks comes late or expired, and QoS 1 may come twice",
+    breaks: &[15, 28, 29, MESSAGE_EXPIRY],
     when: Occasion::Always,
 };
 
 const LOST: Shortcoming = Shortcoming {
-    what: "what is acknowledged is lost for the clients of a node that cannot be reached",
-    breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29],
+    what: "an acknowledged message is lost, or comes expired, for the clients of a node that cannot be reached",
+    breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29, MESSAGE_EXPIRY],
     when: Occasion::Unrest,
 };
 
