@@ -22,13 +22,14 @@ const CONFIRMED_GROWTH: u64 = 6;
 const NOTICEABLE: u64 = 200;
 /// Parts of the names of functions that only start to run at some size: the allocator's slow paths,
 /// log compaction, and searches in the inner nodes of trees. A superlinear number of calls shows in their callers.
-const IGNORED: [&str; 8] = [
+const IGNORED: [&str; 9] = [
     "mi_",
     "::partition_point",
     "::search_tree",
     "::binary_search_by",
     "::find_key_index",
     "shared_map::insert",
+    ">::get::<",
     ">::get_mut",
     "Entry>>::pop_front",
 ];

@@ -172,6 +172,10 @@ impl<'a> Driver<'a> {
                     }
                     let expiry_s = packet.properties.message_expiry_s;
                     packet.retain &= is_replicated(self.config.architecture, &packet.topic, expiry_s);
+                    // On a link of a federation, a retained message can overtake one with a higher QoS.
+                    if packet.retain && policy(self.config.architecture).is_some() {
+                        self.flush(conn, &mut packets)?;
+                    }
                 }
                 // The shared filters of a clean session take their quota on arrival, ahead of earlier
                 // filters that are still pending. So shared filters go first, and nothing is pending.
