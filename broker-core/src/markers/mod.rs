@@ -11,18 +11,6 @@
 //! that has no hooks installed. See `docs/internals/search.md`.
 
 #[cfg(feature = "simulation")]
-mod hooks;
-#[cfg(feature = "simulation")]
-mod names;
-
-#[cfg(feature = "simulation")]
-pub use hooks::{Hooks, Installed, install};
-#[cfg(feature = "simulation")]
-pub(crate) use hooks::{is_buggified, reach};
-#[cfg(feature = "simulation")]
-pub use names::{BuggifyPoint, Marker};
-
-#[cfg(feature = "simulation")]
 macro_rules! marker {
     ($name:ident) => {
         $crate::markers::reach($crate::markers::Marker::$name)
@@ -56,3 +44,16 @@ macro_rules! buggify {
         false
     };
 }
+
+// Declared after the macros, which the tests of `hooks` use.
+#[cfg(feature = "simulation")]
+mod hooks;
+#[cfg(feature = "simulation")]
+mod names;
+
+#[cfg(feature = "simulation")]
+pub use hooks::{Hooks, Installed, install};
+#[cfg(feature = "simulation")]
+pub(crate) use hooks::{is_buggified, reach};
+#[cfg(feature = "simulation")]
+pub use names::{BuggifyPoint, Marker};
