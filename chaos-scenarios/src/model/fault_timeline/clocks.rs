@@ -39,7 +39,7 @@ impl ClockErrors {
                         .push((window.from, Duration::from_millis(by_ms.unsigned_abs().min(limit_ms))));
                 }
                 FaultKind::ClockRate { ppm, .. } => {
-                    errors.drifts.push((window.from, window.until, ppm.unsigned_abs()))
+                    errors.drifts.push((window.from, window.until, ppm.unsigned_abs()));
                 }
                 FaultKind::Pause { .. } => errors.pauses.push((window.from, window.until)),
                 _ => {}
