@@ -361,7 +361,7 @@ impl<'a> BrokerSystem<'a> {
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));
             }
             FaultKind::RestoreCopy { node } => {
-                self.restores.extend(self.copies.remove(&id).map(|copy| (node, copy)))
+                self.restores.extend(self.copies.remove(&id).map(|copy| (node, copy)));
             }
             _ => {}
         }
