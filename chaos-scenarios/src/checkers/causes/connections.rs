@@ -199,7 +199,8 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let others = occupancy::with_same_client_id(cx.model, self.conn);
         others.filter(|other| other.opened < self.place).any(|other| {
             let decided_at = match other.connack {
-                Some((_, at, _)) if !other.put_off => Some(at),
+                // A draining node redirects a client whose session query may still be under way.
+                Some((_, at, connack)) if !other.put_off && connack.reason != 0x9C => Some(at),
                 _ => other.settled_at(ground),
             };
             was_partitioned
@@ -335,7 +336,15 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
     /// Whether the broker can have received nothing for 1.5 times the keep alive.
     fn was_silent(&self) -> bool {
         let (cx, conn) = (self.cx, self.conn);
-        let granted = conn.connack.and_then(|(_, _, connack)| connack.keep_alive_s);
+        let granted = match conn.connack {
+            Some((_, _, connack)) => connack.keep_alive_s,
+            // The client has not seen the Server Keep Alive that the limit of its node implies.
+            None => {
+                let node = cx.model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
+                let max = node.map(|spec| spec.limits.keep_alive_max_s);
+                max.filter(|max| *max > 0 && !(1..=*max).contains(&self.connect.keep_alive_s))
+            }
+        };
         let timeout = Duration::from_millis(1_500 * u64::from(granted.unwrap_or(self.connect.keep_alive_s)));
         let slack = cx.transit + cx.drift();
         if timeout.is_zero() || self.lifetime().length() + slack < timeout {

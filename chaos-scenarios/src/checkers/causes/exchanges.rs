@@ -76,7 +76,7 @@ impl<'a> Exchanges<'a> {
                     }
                     match packet {
                         Packet::Publish(publish) if publish.qos != Qos::AtMostOnce => {
-                            in_flight.push(publish.id)
+                            in_flight.push(publish.id);
                         }
                         Packet::Connect(_) if conn.connect.is_some_and(|(first, ..)| first == place) => {}
                         Packet::Auth { .. } if was_challenged && !awaits_auth => awaits_auth = true,

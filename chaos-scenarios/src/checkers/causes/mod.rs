@@ -67,6 +67,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - Without a DISCONNECT, the cause of any reason code counts, as do a reset, a half-open connection
 ///   and a node that went down.
 /// - A QoS 2 resend to a full disk counts as a refused publish, even if it is acknowledged.
+/// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
+///   settled.
 /// - A close that the client did not observe, or that follows its own DISCONNECT.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,
