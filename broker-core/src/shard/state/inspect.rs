@@ -4,6 +4,7 @@ use super::ShardState;
 use super::context::ShardContext;
 use super::topics::Topics;
 use crate::shard::request_id::Producer;
+use crate::topic::TopicFilter;
 use std::fmt::Debug;
 
 /// The name of a part of the state, and its values in two states.
@@ -72,7 +73,7 @@ impl ShardState {
             }
         }
         for record in home.sessions().filter(|record| record.consuming.contains(own)) {
-            let is_local = |(filter, _): &(_, _)| self.context.shards_of(*filter).contains(own);
+            let is_local = |(filter, _): &(&TopicFilter, _)| self.context.shards_of(filter).contains(own);
             let part = match self.participant(record.incarnation) {
                 None => "existence",
                 Some(copy) if copy.bound.map(|bound| bound.gateway) != record.gateway => "connection",
