@@ -28,8 +28,8 @@ pub(crate) struct BrokerSystem<'a> {
     opener: &'a dyn Opener,
     /// The process of each node, by its index in the topology.
     processes: Vec<Option<Box<Process>>>,
-    /// Whether each node last reported itself as a member of its cluster.
-    is_member: Vec<bool>,
+    /// For each node, the latest version of the cluster directory in which it reported itself as a member.
+    member_in: Vec<Option<u64>>,
     clients: Clients,
     view: ClusterView,
     monitor: Monitor,
@@ -219,7 +219,7 @@ impl<'a> BrokerSystem<'a> {
             scenario,
             opener,
             processes: nodes.iter().map(|_| None).collect(),
-            is_member: vec![false; nodes.len()],
+            member_in: vec![None; nodes.len()],
             clients: Clients::new(scenario, context),
             view: ClusterView::default(),
             monitor: Monitor::new(),
@@ -322,10 +322,12 @@ impl<'a> BrokerSystem<'a> {
                     world.set_server_reads(stream, on);
                 }
             }
-            Output::Members { members, .. } => {
-                // A node that has left its cluster is switched off.
-                let is_member = members.contains_key(&self.id(node));
-                if std::mem::replace(&mut self.is_member[node.0], is_member) && !is_member {
+            Output::Members { version, members } => {
+                // A node that has left its cluster is switched off. An older directory is no sign of
+                // that: a power loss can undo the directory in which a new node first appeared.
+                if members.contains_key(&self.id(node)) {
+                    self.member_in[node.0] = self.member_in[node.0].max(Some(version));
+                } else if self.member_in[node.0].take_if(|listed| *listed < version).is_some() {
                     self.retire(world, node, StopReason::Stopped);
                 }
             }
