@@ -229,8 +229,10 @@ impl Monitor {
         running: &[RunningNode<'_>],
     ) {
         let now = context.core_now();
-        let limit =
-            if scenario.nodes_have_links() { progress::CLUSTER_LIMIT } else { progress::SINGLE_NODE_LIMIT };
+        // A cluster of one node has no links, but it holds elections and renews leases.
+        let is_cluster =
+            scenario.nodes_have_links() || matches!(scenario.architecture, Architecture::Ownership { .. });
+        let limit = if is_cluster { progress::CLUSTER_LIMIT } else { progress::SINGLE_NODE_LIMIT };
         self.check(context, |monitor| {
             let items = monitor.outstanding(scenario, running).unwrap_or_default();
             // A corrupted state would be the cause of the stuck work.
