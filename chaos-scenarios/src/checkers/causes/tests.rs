@@ -21,6 +21,7 @@ const NODE: NodeId = NodeId(1);
 
 /// A simulated run, long after its start.
 fn started(mut run: HistoryBuilder) -> HistoryBuilder {
+    run.scenario.phases.safety_ms = 100_000;
     run.push(What::ExactTiming);
     run.starts();
     run.wait_ms(30_000);

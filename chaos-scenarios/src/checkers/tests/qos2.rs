@@ -87,6 +87,7 @@ fn a_pubrel_that_is_not_sent_again_is_found() {
         builder.hears(bob, message, 1);
         builder.sends(bob, Packet::PubRec(Ack::ok(1)));
         builder.got(bob, Packet::PubRel(Ack::ok(1)));
+        builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
         builder.closes(bob, Closer::Network);
         builder.join(bob);
         if again {

@@ -9,6 +9,7 @@ fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
     let messages = [builder.says(alice, "t", QOS1), builder.says(alice, "t", QOS1)];
     builder.hears(bob, messages[0], 1);
     builder.hears(bob, messages[1], 2);
+    builder.fault(sim::scenario::FaultKind::Reset { client: bob }, 0);
     builder.closes(bob, Closer::Network);
     builder.join(bob);
     (builder, bob, messages)
