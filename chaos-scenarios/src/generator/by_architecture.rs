@@ -5,6 +5,7 @@ use super::cluster::{found, in_cluster, shift, spread};
 use broker_core::RoutingPolicy;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
+use broker_core::limits::Limits;
 use sim::scenario::{Action, Architecture, Roams, Scenario};
 use std::collections::BTreeMap;
 
@@ -22,6 +23,14 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     scenario.architecture = kind;
     spread(&mut scenario, &mut rng);
     let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
+    // Each peer takes a connection and a session, which low quotas must allow for.
+    let (peers, defaults) = (u32::try_from(nodes.len() - 1).expect("nodes are few"), Limits::default());
+    for limits in scenario.topology.nodes.iter_mut().map(|node| &mut node.limits) {
+        if limits.connections_max < defaults.connections_max && limits.sessions_max < defaults.sessions_max {
+            limits.connections_max += peers;
+            limits.sessions_max += peers;
+        }
+    }
     if federation.policy != RoutingPolicy::Routes {
         scenario.steps.retain(|step| !subscribes_to_local_topics(&step.action));
         let mut homes = BTreeMap::new();
