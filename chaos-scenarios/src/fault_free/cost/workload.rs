@@ -19,6 +19,9 @@ const MESSAGE_EXPIRY_S: u32 = 2;
 /// The name of [`end_of_phase`], as a pattern for callgrind.
 pub(super) const END_OF_PHASE: &str = "*end_of_phase*";
 
+/// Returns the topic of the client with an index.
+type Topic = fn(usize) -> String;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Phase {
     pub(super) name: &'static str,
@@ -71,13 +74,13 @@ impl Workload<'_> {
         self.subscribe_all("subscribe, common topic, clean", clean, 0, |_| "news".to_owned());
         self.subscribe_all("subscribe, common topic, durable", durable, 0, |_| "news".to_owned());
         self.subscribe_all("subscribe, one session", &vec![hub; size], 0, |index| format!("hub/{index}"));
-        let publishes: [(&str, QoS, &dyn Fn(usize) -> String); 6] = [
-            ("publish QoS 0", QoS::AtMostOnce, &|index| format!("durable/{index}")),
-            ("publish QoS 1, to clean", QoS::AtLeastOnce, &|index| format!("x/{index}/clean")),
-            ("publish QoS 1, to durable", QoS::AtLeastOnce, &|index| format!("x/{index}/durable")),
-            ("publish QoS 2", QoS::ExactlyOnce, &|index| format!("durable/{index}")),
-            ("publish, to own group", QoS::AtLeastOnce, &|index| format!("own/{index}")),
-            ("publish, to one session", QoS::AtLeastOnce, &|index| format!("hub/{index}")),
+        let publishes: [(&str, QoS, Topic); 6] = [
+            ("publish QoS 0", QoS::AtMostOnce, |index| format!("durable/{index}")),
+            ("publish QoS 1, to clean", QoS::AtLeastOnce, |index| format!("x/{index}/clean")),
+            ("publish QoS 1, to durable", QoS::AtLeastOnce, |index| format!("x/{index}/durable")),
+            ("publish QoS 2", QoS::ExactlyOnce, |index| format!("durable/{index}")),
+            ("publish, to own group", QoS::AtLeastOnce, |index| format!("own/{index}")),
+            ("publish, to one session", QoS::AtLeastOnce, |index| format!("hub/{index}")),
         ];
         for (name, qos, topic) in publishes {
             let publishers = if qos == QoS::ExactlyOnce { durable } else { clean };
@@ -110,7 +113,7 @@ impl Workload<'_> {
         let size = self.size;
         let disconnect = [Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION))];
         self.each("disconnect, durable", 0, size, |this, index| {
-            this.testbed.send(durable[index], &disconnect)
+            this.testbed.send(durable[index], &disconnect);
         });
         self.testbed.send(hub, &disconnect);
         self.finish();
@@ -133,7 +136,7 @@ impl Workload<'_> {
         self.connect_all("resume, each", "durable", SESSION_EXPIRY_S, step, size);
         let mut hub = hub;
         self.phase("resume and acknowledge, one", size, |this| {
-            hub = this.connect("hub".into(), u32::MAX, step)
+            hub = this.connect("hub".into(), u32::MAX, step);
         });
         (self.connect_all("take over", "durable", SESSION_EXPIRY_S, 2 * step, 0), hub)
     }

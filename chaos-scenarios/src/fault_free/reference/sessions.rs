@@ -239,7 +239,7 @@ impl Sessions {
                 let is_local = subscription.options.no_local && message.publisher == *client_id;
                 match shared_filter(filter) {
                     Some(inner) => {
-                        groups.extend(matches(inner, topic).then(|| (filter.clone(), session.scope)))
+                        groups.extend(matches(inner, topic).then(|| (filter.clone(), session.scope)));
                     }
                     None => matching.extend((matches(filter, topic) && !is_local).then_some(*subscription)),
                 }
