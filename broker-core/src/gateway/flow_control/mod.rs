@@ -79,7 +79,9 @@ impl Gateway {
         let Some(conn) = self.conns.get(id) else { return };
         let (bytes, max) = (conn.send_buffer.bytes(), self.limits.outbox_bytes_max as usize);
         match conn.pauses.has(Pause::SendBuffer) {
-            false if bytes > 2 * max => {
+            // Two peers that both paused would wait for each other forever. A peer's in-flight window
+            // bounds the responses to it.
+            false if bytes > 2 * max && !conn.is_peer => {
                 let client_id = conn.client_id().cloned();
                 self.event(Event::LimitReached { limit: "outbox_bytes_max", client_id });
                 self.pause(id, Pause::SendBuffer, true);
