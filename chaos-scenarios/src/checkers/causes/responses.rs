@@ -7,8 +7,8 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
-use broker_core::TopicName;
 use broker_core::time::Instant;
+use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Packet, Publish, Qos, Subscription, What};
 use std::collections::BTreeMap;
 
@@ -238,6 +238,9 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
     fn is_unreleased(&self, conn: &Conn<'a>, id: u16, (sent, answered): (RecordIndex, RecordIndex)) -> bool {
         let model = self.cx.model;
         let life = model.life_of.get(&conn.id);
+        let mut nodes = model.scenario.topology.nodes.iter();
+        let had_level_1 =
+            nodes.any(|spec| model.ground.program(spec.node, Instant::ZERO) < FeatureLevel::OWNED_SESSIONS);
         let mut is_accepted = false;
         for place in (0..answered).rev().filter(|place| *place != sent) {
             let (What::Sent { conn: on, packet, .. } | What::Received { conn: on, packet, .. }) =
@@ -265,6 +268,16 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                         return false;
                     }
                     is_accepted = true;
+                }
+                // At feature level 1, a refused resend releases the identifier to look it up.
+                Packet::Publish(publish)
+                    if is_sent
+                        && publish.id == id
+                        && publish.dup
+                        && had_level_1
+                        && is_related(&model.conns[on]) =>
+                {
+                    return false;
                 }
                 Packet::Publish(publish)
                     if is_sent
