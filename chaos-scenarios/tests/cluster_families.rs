@@ -31,12 +31,19 @@ const NEVER: [&str; 12] = [
 ];
 
 /// Whether the family needs another broker, which the stand-in does not have. It does if the broker
-/// may be lost for good, or if other nodes must lead in the end.
+/// may lose its data, if nodes shed or throttle load separately, or if other nodes must lead in the end.
 fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led
         || faults.iter().any(|fault| {
-            matches!(fault.kind, FaultKind::Replace { lost: true, .. } | FaultKind::PermanentFailure { .. })
+            matches!(
+                fault.kind,
+                FaultKind::Replace { lost: true, .. }
+                    | FaultKind::PermanentFailure { .. }
+                    | FaultKind::RestoreCopy { .. }
+                    | FaultKind::MemoryPressure { .. }
+                    | FaultKind::RateLimit { .. }
+            )
         })
 }
 
