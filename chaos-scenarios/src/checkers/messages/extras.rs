@@ -18,7 +18,7 @@ use std::cell::LazyCell;
 /// - A resend after PUBACK, unless the old connection answered a later request and ended with 0x8E while
 ///   leaders, links and nodes were stable: progress is written lazily. This needs the simulator's exact time.
 pub(in crate::checkers) const NO_EXTRA_DELIVERY: Checker = Checker {
-    number: 86,
+    number: 66,
     name: "NoExtraDelivery",
     statement: "a message that was published once is delivered once, not to a subscription requested after its acknowledgement, and not again after its PUBACK and an orderly takeover",
     clause: "MQTT-4.3.1-1, MQTT-3.8.4-1; ours",

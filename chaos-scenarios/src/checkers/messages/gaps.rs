@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A QoS 0 delivery followed by 200 messages within a second: a leader buffers only 256 for a session
 ///   that moves.
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
-    number: 85,
+    number: 65,
     name: "NoGap",
     statement: "a session that receives a message has received the earlier messages of the same publisher, topic and QoS, even if it ends or unsubscribes later",
     clause: "MQTT-4.6.0-6, MQTT-4.5.0-1; ours for QoS 0",

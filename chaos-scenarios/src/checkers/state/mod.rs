@@ -10,7 +10,7 @@ use broker_core::event::Event;
 use sim::history::{StateInvariant, What};
 
 /// The number of the first checker in this module.
-const FIRST: u8 = 70;
+const FIRST: u8 = 54;
 
 /// The number of earlier crashes, elections and snapshot transfers that a violation cites.
 const CONTEXT_RECORDS: usize = 5;

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A message that never arrives, if it may expire, has a recorded reason, or may be forbidden or too
 ///   large, or if the session was not surely subscribed with QoS 1 or 2 and without No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
-    number: 93,
+    number: 70,
     name: "DeliveredInTime",
     statement: "while the shards are available, an acknowledged message or a published will reaches a connected, idle subscriber within a round trip, three commits and 0.15 s, whatever other faults persist",
     clause: "ours",

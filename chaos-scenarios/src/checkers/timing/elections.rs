@@ -13,7 +13,7 @@ use crate::model::availability::Availability;
 ///   for the first election.
 /// - After a membership change, any member counts as a voter.
 pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
-    number: 90,
+    number: 67,
     name: "ElectedInTime",
     statement: "a shard whose leader has lost its quorum elects a new leader within 3.4 s and three commits, if a majority of its voters is healthy and connected",
     clause: "ours",
@@ -26,7 +26,7 @@ pub(in crate::checkers) const ELECTED_IN_TIME: Checker = Checker {
 /// - A leader that has not been connected to all voters for 1 s since it last lacked a quorum, at least
 ///   one election ago. A voter may have a higher term from that time.
 pub(in crate::checkers) const STABLE_LEADER: Checker = Checker {
-    number: 91,
+    number: 68,
     name: "StableLeader",
     statement: "a leader with a healthy majority is not deposed, even if other voters restart, rejoin or lose their link to it",
     clause: "ours",

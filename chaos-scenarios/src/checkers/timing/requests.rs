@@ -23,7 +23,7 @@ use sim::history::{Packet, What};
 ///   of the node's process.
 /// - A refusal and a close count as answers.
 pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
-    number: 92,
+    number: 69,
     name: "ServedInTime",
     statement: "while its shards are available, a request is answered within a round trip, three commits (six for CONNECT) and 0.15 s, whatever other faults persist",
     clause: "ours",

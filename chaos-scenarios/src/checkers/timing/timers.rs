@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 /// - Connections that sent DISCONNECT with another reason than 0x04, or may have lacked the right to the
 ///   will's topic.
 pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
-    number: 94,
+    number: 71,
     name: "WillOnTime",
     statement: "a will is published when its delay is over and no earlier; the delay starts at the close, or within the lease if the gateway is lost, silent or restarted",
     clause: "MQTT-3.1.2-8, MQTT-3.1.3-9",
@@ -37,7 +37,7 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
 /// - A missing event, if the leader failed after the earliest time for the event.
 /// - Sessions without an expiry interval on a single node, which logs them lazily.
 pub(in crate::checkers) const EXPIRES_ON_TIME: Checker = Checker {
-    number: 95,
+    number: 72,
     name: "ExpiresOnTime",
     statement: "a session ends when its expiry interval is over and no earlier; the interval starts at the close, or within the lease if the gateway is lost, silent or restarted",
     clause: "MQTT-3.1.2-23, MQTT-4.1.0-2",
