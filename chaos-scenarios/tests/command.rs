@@ -34,7 +34,10 @@ fn long_campaign() -> Child {
     let mut heard = BufReader::new(child.stderr.as_mut().expect("it is a pipe"));
     let mut line = String::new();
     heard.read_line(&mut line).expect("it can be read");
-    assert!(line.starts_with("failed: chaos replay crash-loop ") && line.contains("early-acknowledgement: "), "{line}");
+    assert!(
+        line.starts_with("failed: chaos replay crash-loop ") && line.contains("early-acknowledgement: "),
+        "{line}"
+    );
     child
 }
 
