@@ -2,6 +2,7 @@
 
 use super::convert::{members_of, node_of};
 use super::group::RaftGroup;
+use super::snapshot_transfer::SnapshotReceiver;
 use super::wire::Wire;
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::configuration::Configuration;
@@ -46,6 +47,11 @@ impl<'a> RaftView<'a> {
     /// then need not correspond to the applied index.
     pub fn is_applying(self) -> bool {
         !self.0.commits.is_empty() || self.0.is_installing()
+    }
+
+    /// The number of pieces that have arrived of the snapshot in transfer; 0 without a transfer.
+    pub fn snapshot_pieces(self) -> u32 {
+        self.0.receiving.as_ref().map_or(0, SnapshotReceiver::taken)
     }
 
     /// The membership that the replica writes into snapshots.

@@ -153,6 +153,11 @@ pub(super) struct SnapshotReceiver {
 }
 
 impl SnapshotReceiver {
+    /// The number of contiguous pieces received.
+    pub(super) fn taken(&self) -> u32 {
+        self.taken
+    }
+
     /// Starts receiving the snapshot at `base`, which has `count` pieces.
     pub(super) fn new(base: SnapshotMeta, count: u32) -> Self {
         SnapshotReceiver { base, count, pieces: BTreeMap::new(), taken: 0 }

@@ -285,7 +285,7 @@ impl Monitor {
             }
             for node in nodes.keys().filter(|node| members.contains(**node)) {
                 let replica = replicas.iter().find(|(id, replica)| id == node && replica.group == *group);
-                items.add_replica(*node, replica.map(|(_, replica)| replica.applied), history);
+                items.add_replica(*node, replica.map(|(_, replica)| *replica), history);
             }
         }
         for (id, replica) in &replicas {

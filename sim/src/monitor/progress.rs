@@ -8,7 +8,8 @@ use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::Broker;
 use broker_core::broker::Node;
-use broker_core::ids::{Index, NodeId, Term};
+use broker_core::ids::{NodeId, Term};
+use broker_core::internal::inspect::{RaftView, ReplicaView};
 use broker_core::internal::shard::{GatewayId, ShardState};
 use broker_core::time::{Duration, Instant};
 use std::collections::BTreeMap;
@@ -30,12 +31,21 @@ impl Outstanding {
         self.0.insert(format!("node {node} keeps {item}"), (NoLeak, Duration::ZERO));
     }
 
-    /// Adds the replica of `node` if it is behind the group. `applied` is `None` if it does not exist.
-    pub(super) fn add_replica(&mut self, node: NodeId, applied: Option<Index>, history: &GroupHistory) {
+    /// Adds the replica of `node` if it is behind the group, or does not exist. A snapshot piece that
+    /// arrives counts as progress.
+    pub(super) fn add_replica(
+        &mut self,
+        node: NodeId,
+        replica: Option<ReplicaView<'_>>,
+        history: &GroupHistory,
+    ) {
         let name = &history.reference.name;
-        let item = match applied {
-            Some(applied) if applied >= history.commit.index => return,
-            Some(applied) => format!("the replica of {name} on node {node} stays behind, at index {applied}"),
+        let item = match replica {
+            Some(replica) if replica.applied >= history.commit.index => return,
+            Some(ReplicaView { applied, raft, .. }) => format!(
+                "the replica of {name} on node {node} stays behind, at index {applied} with {} snapshot pieces",
+                raft.map_or(0, RaftView::snapshot_pieces)
+            ),
             None => format!("node {node} is a member of {name} without a replica"),
         };
         self.0.insert(item, (ReplicasCatchUp, Duration::ZERO));
