@@ -9,15 +9,7 @@ const HEADING: &str = "/// Exemptions:\n";
 /// The exemptions of all checkers, as Markdown. Panics if a checker has no list.
 pub(crate) fn markdown() -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/checkers");
-    let paths =
-        [folder.join("causes"), folder.join("client"), folder.join("state"), folder.join("timing"), folder]
-            .into_iter()
-            .flat_map(|folder| std::fs::read_dir(folder).expect("the folder is there"))
-            .map(|entry| entry.expect("readable").path());
-    let files: Vec<String> = paths
-        .filter(|path| path.is_file())
-        .map(|path| std::fs::read_to_string(path).expect("readable"))
-        .collect();
+    let files = sources(&folder);
     let mut text = String::new();
     for checker in checkers::ALL {
         let name = format!("    name: {:?},\n", checker.name);
@@ -34,4 +26,12 @@ pub(crate) fn markdown() -> String {
         }
     }
     text + "\n"
+}
+
+/// The contents of all files below `folder`.
+fn sources(folder: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(folder).expect("the folder exists");
+    let paths = entries.map(|entry| entry.expect("readable").path());
+    let read = |path: &Path| vec![std::fs::read_to_string(path).expect("readable")];
+    paths.flat_map(|path| if path.is_dir() { sources(&path) } else { read(&path) }).collect()
 }
