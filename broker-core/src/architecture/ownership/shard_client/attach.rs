@@ -190,6 +190,10 @@ impl ShardClient {
         }
         gateway.confirm_attach(receipt, committed, &Attached { session, present, durable, from: &[] });
         self.feed(session, consuming, gateway, out);
+        // A `Yield` can arrive just before this answer. It found no connection to close.
+        if self.yields.is_awaited(session) && self.has(session) {
+            gateway.close_for_reconnect(session.incarnation);
+        }
     }
 
     /// Asks the leaders of `shards` to stream their queues for `session`.

@@ -53,9 +53,14 @@ impl Yields {
     /// If a leader waits for the connection `session` to close, schedules a check of whether it has
     /// finished closing.
     pub(super) fn note_changed(&mut self, session: Attachment) {
-        if self.leaders.contains_key(&session) {
+        if self.is_awaited(session) {
             self.changed.push(session);
         }
+    }
+
+    /// Whether a leader waits for the connection `session` to close.
+    pub(super) fn is_awaited(&self, session: Attachment) -> bool {
+        self.leaders.contains_key(&session)
     }
 
     /// Whether any connection that is being taken over may have finished closing since the last
