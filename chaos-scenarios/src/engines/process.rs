@@ -111,7 +111,7 @@ pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
         0 => {
             families::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
         }
-        _ => families::cluster::turn(seed).unguided(),
+        _ => families::cluster::turn(seed).for_other_engines(),
     };
     let seeds = from..from.saturating_add(seeds);
     seeds.map(|seed| Task { story: family(seed), seed, regression: false }).collect()

@@ -29,6 +29,15 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 )
 .guided();
 
+/// The traits add many clients and long idle periods, for which the other engines pay by the host and the
+/// millisecond. Their campaigns use this family, and the simulator's do not.
+pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "cluster-base-swarm",
+    "the cluster swarm without its traits",
+    "ours",
+    generator::cluster_base_scenario,
+);
+
 /// The general family of an even seed. `families` begins with the swarm and the guided swarm. One turn in
 /// four has no nemesis, because some invariants apply only while no fault is active.
 pub(super) fn turn<T>(families: &[T], seed: u64) -> &T {

@@ -196,9 +196,12 @@ impl ScenarioFamily {
         self.is_guided
     }
 
-    /// The swarm on which a guided family is based, or else the family itself. Only the simulator repeats
-    /// the moments at which a nemesis aims, so other engines use this family instead.
-    pub fn unguided(&'static self) -> &'static Self {
+    /// The family that takes this family's turn in the campaigns of other engines than the simulator. Those
+    /// engines cannot repeat the moments at which a nemesis aims, and are too slow for the cluster's traits.
+    pub fn for_other_engines(&'static self) -> &'static Self {
+        if [general::CLUSTER_SWARM.name, general::CLUSTER_GUIDED_SWARM.name].contains(&self.name) {
+            return &general::CLUSTER_BASE_SWARM;
+        }
         let swarm = self.name.strip_suffix("guided-swarm").and_then(|prefix| find(&format!("{prefix}swarm")));
         swarm.filter(|_| self.is_guided).unwrap_or(self)
     }
@@ -241,7 +244,7 @@ impl ScenarioFamily {
 
     /// Whether it is a family for clusters.
     pub fn is_of_cluster(&self) -> bool {
-        cluster::all().iter().any(|family| family.name == self.name)
+        cluster::all().iter().chain([&general::CLUSTER_BASE_SWARM]).any(|family| family.name == self.name)
     }
 
     /// The scenario of `seed`.
@@ -295,7 +298,8 @@ impl ScenarioFamily {
 
 /// The family with this name.
 pub fn find(name: &str) -> Option<&'static ScenarioFamily> {
-    ALL.iter().chain(cluster::all()).chain(by_architecture::all()).find(|family| family.name == name)
+    let listed = ALL.iter().chain(cluster::all()).chain(by_architecture::all());
+    listed.chain([&general::CLUSTER_BASE_SWARM]).find(|family| family.name == name)
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.

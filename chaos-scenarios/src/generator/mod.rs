@@ -60,6 +60,11 @@ pub(crate) fn cluster_scenario(seed: u64) -> Scenario {
     scenario
 }
 
+/// The cluster scenario of `seed`, without traits.
+pub(crate) fn cluster_base_scenario(seed: u64) -> Scenario {
+    cluster::base_scenario(seed).0
+}
+
 /// The single-node scenario of `seed`, without traits.
 ///
 /// # Panics

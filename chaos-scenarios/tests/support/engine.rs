@@ -17,7 +17,8 @@ fn cores() -> usize {
 
 /// The first `count` seeds of clusters that `engine` can play.
 fn tasks(engine: Engine, count: usize) -> Vec<Task> {
-    let tasks = (0..).map(|seed| Task { story: cluster::turn(seed).unguided(), seed, regression: false });
+    let tasks =
+        (0..).map(|seed| Task { story: cluster::turn(seed).for_other_engines(), seed, regression: false });
     tasks.filter(|task| engine.plays(task.story, task.seed)).take(count).collect()
 }
 

@@ -89,7 +89,7 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
         None => campaign::tasks(from, seeds, story),
     };
     if engine != Engine::Des && story.is_none() {
-        tasks.iter_mut().for_each(|task| task.story = task.story.unguided());
+        tasks.iter_mut().for_each(|task| task.story = task.story.for_other_engines());
     }
     if engine == Engine::Process {
         // Regression seeds reproduce failures only in the simulator.
