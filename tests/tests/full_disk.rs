@@ -102,6 +102,11 @@ fn a_full_disk_is_no_end_and_costs_nothing_that_was_acknowledged() {
     assert!(Link::was_lost(&refused), "{refused}");
     let told =
         |broker: &mut Process, what: &str| broker.lines().iter().filter(|line| line.contains(what)).count();
+    // The log line may arrive after the refusal.
+    if told(&mut broker, "the disk is full:") == 0 {
+        broker
+            .expect("that the disk is full", LIMIT, |line| line.contains("the disk is full:").then_some(()));
+    }
     assert_eq!(told(&mut broker, "the disk is full:"), 1, "{}", broker.transcript());
     broker.kill_9();
 
