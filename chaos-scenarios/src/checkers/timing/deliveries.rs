@@ -6,7 +6,7 @@ use crate::model::availability::{Availability, Interval, Scope, before, deadline
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
 use broker_core::event::Event;
-use broker_core::time::Instant;
+use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Qos, Tag, What};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
 /// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
 ///   message that the client receives, and when it has completed all its exchanges.
+/// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
+///   a node or link has been impaired since the session began.
 /// - Wills that never arrive, other messages without an acknowledgement, and topics that a shared
 ///   subscription of the session matches.
 /// - A message that never arrives, if it may expire, has a recorded reason, or may be forbidden or too
@@ -38,6 +40,9 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
         })
     },
 };
+
+/// A leader buffers QoS 0 for a resumed session at most this long.
+const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message and the record of its acknowledgement.
 type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
@@ -120,7 +125,8 @@ fn late_delivery(
                 from,
                 bound
                     + transfer_time(model, availability, conn, (before(until, bound), until))
-                    + availability.queueing(from),
+                    + availability.queueing(from)
+                    + wait_for_previous_gateway(model, availability, session, conn, message, until),
                 excused,
             );
             if due_at < until {
@@ -146,6 +152,24 @@ fn late_delivery(
         }
     }
     None
+}
+
+/// How long a leader may buffer `message` for `conn`, so that it does not overtake the QoS 0 messages that
+/// the gateway of an earlier connection has yet to return.
+fn wait_for_previous_gateway(
+    model: &Model<'_>,
+    availability: &Availability,
+    session: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+    message: &Published<'_>,
+    until: Instant,
+) -> Duration {
+    let arrival = model.deliveries_of(session.no).iter().find(|delivery| delivery.tag == Some(message.tag));
+    let began_at = model.conns[&session.conns[0]].opened_at;
+    let may_wait = conn.resumed()
+        && arrival.is_some_and(|delivery| delivery.publish.qos == Qos::AtMostOnce)
+        && availability.impaired(began_at, until).next().is_some();
+    if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
 }
 
 /// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
