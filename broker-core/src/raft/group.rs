@@ -173,9 +173,9 @@ impl RaftGroup {
     }
 
     /// Removes this replica from the node, and records that in the WAL. The group continues without
-    /// it.
+    /// it. Only the recorded term and vote are kept, because a later replica assumes that they are durable.
     pub fn destroy(self, log: &mut NodeLog) {
-        log.remove_replica(self.setup.group, hard_state_of(&self.raw.raft.hard_state()));
+        log.remove_replica(self.setup.group, self.hard);
     }
 
     /// The node that hosts this replica.

@@ -111,6 +111,22 @@ fn a_group_settles_only_when_its_configuration_is_durable() {
 }
 
 #[test]
+fn a_removed_replica_keeps_only_its_recorded_vote() {
+    for (is_recorded, expected) in [(false, (Term(1), None)), (true, (Term(3), Some(NodeId(2))))] {
+        let mut subject = TestReplica::new(1);
+        let (last, committed) = (position(1, 1), position(1, 1));
+        let campaign = Wire::Campaign { pre: false, term: Term(3), last, committed, transfer: true };
+        subject.receive(2, &campaign).expect("the request is valid");
+        if is_recorded {
+            subject.turn(true);
+        }
+        subject.group.destroy(&mut subject.log);
+        let kept = subject.log.voted(GROUP);
+        assert_eq!((kept.term, kept.vote), expected);
+    }
+}
+
+#[test]
 fn departing_leader_transfers_to_remaining_voter() {
     let mut subject = TestReplica::new(1);
     elect(&mut subject);
