@@ -90,6 +90,12 @@ impl ShardLeader {
         let is_other_user =
             claim.as_ref().is_some_and(|claim| state.conflicting_owner(client_id, claim).is_some());
         let record = state.session_of(client_id).filter(|_| !is_other_user);
+        // A gateway resends its queries. By then the old connection may have detached, while its delivery
+        // progress in other shards is not committed yet.
+        let blocked = record.and_then(|record| self.takeovers.waiting.get(&(record.attachment(), requester)));
+        if blocked.is_some_and(|blocked| blocked.queries.contains(&query)) {
+            return;
+        }
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
         let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {
             self.takeovers.ready.push((requester, query));
@@ -100,9 +106,7 @@ impl ShardLeader {
             BlockedQueries { queries: Vec::new(), node, since: now }
         });
         marker!(TakeoverWaiting);
-        if !blocked.queries.contains(&query) {
-            blocked.queries.push(query);
-        }
+        blocked.queries.push(query);
     }
 
     /// Handles a `Yielded` frame, in which node `from` confirms that the old connection `session`
