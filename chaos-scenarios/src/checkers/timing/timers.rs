@@ -206,7 +206,15 @@ impl<'m, 'a> Timers<'m, 'a> {
     /// When the process that accepted `conn` ended.
     fn gateway_exit(&self, conn: &Conn<'a>) -> Option<Instant> {
         let mut downs = self.model.ground.downs.iter();
-        downs.find(|down| down.node == conn.node && down.at >= conn.alive_at).map(|down| down.at)
+        // A connection that is opened just before a restart may reach the next process.
+        let precedes_attach = |down: usize| {
+            let mut records =
+                (down..conn.accepted().unwrap_or(0)).map(|index| &self.model.record(index).what);
+            records.any(|what| matches!(what, What::Broker { event: Event::Connected { conn: id, .. }, .. } if *id == conn.id))
+        };
+        let exit = downs
+            .find(|down| down.node == conn.node && down.at >= conn.alive_at && !precedes_attach(down.place));
+        exit.map(|down| down.at)
     }
 
     /// The earliest time at which the broker may have taken `conn` for closed.
