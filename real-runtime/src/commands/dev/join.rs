@@ -8,17 +8,24 @@ use crate::error::Failure;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Member};
 use std::io::{self, Write as _};
+use tokio::sync::oneshot;
 
 /// Adds the joining `nodes` that are not members yet, and sets the replica count. Waits until all
 /// replicas are in place, then prints the fault tolerance.
-pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) {
-    if let Err(failure) = try_reconcile(nodes, replicas).await {
+///
+/// Drops `joins_printed` once it has printed the nodes that join, or has failed.
+pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>, joins_printed: oneshot::Sender<()>) {
+    if let Err(failure) = try_reconcile(nodes, replicas, joins_printed).await {
         // Not fatal: the other nodes keep running, and the operator can retry.
         let _ = writeln!(io::stderr(), "cannot set up the members and replicas of the cluster: {failure}");
     }
 }
 
-async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), Failure> {
+async fn try_reconcile(
+    nodes: Vec<DevNode>,
+    replicas: Option<u8>,
+    joins_printed: oneshot::Sender<()>,
+) -> Result<(), Failure> {
     let Some(first) = nodes.first() else { return Ok(()) };
     let mut client = client_from_file(&first.config)?;
     let known = client.directory().await?;
@@ -33,6 +40,7 @@ async fn try_reconcile(nodes: Vec<DevNode>, replicas: Option<u8>) -> Result<(), 
         print_line(&format!("node {node} joins"))?;
         joined.push(node);
     }
+    drop(joins_printed);
     let count = replicas.unwrap_or_else(|| count_after_growth(&known, joined.len()));
     if count != known.shape().1 {
         version = client.decide(&Change::Replicas(count), print_line).await?;

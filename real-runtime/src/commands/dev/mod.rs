@@ -19,6 +19,7 @@ use clap::ArgMatches;
 use layout::Prepared;
 use std::path::PathBuf;
 use supervise::{Supervisor, Task};
+use tokio::sync::oneshot;
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
@@ -42,7 +43,10 @@ fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure
     runtime::current_thread()?.block_on(async {
         let signals = StopSignals::install().map_err(|error| runtime::signals_failure(&error))?;
         let is_replicated = layout::is_replicated(args);
-        let reconcile = is_replicated.then(|| Box::pin(join::reconcile(nodes.clone(), replicas)) as Task);
+        let reconcile = is_replicated.then(|| {
+            let (sender, joins_printed) = oneshot::channel();
+            (Box::pin(join::reconcile(nodes.clone(), replicas, sender)) as Task, joins_printed)
+        });
         Supervisor::start(program, nodes, reconcile, args.restart, signals)?.await
     })
 }

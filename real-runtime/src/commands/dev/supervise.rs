@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::{Sleep, sleep};
 
 /// The delay before a node that has exited is restarted.
@@ -32,6 +33,11 @@ pub(super) struct Supervisor {
     /// The task that adds the joining nodes to the cluster. It starts when the founding members are
     /// ready.
     join_task: Option<Task>,
+    /// Completes when the join task has printed the nodes that join, or has failed. A new node can
+    /// be ready before that, because it learns of its admission independently.
+    joins_printed: Option<oneshot::Receiver<()>>,
+    /// Whether a node has become ready since "cluster ready" was last printed.
+    ready_pending: bool,
     /// The output line with the dashboard URL, held back until the cluster is ready.
     dashboard: Option<String>,
     stopping: Option<Stopping>,
@@ -72,10 +78,11 @@ impl Supervisor {
     pub(super) fn start(
         program: PathBuf,
         nodes: Vec<DevNode>,
-        join_task: Option<Task>,
+        join_task: Option<(Task, oneshot::Receiver<()>)>,
         restart: bool,
         signals: StopSignals,
     ) -> Result<Self, Failure> {
+        let (join_task, joins_printed) = join_task.unzip();
         let mut supervisor = Supervisor {
             program,
             nodes: Vec::new(),
@@ -83,6 +90,8 @@ impl Supervisor {
             signals,
             joining: JoinState::Waiting,
             join_task,
+            joins_printed: joins_printed.filter(|_| nodes.iter().any(|node| node.joins_at.is_some())),
+            ready_pending: false,
             dashboard: None,
             stopping: None,
         };
@@ -164,7 +173,27 @@ impl Supervisor {
         {
             self.joining = self.join_task.take().map_or(JoinState::Done, JoinState::Running);
         }
-        if self.nodes.iter().all(|supervised| supervised.ready) {
+        self.ready_pending = true;
+        self.announce_ready()
+    }
+
+    /// Polls the join task, and prints a "cluster ready" that was waiting for its output.
+    fn poll_join(&mut self, context: &mut Context<'_>) -> Result<(), Failure> {
+        if let JoinState::Running(task) = &mut self.joining
+            && task.as_mut().poll(context).is_ready()
+        {
+            self.joining = JoinState::Done;
+        }
+        self.joins_printed.take_if(|printed| Pin::new(printed).poll(context).is_ready());
+        self.announce_ready()
+    }
+
+    fn announce_ready(&mut self) -> Result<(), Failure> {
+        if self.ready_pending
+            && self.joins_printed.is_none()
+            && self.nodes.iter().all(|supervised| supervised.ready)
+        {
+            self.ready_pending = false;
             print_line("cluster ready")?;
             self.dashboard.take().map_or(Ok(()), |line| print_line(&line))?;
         }
@@ -251,12 +280,10 @@ impl Future for Supervisor {
             }
         }
         if supervisor.stopping.is_none() {
-            if let JoinState::Running(task) = &mut supervisor.joining
-                && task.as_mut().poll(context).is_ready()
-            {
-                supervisor.joining = JoinState::Done;
+            match supervisor.poll_join(context) {
+                Ok(()) => return Poll::Pending,
+                Err(failure) => supervisor.stop(Some(failure)),
             }
-            return Poll::Pending;
         }
         supervisor.kill_if_overdue(context);
         match (supervisor.all_exited(), &mut supervisor.stopping) {
