@@ -13,7 +13,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::message::is_node;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, Publish, Qos, Tag, What};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The first recorded drop whose cause did not hold at that time.
 pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<Violation> {
@@ -148,8 +148,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
                 )
             }
             DropReason::PacketTooLarge => {
-                let ids: BTreeSet<u32> = self.subs(client_id).filter_map(|sub| sub.id).collect();
-                let bytes = self.packet_bytes() + 5 * ids.len() as u64;
+                let bytes = self.packet_bytes() + self.subscription_id_bytes(client_id);
                 let mut limits = conns.filter_map(|conn| conn.connect?.2.packet_bytes_max);
                 unless(
                     limits.any(|max| bytes > max.into()),
@@ -172,6 +171,19 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
         let model = self.cx.model;
         let lives = model.lives.iter().filter(move |life| life.client_id == client_id);
         lives.flat_map(|life| model.subs_of(life.no))
+    }
+
+    /// An upper bound on the size of the Subscription Identifiers in a delivery to `client_id`. Each
+    /// matching filter contributes one, even if several filters have the same. [MQTT-3.3.4-4]
+    fn subscription_id_bytes(&self, client_id: &str) -> u64 {
+        let mut largest: BTreeMap<&str, u32> = BTreeMap::new();
+        for sub in self.subs(client_id) {
+            let Some(id) = sub.id else { continue };
+            let entry = largest.entry(&sub.options.filter).or_default();
+            *entry = id.max(*entry);
+        }
+        // The property identifier, and a variable byte integer with seven bits a byte.
+        largest.values().map(|id| u64::from(2 + id.checked_ilog2().unwrap_or(0) / 7)).sum()
     }
 
     /// Whether a member of a matching shared subscription ever lacked the right to the message.

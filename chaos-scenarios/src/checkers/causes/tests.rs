@@ -407,3 +407,22 @@ fn a_message_that_fits_is_not_too_large_or_too_slow() {
         }
     }
 }
+
+#[test]
+fn each_matching_filter_adds_its_subscription_identifier_to_the_packet() {
+    const LARGEST_ID: u32 = 268_435_455;
+    let distinct = ["a/b", "a/+", "+/b", "+/+", "a/#", "#"];
+    for (filters, id, is_justified) in
+        [(distinct, LARGEST_ID, true), (distinct, 1, false), (["a/b"; 6], LARGEST_ID, false)]
+    {
+        let mut run = single_node(Limits::default());
+        let client = run.durable("client");
+        run.join_as(client, Connect { packet_bytes_max: Some(43), ..run.connect_of(client) }, true);
+        for filter in filters {
+            run.subscribes_with(client, Subscription::plain(filter, QOS1), Some(id));
+        }
+        let message = run.says(client, "a/b", QOS1);
+        run.drops(client, message, DropReason::PacketTooLarge);
+        assert_eq!(holds(&run, DROPS), is_justified, "{filters:?} as {id}");
+    }
+}
