@@ -3,8 +3,8 @@
 
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Disconnect, Version, What};
-use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, Roams, Scenario, When};
+use sim::history::{ClientNo, Disconnect, Qos, Version, What};
+use sim::scenario::{Action, ClientSpec, FaultKind, NodeSpec, PublishSpec, Roams, Scenario, When};
 use sim::{Outcome, Production, RunOptions, run};
 
 /// Three nodes, and a client that knows all of them.
@@ -63,6 +63,21 @@ fn a_sticky_client_fails_over_only_when_it_is_rejected() {
     powered_off.step(at(500), client, Action::Drop);
     powered_off.step(at(600), client, Action::Connect { clean_start: None, node: None });
     assert_eq!(visited(&simulate(&powered_off), client), [1, 1, 2], "a timeout causes a failover");
+}
+
+#[test]
+fn a_pipelining_client_leaves_a_failed_node_after_the_heal() {
+    let (mut scenario, client) = scenario(1, Roams::Stay);
+    let spec = &mut scenario.clients[client.index()];
+    (spec.conduct.patience_ms, spec.keep_alive_s) = (0, 0);
+    scenario.phases.liveness_ms = 60_000;
+    scenario.fault(100, 200, FaultKind::PermanentFailure { node: NodeId(1) });
+    scenario.step(at(500), client, Action::Drop);
+    scenario.step(at(600), client, Action::Publish(PublishSpec::new("t", Qos::AtLeastOnce)));
+    let outcome = simulate(&scenario);
+    assert_eq!(visited(&outcome, client), [1, 1, 2]);
+    let end = outcome.history.records.last().map(|record| &record.what);
+    assert!(matches!(end, Some(What::End { restless }) if restless.is_empty()), "{end:?}");
 }
 
 #[test]

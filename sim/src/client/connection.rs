@@ -22,8 +22,10 @@ pub(super) enum AuthState {
 pub(super) struct OpenConnection {
     pub(super) conn: ConnId,
     pub(super) reader: Reader,
-    /// Whether CONNACK was received.
+    /// Whether the client may send packets: it has received CONNACK, or does not wait for it.
     pub(super) open: bool,
+    /// Whether a successful CONNACK was received.
+    pub(super) is_accepted: bool,
     /// The progress of enhanced authentication. `None` if the client sent a password.
     pub(super) auth: Option<AuthState>,
     /// The step that opened the connection.
@@ -63,6 +65,7 @@ impl OpenConnection {
             conn,
             reader: Reader::new(version),
             open: false,
+            is_accepted: false,
             auth: None,
             step,
             receive_max: u16::MAX,
@@ -97,6 +100,7 @@ impl OpenConnection {
         uses_aliases: bool,
     ) {
         self.open = true;
+        self.is_accepted = true;
         self.auth = self.auth.and(Some(AuthState::Done));
         self.response_deadline = None;
         self.receive_max = connack.receive_max;

@@ -7,6 +7,9 @@ use crate::scenario::{CleanStart, Milestone, Roams, StepId};
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
 
+/// After the heal, the time after which a pipelining client gives up a node that sends no CONNACK.
+const HEALED_PIPELINING_TIMEOUT: Duration = Duration::from_secs(30);
+
 impl Client {
     /// Opens a connection, which supersedes the current connection if there is one.
     pub(super) fn connect(
@@ -43,7 +46,7 @@ impl Client {
             cx.store.connected();
             if let Some(connection) = &mut self.connection {
                 connection.open = true;
-                connection.response_deadline = None;
+                connection.response_deadline = self.healed.then(|| cx.now() + HEALED_PIPELINING_TIMEOUT);
             }
             self.flush(cx);
         }
@@ -136,7 +139,9 @@ impl Client {
         };
         cx.commands.push(Command::Close(connection.conn, in_order));
         cx.record(What::Closed { client: self.number, conn: connection.conn, by });
-        self.rejected |= !connection.open;
+        // Unanswered connections to different nodes have no order, so a pipelining client keeps its node
+        // during faults. After the heal it fails over too, because the node may be gone for good.
+        self.rejected |= !connection.is_accepted && (self.healed || !self.pipelines_connect());
         self.requeue_requests(&mut connection);
         if cx.store.owner == Some(connection.conn) {
             cx.store.disconnected(cx.now());
