@@ -88,18 +88,34 @@ fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {
 }
 
 /// A member that does not use the newest level at the end, although all members could. After the
-/// heal all members run the same program.
+/// heal all members run the same program. The level rises only while all members are linked, so with
+/// an absent member the expected level is the highest level that any member has reported.
 pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
     let last: BTreeMap<NodeId, MemberReport<'_>> =
         accounts(model).map(|account| (account.node, account)).collect();
     let is_up = |account: &&MemberReport<'_>| {
         !model.ground.downs.iter().any(|down| down.node == account.node && down.place > account.place)
     };
-    let behind = last.values().filter(is_up).find(|account| account.level < FeatureLevel::NEWEST)?;
-    let (node, level, newest) = (behind.node, behind.level, FeatureLevel::NEWEST);
-    let what =
-        format!("when the time was up node {node} used level {level}, and all members could use {newest}");
-    Some(Violation::at(model, end, what).after([behind.place]))
+    let highest = accounts(model).map(|account| account.level).max()?;
+    last.values().filter(is_up).find_map(|account| {
+        let (node, level) = (account.node, account.level);
+        let (expected, reason) = match account.members.iter().any(|member| stays_absent(model, *member)) {
+            true => (highest, "the cluster had reached"),
+            false => (FeatureLevel::NEWEST, "all members could use"),
+        };
+        let what = format!("when the time was up node {node} used level {level}, and {reason} {expected}");
+        (level < expected).then(|| Violation::at(model, end, what).after([account.place]))
+    })
+}
+
+/// Whether `member` has failed permanently, and the operator does not remove it.
+fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
+    let mut faults = model.ground.windows.iter().map(|window| window.kind);
+    let removes = |kind: &FaultKind| match kind {
+        FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => *node == member,
+        _ => false,
+    };
+    !faults.clone().any(removes) && faults.any(|kind| *kind == FaultKind::PermanentFailure { node: member })
 }
 
 fn not_understood(model: &Model<'_>) -> Option<Violation> {

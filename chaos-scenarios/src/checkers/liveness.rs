@@ -35,6 +35,8 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 /// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
 ///   never end.
 /// - Leaders, unless the scenario waits for them. The level of a node that is down.
+/// - A level that no member has reached, if a member has failed permanently and is not removed: the
+///   level rises only while all members are linked.
 pub(super) const CONVERGES_CHECKER: Checker = Checker {
     number: CONVERGES,
     name: "Converges",

@@ -95,6 +95,29 @@ fn a_member_that_is_left_behind_is_found() {
 }
 
 #[test]
+fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreading() {
+    let node = NodeId(2);
+    let with_failure = || {
+        let mut builder = founded();
+        builder.fault(FaultKind::PermanentFailure { node }, 50);
+        builder
+    };
+    let mut never_raised = with_failure();
+    never_raised.ends();
+    never_raised.holds(&[38]);
+
+    let mut raised = with_failure();
+    knows(&mut raised, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+    raised.ends();
+    assert!(raised.violation(38).what.contains("node 3 used level 1, and the cluster had reached"));
+
+    let mut removed = with_failure();
+    removed.fault(FaultKind::Leave { node }, 50);
+    removed.ends();
+    assert!(removed.violation(38).what.contains("node 1 used level 1, and all members could use"));
+}
+
+#[test]
 fn a_member_that_is_not_understood_is_found() {
     let mut builder = founded();
     builder.holds(&[44]);
