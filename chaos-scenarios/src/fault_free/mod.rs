@@ -71,12 +71,7 @@ impl Check {
         let is_single = architecture.kind == sim::scenario::Architecture::Centralized;
         let scale = if is_single { 2 } else { 1 };
         let periods = [(Kind::Reference, 5, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];
-        // `routes` scans its concurrent CONNECTs, which is a documented limitation.
-        let has_known_scan =
-            |kind: Kind| kind == Kind::Instructions && architecture.name.starts_with("routes");
-        let due = periods
-            .into_iter()
-            .filter(|(kind, period, offset)| seed % (scale * period) == *offset && !has_known_scan(*kind));
+        let due = periods.into_iter().filter(|(_, period, offset)| seed % (scale * period) == *offset);
         due.map(|(kind, period, _)| (Check { kind, architecture }, seed / (scale * period))).collect()
     }
 

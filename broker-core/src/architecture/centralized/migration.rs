@@ -120,6 +120,11 @@ impl Centralized {
         self.group.proposed()
     }
 
+    /// The last WAL record that is committed and applied.
+    pub(in crate::architecture) fn applied(&self) -> Lsn {
+        self.group.applied()
+    }
+
     /// Whether a WAL record is committed and applied.
     pub(in crate::architecture) fn has_applied(&self, lsn: Lsn) -> bool {
         self.group.applied() >= lsn

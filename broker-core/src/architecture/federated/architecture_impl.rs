@@ -89,7 +89,11 @@ impl Architecture for Federated {
         self.close_bootstrap_connections(gateway);
         self.take_packets(gateway);
         self.update_tree(gateway);
-        self.advance_migrations(gateway);
+        self.advance_migrations(false, gateway);
+    }
+
+    fn advance_turn(&mut self, gateway: &mut Gateway) {
+        self.advance_migrations(true, gateway);
     }
 
     fn drain(&mut self, now: Instant, gateway: &mut Gateway) {

@@ -24,7 +24,7 @@
 
 use super::Federated;
 use crate::api::{Availability, Output, RoutingPolicy};
-use crate::base::ids::{ConnId, NodeId};
+use crate::base::ids::NodeId;
 use crate::codec::ReasonCode;
 use crate::event::Event;
 use crate::gateway::Gateway;
@@ -44,11 +44,15 @@ impl Federated {
         Claim { user: owner.cloned().unwrap_or(Owner::Anonymous), takes_anonymous: false }
     }
 
-    /// Advances all migrations as far as possible.
-    pub(super) fn advance_migrations(&mut self, gateway: &mut Gateway) {
-        self.persist_chunks(gateway);
-        self.finish_ready_connects(gateway);
-        self.advance_outbound_migrations(gateway);
+    /// Advances the migrations as far as possible. This runs after every input, so it polls only the
+    /// migrations that the input has changed. It polls all of them after WAL records were applied, and
+    /// at the end of an event-loop turn, which covers timeouts and closed connections.
+    pub(super) fn advance_migrations(&mut self, is_end_of_turn: bool, gateway: &mut Gateway) {
+        let applied = self.local.applied();
+        let all = self.migrations.polled_at.replace(applied) != Some(applied) || is_end_of_turn;
+        self.persist_chunks(all, gateway);
+        self.finish_ready_connects(all, gateway);
+        self.advance_outbound_migrations(all, gateway);
         self.retry_deferred_requests(gateway);
     }
 
@@ -60,17 +64,23 @@ impl Federated {
             known.asked = None;
         }
         let is_strict = self.federation.apart.register == Availability::Refuse;
-        for connect in migrations.pending_connects.values_mut() {
-            if connect.waits_for.remove(&peer) && is_strict {
+        for number in migrations.pending_connects.keys() {
+            if let Some(connect) = migrations.pending_connects.update(number)
+                && connect.waits_for.remove(&peer)
+                && is_strict
+            {
                 connect.refused = Some(ReasonCode::ServerUnavailable);
             }
         }
-        migrations.inbound.retain(|(node, _), _| *node != peer);
+        for key in migrations.inbound.keys().into_iter().filter(|(node, _)| *node == peer) {
+            migrations.inbound.remove(key);
+        }
         migrations.notices.retain(|notice| notice.holder != peer);
         migrations.deferred_requests.retain(|(node, _)| *node != peer);
-        let outbound =
-            migrations.outbound.extract_if(.., |(node, _), _| *node == peer).map(|(_, one)| one.conn);
-        outbound.collect::<Vec<ConnId>>().into_iter().for_each(|conn| gateway.on_connection_lost(conn));
+        let keys = migrations.outbound.keys().into_iter().filter(|(node, _)| *node == peer);
+        for outbound in keys.filter_map(|key| migrations.outbound.remove(key)) {
+            gateway.on_connection_lost(outbound.conn);
+        }
     }
 
     /// Whether `output` reports the end of a session that continues at another node.

@@ -38,8 +38,7 @@ impl Federated {
         }
         let mut waits_for = BTreeSet::new();
         for (peer, link) in &self.links {
-            let mut inbound = self.migrations.inbound.iter();
-            if inbound.any(|((node, _), inbound)| node == peer && inbound.client_id == client_id) {
+            if self.migrations.inbound.of_client(&client_id).any(|((node, _), _)| node == *peer) {
                 continue;
             }
             let asked = link.is_linked.then_some(number);
@@ -58,7 +57,7 @@ impl Federated {
             self.schedule_maintenance(until, gateway);
         }
         let connect = PendingConnect { receipt, claim, attach, waits_for, until, refused: None };
-        self.migrations.pending_connects.insert(number, connect);
+        self.migrations.pending_connects.insert(number, client_id, connect);
     }
 
     /// Sends `peer` the session migration requests that were postponed or interrupted while it was
@@ -106,7 +105,7 @@ impl Federated {
         }
         self.migrations.remote_sessions.remove(&key);
         self.on_moved(peer, number);
-        if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+        if let Some(connect) = self.migrations.pending_connects.update(number) {
             connect.waits_for.remove(&peer);
             connect.refused = connect.refused.or(match answer {
                 MigrationResponse::Nothing => None,
@@ -131,31 +130,36 @@ impl Federated {
             return send_frame(peer, &Frame::Declines { number }, gateway);
         };
         let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
-        if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+        if let Some(connect) = self.migrations.pending_connects.update(number) {
             connect.until = until;
             self.schedule_maintenance(until, gateway);
         }
-        let inbound = self.migrations.inbound.entry((peer, number)).or_insert_with(|| InboundMigration {
-            client_id,
+        if let Some(inbound) = self.migrations.inbound.update((peer, number)) {
+            return inbound.chunks.push_back(session_chunk);
+        }
+        let inbound = InboundMigration {
+            client_id: client_id.clone(),
             claim,
-            chunks: VecDeque::new(),
+            chunks: VecDeque::from([session_chunk]),
             written: None,
             is_transferred: false,
             is_complete: false,
-        });
-        inbound.chunks.push_back(session_chunk);
+        };
+        self.migrations.inbound.insert((peer, number), client_id, inbound);
     }
 
     /// Records that a peer has sent all chunks of a session.
     pub(super) fn on_moved(&mut self, peer: NodeId, number: u64) {
-        self.migrations.inbound.entry((peer, number)).and_modify(|inbound| inbound.is_complete = true);
+        if let Some(inbound) = self.migrations.inbound.update((peer, number)) {
+            inbound.is_complete = true;
+        }
     }
 
     /// Whether a client's session is migrating to this node and is still incomplete or has an
     /// unpersisted chunk.
     pub(super) fn is_migrating_in(&self, client_id: &ByteString) -> bool {
-        let mut inbound = self.migrations.inbound.values().filter(|inbound| inbound.client_id == *client_id);
-        inbound.any(|inbound| !inbound.is_transferred || !inbound.chunks.is_empty())
+        let mut inbound = self.migrations.inbound.of_client(client_id);
+        inbound.any(|(_, inbound)| !inbound.is_transferred || !inbound.chunks.is_empty())
     }
 
     /// Cancels a client's inbound migrations from the peers selected by `from`. Those peers keep
@@ -166,18 +170,19 @@ impl Federated {
         from: impl Fn(NodeId) -> bool,
         gateway: &mut Gateway,
     ) {
-        let is_over = |(node, _): &(NodeId, u64), inbound: &mut InboundMigration| {
-            inbound.client_id == *client_id && from(*node)
-        };
-        for ((node, number), _) in self.migrations.inbound.extract_if(.., is_over) {
+        let keys = self.migrations.inbound.of_client(client_id).map(|(key, _)| key);
+        let declined: Vec<(NodeId, u64)> = keys.filter(|(node, _)| from(*node)).collect();
+        for (node, number) in declined {
+            self.migrations.inbound.remove((node, number));
             send_frame(node, &Frame::Declines { number }, gateway);
         }
     }
 
     /// Persists the received chunks, and acknowledges each to its sender once it is applied.
-    pub(super) fn persist_chunks(&mut self, gateway: &mut Gateway) {
+    pub(super) fn persist_chunks(&mut self, all: bool, gateway: &mut Gateway) {
         let (mut done, mut ended) = (Vec::new(), Vec::new());
-        for (&(peer, number), inbound) in &mut self.migrations.inbound {
+        for (peer, number) in self.migrations.inbound.take_due(all) {
+            let Some(inbound) = self.migrations.inbound.poll((peer, number)) else { continue };
             if inbound.written.is_some_and(|lsn| !self.local.has_applied(lsn)) {
                 continue;
             }
@@ -194,7 +199,7 @@ impl Federated {
                 if session_chunk.is_transferred {
                     inbound.is_transferred = true;
                     self.migrations.settled.push((peer, number));
-                    if let Some(connect) = self.migrations.pending_connects.get_mut(&number) {
+                    if let Some(connect) = self.migrations.pending_connects.update(number) {
                         connect.waits_for.remove(&peer);
                     }
                 }
@@ -215,7 +220,7 @@ impl Federated {
             }
         }
         for (peer, number, client_id) in done {
-            self.migrations.inbound.remove(&(peer, number));
+            self.migrations.inbound.remove((peer, number));
             self.migrations.remote_sessions.remove(&(peer, client_id));
         }
         for key in ended {
@@ -225,7 +230,7 @@ impl Federated {
 
     /// Asks the source node to end a session too, after it has ended here during its migration.
     fn end_remote_session(&mut self, key: (NodeId, u64), gateway: &mut Gateway) {
-        let Some(InboundMigration { client_id, claim, .. }) = self.migrations.inbound.remove(&key) else {
+        let Some(InboundMigration { client_id, claim, .. }) = self.migrations.inbound.remove(key) else {
             return;
         };
         send_frame(key.0, &Frame::Declines { number: key.1 }, gateway);
@@ -240,9 +245,10 @@ impl Federated {
     /// Aborts the pending CONNECTs of a client that has since connected to another node. If the
     /// client has already closed such a connection, the packets that it sent are still processed.
     pub(super) fn abort_pending_connects(&mut self, client_id: &ByteString, gateway: &mut Gateway) {
-        for connect in
-            self.migrations.pending_connects.values_mut().filter(|one| one.attach.client_id == *client_id)
-        {
+        let pending = &mut self.migrations.pending_connects;
+        let numbers: Vec<u64> = pending.of_client(client_id).map(|(number, _)| number).collect();
+        for number in numbers {
+            let Some(connect) = pending.update(number) else { continue };
             connect.waits_for.clear();
             if !gateway.has_hung_up(connect.receipt.conn()) {
                 gateway.close_unavailable(connect.receipt.conn(), "the client has connected to another node");
@@ -252,28 +258,33 @@ impl Federated {
 
     /// Cancels migration request `number`, because its client was refused or has disconnected. A
     /// peer that has already started to send the session continues.
-    fn withdraw(&mut self, number: u64, gateway: &mut Gateway) {
+    fn withdraw(&mut self, number: u64, client_id: &ByteString, gateway: &mut Gateway) {
         let Migrations { remote_sessions, inbound, .. } = &mut self.migrations;
-        let is_open = |(node, _): &(NodeId, ByteString), known: &mut RemoteSession| {
-            known.asked == Some(number) && !inbound.contains_key(&(*node, number))
-        };
-        for ((node, _), _) in remote_sessions.extract_if(.., is_open) {
-            send_frame(node, &Frame::Declines { number }, gateway);
+        for &peer in self.links.keys() {
+            let key = (peer, client_id.clone());
+            let is_asked = remote_sessions.get(&key).is_some_and(|known| known.asked == Some(number));
+            if is_asked && !inbound.contains((peer, number)) {
+                remote_sessions.remove(&key);
+                send_frame(peer, &Frame::Declines { number }, gateway);
+            }
         }
     }
 
     /// Accepts or refuses the pending CONNECTs whose peers have all responded or timed out.
-    pub(super) fn finish_ready_connects(&mut self, gateway: &mut Gateway) {
+    pub(super) fn finish_ready_connects(&mut self, all: bool, gateway: &mut Gateway) {
         let now = gateway.now();
-        let is_ready =
-            |_: &u64, connect: &mut PendingConnect| connect.waits_for.is_empty() || connect.until <= now;
-        let ready: Vec<(u64, PendingConnect)> =
-            self.migrations.pending_connects.extract_if(.., is_ready).collect();
-        for (number, PendingConnect { receipt, claim, attach, refused, waits_for, .. }) in ready {
+        let is_ready = |connect: &mut PendingConnect| connect.waits_for.is_empty() || connect.until <= now;
+        for number in self.migrations.pending_connects.take_due(all) {
+            let pending = &mut self.migrations.pending_connects;
+            if !pending.poll(number).is_some_and(is_ready) {
+                continue;
+            }
+            let PendingConnect { receipt, claim, attach, refused, waits_for, .. } =
+                pending.remove(number).expect("the CONNECT was just polled");
             let refused = refused.or_else(|| self.refusal_for_unresponsive(&waits_for));
             let is_connected = gateway.is_attaching(receipt.conn());
             if !is_connected || refused.is_some() {
-                self.withdraw(number, gateway);
+                self.withdraw(number, &attach.client_id, gateway);
             }
             if !is_connected {
                 gateway.abandon_attach(&attach.client_id);
@@ -304,8 +315,8 @@ impl Federated {
         for ((holder, number), _) in
             self.migrations.inbound.iter().filter(|(_, inbound)| inbound.is_transferred)
         {
-            if *holder != peer {
-                let frame = Frame::Settled { requester: self.own, holder: *holder, number: *number };
+            if holder != peer {
+                let frame = Frame::Settled { requester: self.own, holder, number };
                 send_frame(peer, &frame, gateway);
             }
         }

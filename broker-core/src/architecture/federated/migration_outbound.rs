@@ -15,7 +15,7 @@ use crate::gateway::Gateway;
 use crate::message::{Message, name_of_node, node_of};
 use crate::shard::Owner;
 use bytestring::ByteString;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 impl Federated {
     /// Handles a peer's request for the session of a client that has connected there.
@@ -25,11 +25,10 @@ impl Federated {
         request: MigrationRequest,
         gateway: &mut Gateway,
     ) {
-        let is_connecting =
-            self.migrations.pending_connects.values().any(|one| one.attach.client_id == request.client_id);
+        let is_connecting = self.migrations.pending_connects.of_client(&request.client_id).next().is_some();
         let is_attaching = !is_connecting && gateway.has_attaching(&request.client_id);
         let is_sending =
-            self.migrations.outbound.values().any(|one| one.has_unacked_chunk(&request.client_id));
+            self.migrations.outbound.of_client(&request.client_id).any(|(_, one)| one.has_unacked_chunk());
         if is_attaching || is_sending || self.is_migrating_in(&request.client_id) {
             // The session is being connected or transferred right now, so retry the request later.
             return self.migrations.deferred_requests.push((peer, request));
@@ -53,7 +52,7 @@ impl Federated {
             let request = MigrationRequest { number, client_id, claim, clean, late };
             return self.migrations.deferred_requests.push((peer, request));
         }
-        let was_last = !late && self.migrations.outbound.values().all(|other| other.client_id != client_id);
+        let was_last = !late && self.migrations.outbound.of_client(&client_id).next().is_none();
         self.migrations.remote_sessions.remove(&(peer, client_id.clone()));
         self.decline(&client_id, |node| node == peer, gateway);
         let session =
@@ -70,7 +69,7 @@ impl Federated {
         gateway.open_for_peer(self.last_conn, connect);
         let (conn, stage) = (self.last_conn, OutboundStage::Closing { ends: expiry_s == 0 });
         let outbound = OutboundMigration {
-            client_id,
+            client_id: client_id.clone(),
             conn,
             stage,
             was_last,
@@ -78,16 +77,14 @@ impl Federated {
             settled: BTreeMap::new(),
             settling: Vec::new(),
         };
-        self.migrations.outbound.insert((peer, number), outbound);
+        self.migrations.outbound.insert((peer, number), client_id, outbound);
     }
 
     /// Whether the client's connection to this node counts as newer than its connection to `peer`.
     /// If the two were concurrent or made during a partition, the higher node identifier wins.
     fn has_later(&self, peer: NodeId, client_id: &ByteString, late: bool, gateway: &Gateway) -> bool {
-        let mut pending_connects = self.migrations.pending_connects.values();
-        if pending_connects
-            .any(|one| one.attach.client_id == *client_id && !gateway.has_hung_up(one.receipt.conn()))
-        {
+        let mut pending_connects = self.migrations.pending_connects.of_client(client_id);
+        if pending_connects.any(|(_, one)| !gateway.has_hung_up(one.receipt.conn())) {
             return late || self.own > peer;
         }
         late && self.own > peer && self.migrations.remote_sessions.contains_key(&(peer, client_id.clone()))
@@ -102,7 +99,7 @@ impl Federated {
 
     /// Handles a peer's acknowledgement of the latest chunk, and deletes that chunk locally.
     pub(super) fn on_chunk_ack(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
-        let Some(outbound) = self.migrations.outbound.get_mut(&(peer, number)) else { return };
+        let Some(outbound) = self.migrations.outbound.update((peer, number)) else { return };
         let (upto, stage) = match outbound.stage {
             OutboundStage::AwaitingAck { upto, is_transferred: false } => (upto, OutboundStage::Sending),
             OutboundStage::AwaitingAck { upto, is_transferred: true }
@@ -122,7 +119,7 @@ impl Federated {
         if holder != self.own {
             return self.note_settled(requester, holder, number);
         }
-        let Some(outbound) = self.migrations.outbound.get_mut(&(requester, number)) else { return };
+        let Some(outbound) = self.migrations.outbound.update((requester, number)) else { return };
         // Messages that the peer forwarded earlier may not be in the session's queue yet. So record
         // that the peer routes to the new node only once all WAL records proposed so far are
         // applied.
@@ -138,7 +135,7 @@ impl Federated {
     /// Handles a peer's cancellation of a migration request.
     pub(super) fn on_declined(&mut self, peer: NodeId, number: u64, gateway: &mut Gateway) {
         self.migrations.deferred_requests.retain(|(node, request)| (*node, request.number) != (peer, number));
-        let outbound = self.migrations.outbound.remove(&(peer, number));
+        let outbound = self.migrations.outbound.remove((peer, number));
         outbound.into_iter().for_each(|outbound| gateway.on_connection_lost(outbound.conn));
     }
 
@@ -166,12 +163,11 @@ impl Federated {
         }
     }
 
-    /// Advances all outbound migrations.
-    pub(super) fn advance_outbound_migrations(&mut self, gateway: &mut Gateway) {
+    /// Advances the outbound migrations that are due, or all of them.
+    pub(super) fn advance_outbound_migrations(&mut self, all: bool, gateway: &mut Gateway) {
         let (mut over, origin) = (Vec::new(), name_of_node(self.own));
-        let inbound: BTreeSet<ByteString> =
-            self.migrations.inbound.values().map(|inbound| inbound.client_id.clone()).collect();
-        for (&(peer, number), outbound) in &mut self.migrations.outbound {
+        for (peer, number) in self.migrations.outbound.take_due(all) {
+            let Some(outbound) = self.migrations.outbound.poll((peer, number)) else { continue };
             let (client_id, conn) = (outbound.client_id.clone(), outbound.conn);
             let end = self.local.queue_end(&client_id);
             for (node, _) in outbound.settling.extract_if(.., |(_, lsn)| self.local.has_applied(*lsn)) {
@@ -238,7 +234,7 @@ impl Federated {
                         marker!(MigrationCatchingUp);
                         outbound.stage = OutboundStage::AwaitingCatchUpAck { upto };
                     } else if session.subscriptions.is_empty() {
-                        if inbound.contains(&client_id) {
+                        if self.migrations.inbound.of_client(&client_id).next().is_some() {
                             continue;
                         }
                         marker!(MigrationFinished);
@@ -250,7 +246,7 @@ impl Federated {
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()
-                                .for_each(|all| all.end(session.incarnation, filter));
+                                .for_each(|filters| filters.end(session.incarnation, filter));
                         }
                         self.local.unsubscribe_for(session.attachment(), gateway);
                         outbound.written = Some(self.local.proposed());
@@ -259,7 +255,7 @@ impl Federated {
                 OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. } => {}
             }
         }
-        over.iter().for_each(|key| drop(self.migrations.outbound.remove(key)));
+        over.into_iter().for_each(|key| drop(self.migrations.outbound.remove(key)));
     }
 }
 

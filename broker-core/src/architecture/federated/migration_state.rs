@@ -1,5 +1,6 @@
 //! The state of session migrations. The protocol is described in [`migration`](super::migration).
 
+use super::migration_table::MigrationTable;
 use crate::base::ids::{ConnId, Lsn, NodeId, Position};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::ReasonCode;
@@ -64,13 +65,15 @@ pub(super) struct RemoteSession {
 pub(super) struct Migrations {
     /// The ID of the last session migration request that this node sent.
     pub(super) last: u64,
+    /// The last applied WAL record at the time of the last poll.
+    pub(super) polled_at: Option<Lsn>,
     /// CONNECTs that wait for responses from peers, by request number.
-    pub(super) pending_connects: BTreeMap<u64, PendingConnect>,
+    pub(super) pending_connects: MigrationTable<u64, PendingConnect>,
     pub(super) remote_sessions: BTreeMap<(NodeId, ByteString), RemoteSession>,
     /// Inbound migrations, by source node and request number.
-    pub(super) inbound: BTreeMap<(NodeId, u64), InboundMigration>,
+    pub(super) inbound: MigrationTable<(NodeId, u64), InboundMigration>,
     /// Outbound migrations, by requesting node and request number.
-    pub(super) outbound: BTreeMap<(NodeId, u64), OutboundMigration>,
+    pub(super) outbound: MigrationTable<(NodeId, u64), OutboundMigration>,
     /// Clients whose sessions have migrated away. Ending the local copy emits no event.
     pub(super) migrated_away: BTreeSet<ByteString>,
     /// The source node and request number of each session that has just migrated here. The peers
@@ -133,13 +136,9 @@ pub(super) struct OutboundMigration {
 }
 
 impl OutboundMigration {
-    /// Whether a chunk of this client's session has been sent and is not acknowledged yet.
-    pub(super) fn has_unacked_chunk(&self, client_id: &ByteString) -> bool {
-        self.client_id == *client_id
-            && matches!(
-                self.stage,
-                OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. }
-            )
+    /// Whether a chunk of the session has been sent and is not acknowledged yet.
+    pub(super) fn has_unacked_chunk(&self) -> bool {
+        matches!(self.stage, OutboundStage::AwaitingAck { .. } | OutboundStage::AwaitingCatchUpAck { .. })
     }
 }
 

@@ -16,6 +16,7 @@ mod migration;
 mod migration_inbound;
 mod migration_outbound;
 mod migration_state;
+mod migration_table;
 mod partition_policy;
 mod peer_link;
 mod retained_replication;

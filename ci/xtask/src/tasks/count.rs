@@ -60,7 +60,7 @@ const CASES: [Case; 12] = [
 ];
 
 /// The architectures in which the instructions of every function must grow linearly with the load.
-const LINEAR: [&str; 2] = ["ownership", "centralized"];
+const LINEAR: [&str; 3] = ["ownership", "centralized", "routes"];
 
 /// Messages, frames, frame bytes, disk writes, written bytes, instructions and allocations.
 type Counters = [f64; 7];
