@@ -98,7 +98,7 @@ pub(super) fn confirm_subscribe(
                         RetainHandling::Never => false,
                     };
                     if wanted {
-                        retained.push((filter, qos));
+                        retained.push((filter, qos, options.no_local));
                     }
                     qos
                 })
@@ -108,9 +108,12 @@ pub(super) fn confirm_subscribe(
     });
     let reasons = reasons.collect();
     gateway.confirm(receipt, committed, Answer::Reasons(reasons));
-    for (filter, qos) in retained {
+    for (filter, qos, no_local) in retained {
         state.retained(&filter, gateway.wall(), |message| {
-            gateway.deliver_retained(conn, message, qos, request.subscription_id);
+            // [MQTT-3.8.3-3]
+            if !(no_local && gateway.is_publisher_of(conn, message)) {
+                gateway.deliver_retained(conn, message, qos, request.subscription_id);
+            }
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Session lifecycle: takeover, resumption, expiry changes and termination, and the effect on
 //! wills.
 
-use super::harness::{Harness, ack, clean, durable, publish, subscribe};
+use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
 use broker_core::TopicName;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{
@@ -213,6 +213,26 @@ fn overlapping_subscriptions_deliver_once_with_the_highest_qos() {
         harness.lose(name);
     }
     assert_snapshot!(harness.timeline());
+}
+
+#[test]
+fn no_local_withholds_only_the_clients_own_retained_messages() {
+    for connect in [clean("c"), durable("d", 60)] {
+        for no_local in [true, false] {
+            let mut harness = Harness::new();
+            harness.connect("other", clean("o"));
+            harness.connect("client", connect.clone());
+            harness.send("other", retain("t/theirs", "x", QOS1, 1));
+            harness.send("client", retain("t/own", "x", QOS1, 1));
+            harness.timeline();
+            let Packet::Subscribe(mut request) = subscribe("t/+", QOS1) else { unreachable!("a SUBSCRIBE") };
+            request.filters[0].options.no_local = no_local;
+            harness.send("client", Packet::Subscribe(request));
+            let timeline = harness.timeline();
+            assert!(timeline.contains("t/theirs"), "{timeline}");
+            assert_eq!(timeline.contains("t/own"), !no_local, "{timeline}");
+        }
+    }
 }
 
 #[test]

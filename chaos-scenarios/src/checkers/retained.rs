@@ -5,8 +5,9 @@ use super::{Checker, Verdict, Violation, if_durable};
 use crate::model::{Copy, Delivery, Model, Published, RecordIndex, SessionLifetime, Sub, Write};
 use broker_core::TopicName;
 use broker_core::auth::Action;
-use broker_core::time::Duration;
+use broker_core::time::{Duration, Instant};
 use sim::history::{Qos, Tag};
+use sim::scenario::Architecture;
 use std::collections::BTreeMap;
 
 /// Exemptions:
@@ -20,9 +21,12 @@ use std::collections::BTreeMap;
 /// - A missing message for a subscription that is shared, was removed later, is inherited by an
 ///   uncertain session, or has Retain Handling 1 after any earlier request for the filter: MQTT
 ///   does not require it.
-/// - A missing message if the client may have lacked the right, or has No Local and wrote it, or if
-///   a write that may be the latest has a recorded reason. Without the broker's events, also if the
-///   client set a Maximum Packet Size.
+/// - A missing message if the client may have lacked the right, or if a write that may be the latest
+///   has a recorded reason, or is the client's own under No Local. Without the broker's events, also
+///   if the client set a Maximum Packet Size.
+/// - The client's own message despite No Local, in other brokers and federated architectures; for a
+///   session with Retain As Published on the topic or with inherited subscriptions; and for a durable
+///   session in a cluster or an upgrade, whose shard may be below feature level 3.
 /// - A missing message that may have been deleted, or have expired by 1 s plus the clock error
 ///   after SUBACK.
 /// - A missing message for a session not at rest, or with QoS 0 for a durable session, unless the
@@ -32,13 +36,17 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
     number: 27,
     name: "RetainedLatest",
     statement: "a new subscription receives the latest retained message that was acknowledged or observed, and none after a delete; readers agree on the order of concurrent writes",
-    clause: "MQTT-3.3.1-5, MQTT-3.3.1-6, MQTT-3.3.1-7",
+    clause: "MQTT-3.3.1-5, MQTT-3.3.1-6, MQTT-3.3.1-7, MQTT-3.8.3-3",
     check: |model| {
         if_durable(model, || {
             let writes = observed_writes(model);
             let mut sessions = model.lives.iter();
             sessions
-                .find_map(|life| stale(model, &writes, life).or_else(|| absent(model, &writes, life)))
+                .find_map(|life| {
+                    stale(model, &writes, life)
+                        .or_else(|| absent(model, &writes, life))
+                        .or_else(|| own_message(model, &writes, life))
+                })
                 .or_else(|| disagreement(model, &writes))
         })
     },
@@ -80,6 +88,41 @@ fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> 
         let how = newer.tag.map_or("deleted".to_owned(), |newer| format!("replaced by {newer}"));
         let what = format!("{tag} on '{topic}' was given as the retained message after it had been {how}");
         Some(Violation::at(model, delivered, what).about(tag).after([requested, newer.first()]))
+    })
+}
+
+/// The first retained message that was delivered to its publisher, although every subscription that
+/// may have asked for it has No Local. \[MQTT-3.8.3-3\]
+fn own_message(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
+    let subs = model.subs_of(life.no);
+    if !subs.iter().any(|sub| sub.options.no_local) || subs.iter().any(|sub| sub.carried) {
+        return None;
+    }
+    let nodes = &model.scenario.topology.nodes;
+    let is_newest = model.scenario.architecture == Architecture::Centralized
+        && !nodes.iter().any(|spec| model.ground.starts_older(spec.node, Instant::ZERO));
+    if !has_ordered_topics(model) || !(is_newest || is_clean(model, life)) {
+        return None;
+    }
+    reads(model, writes, life).find_map(|Read { topic, tag, write, requested, delivered }| {
+        let name = TopicName::parse(topic.into()).ok()?;
+        let is_own = write.sent.iter().all(|(_, conn)| model.conns[conn].client_id() == Some(life.client_id));
+        (is_own && asking(subs, &name, delivered).all(|sub| sub.options.no_local)).then(|| {
+            let what = format!(
+                "'{}' received its own retained message {tag} on '{topic}'; expected No Local to withhold it",
+                life.client_id
+            );
+            Violation::at(model, delivered, what).about(tag).after([write.first(), requested])
+        })
+    })
+}
+
+/// Whether all connections of a session had Clean Start and no session expiry.
+fn is_clean(model: &Model<'_>, life: &SessionLifetime<'_>) -> bool {
+    life.conns.iter().all(|conn| {
+        model.conns[conn]
+            .connect
+            .is_some_and(|(_, _, connect)| connect.clean_start && connect.session_expiry_s == 0)
     })
 }
 
@@ -150,12 +193,7 @@ fn asking<'s, 'a>(
 /// The first retained message that a new subscription must have been given, and was not.
 fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
     // A clean session reads retained messages from a replicated queue, whatever their QoS.
-    let is_clean = |conn: &_| {
-        model.conns[conn]
-            .connect
-            .is_some_and(|(_, _, connect)| connect.clean_start && connect.session_expiry_s == 0)
-    };
-    let gets_qos0 = has_ordered_topics(model) && life.conns.iter().all(is_clean);
+    let gets_qos0 = has_ordered_topics(model) && is_clean(model, life);
     for sub in model.subs_of(life.no) {
         let Some((answered, granted)) = sub.granted().filter(|_| must_be_given(model, life, sub)) else {
             continue;
@@ -166,7 +204,7 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
                 continue;
             }
             let Some((write, later)) = surely_held(model, writes, sub.requested, answered) else { continue };
-            if is_excluded_by_no_local(model, life, sub, write) {
+            if later.iter().chain([&write]).any(|write| is_excluded_by_no_local(model, life, sub, write)) {
                 continue;
             }
             // Any of the later writes may have been the one to deliver.

@@ -81,6 +81,12 @@ impl Gateway {
         self.conns.connected_mut(id).is_some_and(|connected| self.fan_out.unsubscribe(id, connected, filter))
     }
 
+    /// Whether the client on this connection published `message`.
+    pub(crate) fn is_publisher_of(&self, id: ConnId, message: &Message) -> bool {
+        let client_id = self.conns.get(id).and_then(|conn| conn.client_id());
+        client_id.is_some_and(|client_id| *client_id == message.publisher)
+    }
+
     /// Delivers a retained message for a clean session's new subscription. \[MQTT-3.3.1-8\]
     pub fn deliver_retained(
         &mut self,

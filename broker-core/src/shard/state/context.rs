@@ -1,5 +1,6 @@
 //! The identity, limits and clock of a shard, which all parts of its state use.
 
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::WallTime;
 use crate::membership::{FilterShards, Placement};
@@ -14,6 +15,8 @@ pub(super) struct ShardContext {
     pub(super) shard: ShardId,
     pub(super) placement: Placement,
     pub(super) limits: QueueLimits,
+    /// The feature level at which entries are applied.
+    pub(super) level: FeatureLevel,
     /// The time of the last entry applied.
     pub(super) time: WallTime,
     pub(super) deadlines: Deadlines,

@@ -22,14 +22,14 @@ impl ShardState {
             (a != b).then_some((name, a, b))
         }
         // The patterns are exhaustive, so that a new field cannot be left out.
-        let ShardState { context, level, clock, streams, sessions, topics, outboxes, dirty_outboxes } = self;
-        let ShardContext { shard, placement, limits, time, deadlines } = context;
+        let ShardState { context, clock, streams, sessions, topics, outboxes, dirty_outboxes } = self;
+        let ShardContext { shard, placement, limits, level, time, deadlines } = context;
         let Topics { messages, participants, publishers, shared, hubs, retained } = topics;
         differ("shard", shard, &other.context.shard)
             .or_else(|| differ("placement", placement, &other.context.placement))
             .or_else(|| differ("time", time, &other.context.time))
             .or_else(|| differ("limits", limits, &other.context.limits))
-            .or_else(|| differ("level", level, &other.level))
+            .or_else(|| differ("level", level, &other.context.level))
             .or_else(|| differ("clock", clock, &other.clock))
             .or_else(|| differ("sessions", sessions, &other.sessions))
             .or_else(|| differ("retained", retained, &other.topics.retained))

@@ -45,8 +45,6 @@ use topics::Topics;
 #[derive(Clone, Debug)]
 pub struct ShardState {
     context: ShardContext,
-    /// The feature level at which entries are applied.
-    level: FeatureLevel,
     /// The wall clock offset of a standalone node.
     clock: ClockOffset,
     streams: Streams,
@@ -64,7 +62,6 @@ impl ShardState {
         let mut deadlines = Deadlines::default();
         let limits = QueueLimits::from(&Limits::default());
         ShardState {
-            level: FeatureLevel::default(),
             clock: ClockOffset::default(),
             streams: Streams::default(),
             sessions: SessionTable::new(
@@ -76,7 +73,14 @@ impl ShardState {
             topics: Topics::new(&mut deadlines),
             outboxes: Outboxes::default(),
             dirty_outboxes: ShardSet::default(),
-            context: ShardContext { shard, placement, limits, time: WallTime::default(), deadlines },
+            context: ShardContext {
+                shard,
+                placement,
+                limits,
+                level: FeatureLevel::default(),
+                time: WallTime::default(),
+                deadlines,
+            },
         }
     }
 
@@ -95,7 +99,7 @@ impl ShardState {
         self.context.time = last_entry_at.max(entry.at);
         // Raise the feature level if the operation needs it. This is safe because an operation is
         // proposed only once all replicas support its level.
-        self.level = self.level.max(entry.op.level());
+        self.context.level = self.context.level.max(entry.op.level());
         let verdict = match entry.stamp {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
             Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
@@ -165,7 +169,7 @@ impl ShardState {
                 self.lifecycle(effects).set_read_rules(*session, rules.as_ref(), *is_joining)
             }
             Op::Adopt { client_id, user, expiry_s, moved } => {
-                let level = self.level;
+                let level = self.context.level;
                 self.lifecycle(effects).import(client_id, user, *expiry_s, moved, level)
             }
             Op::Own { session, user } if self.sessions.is_current(*session) => {

@@ -31,7 +31,7 @@ impl ShardState {
     /// Captures the current state for incremental encoding. Large collections are shared
     /// copy-on-write, so this is cheap even for a large state.
     pub fn freeze(&self) -> ShardSnapshotEncoder {
-        let level = self.level;
+        let level = self.context.level;
         let ShardState { context, sessions, .. } = self;
         let Topics { messages, participants, publishers, shared, hubs, retained } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
@@ -121,9 +121,9 @@ impl ShardState {
                 placement,
                 limits: base.limits,
                 time: base.time,
+                level: extension.level,
                 deadlines,
             },
-            level: extension.level,
             clock: extension.clock,
             streams: base.streams,
             sessions,

@@ -43,7 +43,7 @@ impl ShardState {
 
     /// The feature level at which entries are applied.
     pub fn level(&self) -> FeatureLevel {
-        self.level
+        self.context.level
     }
 
     /// The owner of a session; `None` if it was created before sessions had owners and has not been

@@ -2,6 +2,7 @@
 //! queues them for sessions and gateways.
 
 use super::context::ShardContext;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Offset, Position};
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{QoS, RetainHandling};
@@ -197,7 +198,7 @@ impl Topics {
             }
             PeerOp::Unbind { attachment, sent } => self.participants.unbind(*attachment, *sent, effects),
             PeerOp::Route { attachment, filter, subscription, existed } => {
-                self.route(attachment.incarnation, filter, *subscription, *existed, &context.limits, effects);
+                self.route(attachment.incarnation, filter, *subscription, *existed, context, effects);
             }
             PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
@@ -219,7 +220,7 @@ impl Topics {
         filter: &TopicFilter,
         subscription: Subscription,
         existed: bool,
-        limits: &QueueLimits,
+        context: &ShardContext,
         effects: &mut Vec<Effect>,
     ) {
         // The home shard sends a `Bind` before any subscription, and the `Bind` creates this
@@ -245,13 +246,20 @@ impl Topics {
             {
                 continue;
             }
+            // No Local. Below level 3 it did not apply here, and such a log must replay to the same
+            // state. [MQTT-3.8.3-3]
+            if context.level >= FeatureLevel::THIRD
+                && self.participants.excludes(session, &subscription, &message)
+            {
+                continue;
+            }
             // A retained message that is sent for a new subscription has the RETAIN flag set.
             // [MQTT-3.3.1-8]
             let recipient = Recipient { retain: true, ..Recipient::new(&message, session, &subscription) };
             if recipient.qos == QoS::AtMostOnce {
                 effects.push(recipient.volatile(&message));
             } else {
-                self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects);
+                self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
             }
         }
     }

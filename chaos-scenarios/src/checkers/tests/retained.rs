@@ -1,5 +1,6 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
+use broker_core::event::DropReason;
 use sim::history::{ClientNo, Closer, Granted, Packet, Publish, Subscribe, Subscription, Tag};
 
 fn given(builder: &mut HistoryBuilder, client: ClientNo, tag: Tag, id: u16) {
@@ -238,6 +239,36 @@ fn no_local_keeps_a_sessions_own_retained_message_from_it() {
     builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
     builder.ends();
     builder.holds(&[27, 28]);
+}
+
+#[test]
+fn no_local_excuses_a_missing_message_if_an_own_write_may_be_the_latest() {
+    for no_local in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.retains(bob, "t");
+        let publish = Publish { topic: "t".into(), qos: QOS1, id: 8, retain: true, ..Publish::default() };
+        let own = builder.publishes_with(alice, publish);
+        builder.asks(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
+        builder.acknowledged(alice, own);
+        builder.got(alice, Packet::SubAck(Granted { id: 900, reasons: vec![1] }));
+        builder.ends();
+        assert_eq!(builder.verdict(27).violation().is_none(), no_local);
+    }
+}
+
+#[test]
+fn an_own_retained_message_violates_no_local() {
+    for no_local in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        let own = builder.retains(alice, "t");
+        // The rule is judged only in histories with the broker's events.
+        builder.drops(bob, own, DropReason::QueueFull);
+        builder.subscribes_with(alice, Subscription { no_local, ..Subscription::plain("t", QOS1) }, None);
+        given(&mut builder, alice, own, 1);
+        assert_eq!(builder.verdict(27).violation().is_some(), no_local);
+    }
 }
 
 #[test]

@@ -211,9 +211,11 @@ impl Sessions {
         let retained = self.retained.values().filter(|message| matches(filter, &message.packet.topic));
         let copies: Vec<_> = retained.filter_map(|message| copy_for(message, &[new])).collect();
         for copy in copies {
-            // The broker does not apply No Local to retained messages, which is a documented limitation.
-            let optional = new.options.no_local && copy.message.publisher == *client_id;
-            self.get(client_id).push(Delivery { retain: true, optional, ..copy });
+            // [MQTT-3.8.3-3] In a federation, only the node that took the publish knows the publisher.
+            let is_local = new.options.no_local && copy.message.publisher == *client_id;
+            if !is_local || self.differences.separate_nodes {
+                self.get(client_id).push(Delivery { retain: true, optional: is_local, ..copy });
+            }
         }
     }
 

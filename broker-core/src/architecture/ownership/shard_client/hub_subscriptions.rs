@@ -40,7 +40,8 @@ impl ShardClient {
             self.next_tag += 1;
             let tag = self.next_tag;
             if retained {
-                self.stream(shard).tags.insert(tag, Tag { conn, qos: options.qos, subscription_id });
+                let SubscriptionOptions { qos, no_local, .. } = options;
+                self.stream(shard).tags.insert(tag, Tag { conn, qos, no_local, subscription_id });
             }
             let op = Op::Hear { filter: filter.clone(), retained, tag };
             let part = GatherPart::HubSubscribe { filter: filter.clone(), tag };
@@ -178,8 +179,9 @@ impl ShardClient {
             match item.tag {
                 None => drop(gateway.deliver_from_shard(shard, DeliveryPath::Queued, &message, true)),
                 Some(tag) => {
-                    if let Some(Tag { conn, qos, subscription_id }) =
+                    if let Some(Tag { conn, qos, no_local, subscription_id }) =
                         self.stream(shard).tags.get(&tag).copied()
+                        && !(no_local && gateway.is_publisher_of(conn, &message))
                     {
                         gateway.deliver_retained(conn, &message, qos, subscription_id);
                     }

@@ -56,6 +56,7 @@ impl OnAnswer {
 pub(super) struct Tag {
     pub(super) conn: ConnId,
     pub(super) qos: QoS,
+    pub(super) no_local: bool,
     pub(super) subscription_id: Option<u32>,
 }
 
