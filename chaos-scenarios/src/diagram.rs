@@ -1,13 +1,12 @@
 //! Draws a sequence diagram of the messages between clients and nodes, as observed at each core's interface.
 
 use crate::wire::Framing;
-use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, Lsn, NodeId};
+use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::ownership::describe_frame;
-use broker_core::time::{Instant, WallTime};
-use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{Broker, Connected, Input, MemoryPressure, Output, Setup, TimerKind};
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, Input, Output, Setup};
 use sim::history::{Qos, Version};
 use sim::scenario::{Action, ClientSpec, PeerRoads, Phases, PublishSpec, Scenario, Span, When};
 use sim::{Opener, Production, RunOptions};
@@ -15,7 +14,6 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// When the message is published: long after leadership has settled.
 const PUBLISHED_MS: u64 = 8_000;
@@ -139,48 +137,10 @@ impl Broker for ObservedBroker {
         }
     }
 
-    fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        self.core.set_wall(now, wall);
-    }
-
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.core.deadline()
-    }
-
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        self.core.set_room(now, room);
-    }
-
-    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
-        self.core.snapshot_given_up(now, upto);
-    }
-    fn prove_user(&mut self, conn: ConnId, user: &str) {
-        self.core.prove_user(conn, user);
-    }
-
-    fn proven_user(&self, conn: ConnId) -> Option<&str> {
-        self.core.proven_user(conn)
-    }
-
-    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
-        self.core.take_auth_requests()
-    }
-
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
-        self.core.answer_auth(now, conn, answer);
-    }
-
-    fn connected(&self) -> Vec<Connected> {
-        self.core.connected()
-    }
-
-    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
-        self.core.set_permissions(conn, permissions);
-    }
-
-    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
-        self.core.set_memory(now, memory);
-    }
+    sim::forward_broker!(
+        core: set_wall, deadline, set_room, snapshot_given_up, prove_user, proven_user, take_auth_requests,
+        answer_auth, connected, set_permissions, set_memory
+    );
 }
 
 fn name(node: NodeId) -> String {

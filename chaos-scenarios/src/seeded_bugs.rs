@@ -1,19 +1,11 @@
 //! Seeded bugs that wrap the core and can be enabled at run time, to demonstrate how a bug is found and
 //! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/mistakes`.
 
-use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
-use broker_core::ids::{ConnId, Lsn, ShardId};
-use broker_core::membership::Directory;
-use broker_core::time::{Instant, WallTime};
-use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{
-    Broker, Connected, FeatureLevel, Federation, Input, MemoryPressure, Output, RateLimits, RoutingPolicy,
-    Setup, TimerKind,
-};
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, FeatureLevel, Federation, Input, Output, RoutingPolicy, Setup};
 use serde::{Deserialize, Serialize};
 use sim::{Opener, Production};
-use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// The seeded bug that is enabled in every node of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -107,66 +99,9 @@ impl Broker for EarlyAckBroker {
         }
     }
 
-    fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        self.core.set_wall(now, wall);
-    }
-
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.core.deadline()
-    }
-
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        self.core.set_room(now, room);
-    }
-
-    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
-        self.core.snapshot_given_up(now, upto);
-    }
-
-    fn may_stop(&self) -> bool {
-        self.core.may_stop()
-    }
-
-    fn states(&self) -> BTreeMap<ShardId, String> {
-        self.core.states()
-    }
-
-    fn directory(&self) -> Option<&Directory> {
-        self.core.directory()
-    }
-    fn prove_user(&mut self, conn: ConnId, user: &str) {
-        self.core.prove_user(conn, user);
-    }
-
-    fn proven_user(&self, conn: ConnId) -> Option<&str> {
-        self.core.proven_user(conn)
-    }
-
-    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
-        self.core.take_auth_requests()
-    }
-
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
-        self.core.answer_auth(now, conn, answer);
-    }
-
-    fn connected(&self) -> Vec<Connected> {
-        self.core.connected()
-    }
-
-    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
-        self.core.set_permissions(conn, permissions);
-    }
-
-    fn set_rate_limits(&mut self, rates: RateLimits) {
-        self.core.set_rate_limits(rates);
-    }
-
-    fn set_auth_methods(&mut self, methods: &[&'static str]) {
-        self.core.set_auth_methods(methods);
-    }
-
-    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
-        self.core.set_memory(now, memory);
-    }
+    sim::forward_broker!(
+        core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, directory, prove_user,
+        proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
+        set_auth_methods, set_memory
+    );
 }

@@ -2,10 +2,9 @@
 //! they take snapshots.
 
 use broker_core::ids::{Lsn, NodeId};
-use broker_core::membership::Directory;
-use broker_core::time::{Instant, WallTime};
-use broker_core::wal::{DiskSpace, Recovered};
-use broker_core::{Broker, Input, Output, Setup, TimerKind};
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Broker, Input, Output, Setup};
 use sim::history::{Disconnect, Packet, Qos, Subscription, Version, What};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
 use sim::{RunOptions, run};
@@ -89,29 +88,7 @@ impl Broker for RecordingCore {
         out[before..].iter().for_each(|output| self.written.borrow_mut().take(output));
     }
 
-    fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        self.core.set_wall(now, wall);
-    }
-
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.core.deadline()
-    }
-
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        self.core.set_room(now, room);
-    }
-
-    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
-        self.core.snapshot_given_up(now, upto);
-    }
-
-    fn may_stop(&self) -> bool {
-        self.core.may_stop()
-    }
-
-    fn directory(&self) -> Option<&Directory> {
-        self.core.directory()
-    }
+    sim::forward_broker!(core: set_wall, deadline, set_room, snapshot_given_up, may_stop, directory);
 }
 
 fn at(ms: u64) -> When {

@@ -1,12 +1,11 @@
 //! An in-process node: the production runtime on a simulated host and disk.
 
 use super::run_context::SharedRunContext;
-use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, Lsn, NodeId};
+use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::wal::{DataId, DiskSpace, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
-use broker_core::{Broker, ClusterSetup, Connected, Input, MemoryPressure, Output, Setup, TimerKind};
+use broker_core::wal::{DataId, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
+use broker_core::{Broker, ClusterSetup, Input, Output, Setup};
 use real_runtime::internal::node::Membership;
 use real_runtime::internal::peer::Secret;
 use real_runtime::internal::peer::handshake::Identity;
@@ -295,50 +294,8 @@ impl Broker for RecordingBroker {
         self.broker.set_wall(now, self.sim_node.wall(&self.run_context));
     }
 
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.broker.deadline()
-    }
-
-    fn set_room(&mut self, now: Instant, room: DiskSpace) {
-        self.broker.set_room(now, room);
-    }
-
-    fn snapshot_given_up(&mut self, now: Instant, upto: Lsn) {
-        self.broker.snapshot_given_up(now, upto);
-    }
-
-    fn may_stop(&self) -> bool {
-        self.broker.may_stop()
-    }
-
-    fn directory(&self) -> Option<&broker_core::membership::Directory> {
-        self.broker.directory()
-    }
-    fn prove_user(&mut self, conn: ConnId, user: &str) {
-        self.broker.prove_user(conn, user);
-    }
-
-    fn proven_user(&self, conn: ConnId) -> Option<&str> {
-        self.broker.proven_user(conn)
-    }
-
-    fn take_auth_requests(&mut self) -> Vec<AuthRequest> {
-        self.broker.take_auth_requests()
-    }
-
-    fn answer_auth(&mut self, now: Instant, conn: ConnId, answer: AuthAnswer) {
-        self.broker.answer_auth(now, conn, answer);
-    }
-
-    fn connected(&self) -> Vec<Connected> {
-        self.broker.connected()
-    }
-
-    fn set_permissions(&mut self, conn: ConnId, permissions: Option<Arc<Permissions>>) {
-        self.broker.set_permissions(conn, permissions);
-    }
-
-    fn set_memory(&mut self, now: Instant, memory: MemoryPressure) {
-        self.broker.set_memory(now, memory);
-    }
+    sim::forward_broker!(
+        broker: deadline, set_room, snapshot_given_up, may_stop, directory, prove_user, proven_user,
+        take_auth_requests, answer_auth, connected, set_permissions, set_memory
+    );
 }

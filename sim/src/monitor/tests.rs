@@ -12,12 +12,10 @@ use broker_core::internal::inspect;
 use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
 use broker_core::internal::shard::ShardState;
-use broker_core::membership::Directory;
-use broker_core::time::{Instant, WallTime};
+use broker_core::time::Instant;
 use broker_core::wal::{Record, Recovered};
-use broker_core::{Broker, Input, Output, Setup, TimerKind};
+use broker_core::{Broker, Input, Output, Setup};
 use bytes::Bytes;
-use std::any::Any;
 
 #[derive(Clone, Copy, PartialEq)]
 enum Bug {
@@ -83,21 +81,7 @@ impl Broker for Faulty {
         }
     }
 
-    fn set_wall(&mut self, now: Instant, wall: WallTime) {
-        self.core.set_wall(now, wall);
-    }
-
-    fn deadline(&self) -> Option<(Instant, TimerKind)> {
-        self.core.deadline()
-    }
-
-    fn directory(&self) -> Option<&Directory> {
-        self.core.directory()
-    }
-
-    fn inspect(&self) -> Option<&dyn Any> {
-        self.core.inspect()
-    }
+    crate::forward_broker!(core: set_wall, deadline, directory, inspect);
 }
 
 /// Adds traffic, frequent snapshots and a restart of node 1.
