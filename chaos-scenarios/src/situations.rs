@@ -1,7 +1,7 @@
 //! `sometimes` assertions: situations that a campaign must reach, because its success says nothing about
 //! a path that no run takes.
 //!
-//! The full campaigns in CI fail if fewer runs than [`minimum_runs`] reach a situation. Situations are
+//! The full campaigns in CI fail if fewer runs than `minimum_runs` reach a situation. Situations are
 //! either derived from the history, or are markers and buggify points of the core.
 
 mod cluster;
@@ -127,7 +127,7 @@ pub fn names_of_cluster() -> impl Iterator<Item = &'static str> {
 
 /// The number of runs that must reach the situation `name` in a general campaign of `runs` runs. It is at
 /// least 1.
-pub fn minimum_runs(name: &str, runs: u64) -> u64 {
+pub(crate) fn minimum_runs(name: &str, runs: u64) -> u64 {
     // A single scenario family has about five turns in a thousand.
     let of_history = || names().chain(names_of_cluster()).any(|known| known == name).then_some(1);
     let per_mille = markers::minimum_per_mille(name).or_else(of_history).unwrap_or(0);

@@ -35,7 +35,7 @@ pub struct Summary {
     pub faults: BTreeMap<&'static str, u64>,
     /// For each family, the number of runs and the number of runs that did not hold.
     pub stories: BTreeMap<&'static str, (u64, u64)>,
-    /// For each invariant, the number of runs that broke it.
+    /// For each invariant, the number of runs that violated it.
     pub broken: BTreeMap<&'static str, u64>,
     /// For each situation, the number of runs that reached it.
     pub situations: BTreeMap<&'static str, u64>,
@@ -112,6 +112,7 @@ impl Summary {
 
     /// The situations that too few runs reached, each with its minimum. The minimums are meant for a
     /// campaign of all families and a thousand seeds or more.
+    #[doc(hidden)]
     pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
         let minimums = self.situations.keys().map(|name| (*name, situations::minimum_runs(name, self.seeds)));
         minimums.filter(|(name, minimum)| self.situations[name] < *minimum).collect()

@@ -192,12 +192,14 @@ impl ScenarioFamily {
     }
 
     /// Whether a nemesis adds faults to the family's scenarios. Creating such a scenario costs a run.
+    #[doc(hidden)]
     pub fn is_guided(&self) -> bool {
         self.is_guided
     }
 
     /// The family that takes this family's turn in the campaigns of other engines than the simulator. Those
     /// engines cannot repeat the moments at which a nemesis aims, and are too slow for the cluster's traits.
+    #[doc(hidden)]
     pub fn for_other_engines(&'static self) -> &'static Self {
         if [general::CLUSTER_SWARM.name, general::CLUSTER_GUIDED_SWARM.name].contains(&self.name) {
             return &general::CLUSTER_BASE_SWARM;

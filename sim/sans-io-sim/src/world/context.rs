@@ -171,6 +171,7 @@ impl<E, R> Context<E, R> {
     ///
     /// # Panics
     /// If `from` is not in the future, or before [`Context::schedule_faults`].
+    #[doc(hidden)]
     pub fn add_fault(&mut self, id: FaultId, from: Instant, duration: Duration, fault: Fault) {
         let events = [(from, Event::FaultStart(self.schedule.len())), (from + duration, Event::FaultEnd(id))];
         self.schedule.push(ScheduledFault::new(id, from, duration, fault));
