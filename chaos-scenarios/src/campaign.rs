@@ -4,7 +4,7 @@
 pub mod pieces;
 mod summary;
 
-// Public only for the `chaos` command. These modules are not part of the promised API.
+// Public only for the `chaos` command. These modules are not part of the stable API.
 #[doc(hidden)]
 pub mod checkpoints;
 #[doc(hidden)]

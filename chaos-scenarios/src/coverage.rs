@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_run_tells_what_was_under_way_when_its_faults_began() {
-        let story = families::find("queued-at-crash").expect("it is told");
+        let story = families::find("queued-at-crash").expect("the family exists");
         let case = Case::of(story, 1, SeededBug::None);
         let outcome = case.perform(RunOptions::default());
         let coverage = Coverage::of(&case.scenario, &outcome.history);

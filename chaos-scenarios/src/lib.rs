@@ -13,8 +13,8 @@
 //! ```
 //! use chaos_scenarios::{families, trial};
 //!
-//! let story = families::find("lost-pubrel").expect("the scenario exists");
-//! let trial = trial::run(story, 7);
+//! let family = families::find("lost-pubrel").expect("the scenario exists");
+//! let trial = trial::run(family, 7);
 //! assert!(trial.messages > 0);
 //! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
 //! ```

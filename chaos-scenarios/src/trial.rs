@@ -255,7 +255,7 @@ fn general(sentence: &str) -> String {
 /// An invariant that the history should decide and cannot. That is as bad as a violated invariant.
 fn unjudged(model: &Model<'_>, why: &str) -> Violation {
     Violation {
-        what: format!("the history cannot tell, and the story says that it can: {why}"),
+        what: format!("the scenario family requires a verdict, but the history is inconclusive: {why}"),
         client: None,
         conn: None,
         at: model.ground.last_at,

@@ -67,12 +67,12 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
     text.push_str("```\n");
     assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
     assert!(text.contains("it is decided between"), "the page shows no moment that decides");
-    hold("guide/chaos.md", "a planted mistake", &text);
+    hold("guide/chaos.md", "a seeded bug", &text);
 }
 
 #[test]
 fn the_page_of_invariants_lists_every_checker() {
-    let mut table = String::from("| # | name | promise | clause |\n|---|---|---|---|\n");
+    let mut table = String::from("| # | name | invariant | clause |\n|---|---|---|---|\n");
     for checker in checkers::ALL {
         let _ = writeln!(
             table,
@@ -105,20 +105,20 @@ fn the_page_of_the_simulation_lists_every_fault() {
 
 #[test]
 fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
-    let mut table = String::from("| story | what goes wrong in it | where it happened |\n|---|---|---|\n");
+    let mut table = String::from("| scenario family | failure | origin |\n|---|---|---|\n");
     for story in families::cluster::all().iter().filter(|story| !story.name.starts_with("cluster/")) {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
-    hold("internals/simulation.md", "stories of a cluster", &table);
+    hold("internals/simulation.md", "cluster families", &table);
 }
 
 #[test]
 fn the_page_of_the_simulation_lists_every_story() {
-    let mut table = String::from("| story | what goes wrong in it | where it happened |\n|---|---|---|\n");
+    let mut table = String::from("| scenario family | failure | origin |\n|---|---|---|\n");
     for story in families::ALL {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
     }
-    hold("internals/simulation.md", "stories", &table);
+    hold("internals/simulation.md", "families", &table);
 }
 
 #[test]

@@ -48,7 +48,7 @@ pub struct Checker {
     pub number: u8,
     /// Its name.
     pub name: &'static str,
-    /// What it promises, in a sentence.
+    /// The invariant, in a sentence.
     pub statement: &'static str,
     /// Where the invariant comes from: clauses of MQTT 5.0, or `ours`.
     pub clause: &'static str,

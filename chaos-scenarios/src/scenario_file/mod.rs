@@ -13,8 +13,8 @@
 //!     client = [{ name = "sensor", publish = "plant/a" }, { name = "display", subscribe = "plant/#" }]
 //!     fault = [{ kind = "power-loss", at = "2s..5s", for = "1.5s" }]
 //! "#;
-//! let story = ScenarioFile::parse("plant.toml".as_ref(), text)?.into_story();
-//! assert_eq!(trial::run(story, 7).ending(), Ending::Holds);
+//! let family = ScenarioFile::parse("plant.toml".as_ref(), text)?.into_story();
+//! assert_eq!(trial::run(family, 7).ending(), Ending::Holds);
 //! # Ok::<(), String>(())
 //! ```
 

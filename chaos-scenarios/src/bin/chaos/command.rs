@@ -93,7 +93,7 @@ fn quorate() -> Arg {
 fn seeded_bug_arg() -> Arg {
     Arg::new("mistake")
         .long("mistake")
-        .value_name("MISTAKE")
+        .value_name("BUG")
         .value_parser(PossibleValuesParser::new(SeededBug::ALL.map(SeededBug::name)))
         .help("Enable this seeded bug in every node; `none` disables the one that a file names")
 }

@@ -228,7 +228,8 @@ fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
         let _ = writeln!(text, "{name:<60}{count:>8}{note}");
     }
     if !summary.failures.is_empty() {
-        let _ = writeln!(text, "\n{:<26}{:>8}  the one with the fewest messages", "broken promise", "seeds");
+        let _ =
+            writeln!(text, "\n{:<26}{:>8}  the seed with the fewest messages", "violated invariant", "seeds");
         let mut row = |name: &str, count: u64, fails: &dyn Fn(&Trial) -> bool| {
             let failures = summary.failures.iter().filter(|trial| fails(trial));
             if let Some(trial) = failures.min_by_key(|trial| trial.published) {

@@ -140,11 +140,11 @@ fn report(
         faults.join(", ")
     );
     if findings.is_empty() {
-        text.push_str("No promise was broken.\n");
+        text.push_str("No invariant was violated.\n");
         return Ok(text);
     }
     text.push_str(
-        "| promise | runs that broke it | without any fault | first | why |\n|---|---:|---:|---|---|\n",
+        "| invariant | runs that violated it | without any fault | first | why |\n|---|---:|---:|---|---|\n",
     );
     for ((number, name), Finding { with_faults, without_faults, first }) in findings {
         let (replay_command, why) =
