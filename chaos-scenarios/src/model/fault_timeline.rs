@@ -5,12 +5,13 @@ mod clocks;
 
 use super::RecordIndex;
 use broker_core::event::Event;
-use broker_core::ids::NodeId;
+use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use broker_core::{Durability, FeatureLevel};
 use clocks::ClockErrors;
 use sim::history::{ClientNo, History, NodeDown, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
+use std::collections::BTreeMap;
 
 /// After a crash a session may count as detached from up to this much later than it was. The broker
 /// knows the moment of the crash only from the last entry on disk (`docs/internals/time.md`).
@@ -42,6 +43,8 @@ pub struct FaultTimeline<'a> {
     disturbances: Vec<(Instant, Instant)>,
     /// Each time that a node was down: the node, the beginning and the end.
     outages: Vec<(NodeId, Instant, Instant)>,
+    /// When the gateway removed each connection. Empty unless the access rules change during the run.
+    pub(super) gateway_closes: BTreeMap<ConnId, Instant>,
     clock_errors: ClockErrors,
     has_exact_timing: bool,
     /// When everything healed.
@@ -93,12 +96,14 @@ impl<'a> FaultTimeline<'a> {
             ups: Vec::new(),
             disturbances: Vec::new(),
             outages: Vec::new(),
+            gateway_closes: BTreeMap::new(),
             clock_errors: ClockErrors::default(),
             has_exact_timing: false,
             healed: None,
             end: None,
             last_at,
         };
+        let rules_change = scenario.acl.iter().any(|list| list.from > Instant::ZERO);
         for (place, record) in history.records.iter().enumerate() {
             match &record.what {
                 What::FaultStarted { fault } => {
@@ -116,6 +121,9 @@ impl<'a> FaultTimeline<'a> {
                     ground.downs.push(Down { place, at: record.at, node: *node, why });
                 }
                 What::NodeUp { node } => ground.ups.push((place, *node)),
+                What::Broker { event: Event::Disconnected { conn, .. }, .. } if rules_change => {
+                    ground.gateway_closes.insert(*conn, record.at);
+                }
                 What::ExactTiming => ground.has_exact_timing = true,
                 What::Healed => ground.healed = Some(place),
                 What::End { .. } => ground.end = Some(place),

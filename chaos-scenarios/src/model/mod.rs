@@ -165,7 +165,8 @@ impl<'a> Model<'a> {
     }
 
     /// Whether the client of `conn` was allowed `action` on `topic` as long as it was connected.
-    /// `None` if the access list changed its mind meanwhile.
+    /// `None` if the answer changed meanwhile. A gateway applies new rules to a connection until it has
+    /// removed that connection, which may be long after the client closed it.
     pub fn allowed(&self, conn: &Conn<'_>, action: Action, topic: &str) -> Option<bool> {
         self.may(conn, action, &TopicName::parse(topic.into()).ok()?)
     }
@@ -185,7 +186,8 @@ impl<'a> Model<'a> {
     /// Like [`Model::allowed`], for a topic that is parsed already.
     pub(crate) fn may(&self, conn: &Conn<'_>, action: Action, topic: &TopicName) -> Option<bool> {
         let (_, sent_at, _) = conn.connect?;
-        let until = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
+        let closed_at = conn.closed.map_or(self.ground.last_at, |(_, at, _)| at);
+        let until = self.ground.gateway_closes.get(&conn.id).map_or(closed_at, |at| closed_at.max(*at));
         self.allowed_on(conn.client, action, topic, (sent_at, until))
     }
 

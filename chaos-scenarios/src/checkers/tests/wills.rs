@@ -1,5 +1,9 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
-use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag};
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
+use broker_core::time::Duration;
+use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, What};
+use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 /// Bob watches; Alice connects with a will.
 fn alice_has_a_will(delay_s: u32) -> (HistoryBuilder, ClientNo, ClientNo, Tag) {
@@ -153,5 +157,27 @@ fn the_will_of_a_refused_connect_is_found() {
         builder.closes(alice, Closer::Broker);
         builder.takes(bob, tag, 1);
         assert_eq!(builder.verdict(30).violation().is_some(), reason.is_some(), "CONNACK {reason:?}");
+    }
+}
+
+#[test]
+fn a_will_is_not_due_if_its_right_is_revoked_before_the_gateway_closes_the_connection() {
+    for (gateway_delay_ms, is_due) in [(100, true), (900, false)] {
+        let (mut builder, alice, _, will) = alice_has_a_will(0);
+        builder.closes(alice, Closer::Client);
+        let close = builder.history.records.last().unwrap();
+        let (conn, from) = (close.what.conn().unwrap(), close.at + Duration::from_millis(500));
+        let rule =
+            AccessRule { client: None, allow: false, action: AccessAction::Publish, filter: "w".to_owned() };
+        builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
+        builder.wait_ms(gateway_delay_ms);
+        let event =
+            Event::Disconnected { conn, client_id: Some("alice".into()), code: 0x80, why: String::new() };
+        builder.push(What::Broker { node: NodeId(1), event });
+        builder.ends();
+        match is_due {
+            true => assert_eq!(builder.violation(29).message, Some(will)),
+            false => builder.holds(&[29]),
+        }
     }
 }
