@@ -8,11 +8,12 @@ use broker_core::broker::{self, Node};
 use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, Version, decode, encode};
 use broker_core::ids::{ConnId, NodeId, WriteId};
 use broker_core::internal::base::rng::Rng;
+use broker_core::internal::inspect::StateView;
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::Recovered;
-use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup};
+use broker_core::{Broker, ClusterSetup, Durability, FeatureLevel, Input, Output, Setup};
 use bytes::BytesMut;
 use sim::scenario::Architecture;
 use std::collections::{BTreeMap, VecDeque};
@@ -231,6 +232,23 @@ impl Testbed {
         }
         // Two heartbeat intervals, in which the nodes exchange their status and feature levels.
         self.advance_to(self.now + POLL * 4);
+        while !self.is_at_newest_level() {
+            assert!(self.now + POLL < began + RESTART_MAX, "a shard stays below the newest feature level");
+            self.advance_to(self.now + POLL);
+        }
+    }
+
+    /// Whether every shard has committed the newest feature level, which the reference model describes.
+    fn is_at_newest_level(&self) -> bool {
+        let mut is_raised = BTreeMap::new();
+        for internals in self.hosts.iter().filter_map(|host| host.node.as_ref()?.internals()) {
+            internals.visit_replicas(&mut |replica| {
+                if let StateView::Shard(state) = replica.state {
+                    *is_raised.entry(replica.group).or_insert(false) |= state.level() == FeatureLevel::NEWEST;
+                }
+            });
+        }
+        is_raised.into_values().all(|is_raised| is_raised)
     }
 
     fn wall(&self) -> WallTime {
