@@ -37,7 +37,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   session expiry.
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
 ///   dropped, or a new session began; during a fault, for longer. For the queue of a gateway or of
-///   another node, everything sent so far counts. Subscribers of `$SYS` are not judged.
+///   another node, everything sent so far counts; for a gateway, also each retained message that a
+///   clean session has requested. Subscribers of `$SYS` are not judged.
 /// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
 ///   that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared

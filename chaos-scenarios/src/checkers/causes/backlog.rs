@@ -100,6 +100,8 @@ pub(super) struct Backlogs<'a> {
     by_client_id: BTreeMap<&'a str, Ledger>,
     /// Every sending, held only at the moment at which it was routed.
     sent: Ledger,
+    /// The retained messages that clean sessions requested. They are never released.
+    requested: Ledger,
     /// The size of the largest retained message of each topic.
     retained_bytes: BTreeMap<TopicName, u64>,
 }
@@ -125,7 +127,8 @@ impl<'a> Backlogs<'a> {
             released: Some(sending.routed_at.unwrap_or(sending.at)),
         });
         let sent = Ledger::new(&sent.collect::<Vec<HeldCopy>>());
-        Backlogs { by_client_id, sent, retained_bytes }
+        let requested = Ledger::new(&requested_by_clean_sessions(model, &retained_bytes));
+        Backlogs { by_client_id, sent, requested, retained_bytes }
     }
 
     /// The messages that the broker may hold for `client_id` in `period`. `None` for an identifier
@@ -137,6 +140,12 @@ impl<'a> Backlogs<'a> {
     /// All messages that were sent by `at`.
     pub(super) fn sent_by(&self, at: Instant) -> Load {
         self.sent.load(Period::new(Instant::ZERO, at))
+    }
+
+    /// All messages that can have entered the hub queue of a gateway by `at`.
+    pub(super) fn of_gateway(&self, at: Instant) -> Load {
+        let (sent, requested) = (self.sent_by(at), self.requested.load(Period::new(Instant::ZERO, at)));
+        Load { messages: sent.messages + requested.messages, bytes: sent.bytes + requested.bytes }
     }
 
     /// The size of the largest retained message that any client sent to `topic`.
@@ -260,6 +269,32 @@ impl<'s> Queue<'s> {
             }
         }
     }
+}
+
+/// One copy of each matching retained message for each filter that a clean session subscribed to.
+fn requested_by_clean_sessions(
+    model: &Model<'_>,
+    retained_bytes: &BTreeMap<TopicName, u64>,
+) -> Vec<HeldCopy> {
+    const NEVER_SEND_RETAINED: u8 = 2;
+    let conns = model.conns.values().filter(|conn| conn.expiry_s().0 == 0);
+    let mut copies = Vec::new();
+    for record in conns.flat_map(|conn| &conn.places).map(|place| model.record(*place)) {
+        let What::Sent { packet: Packet::Subscribe(subscribe), .. } = &record.what else { continue };
+        let requests =
+            subscribe.filters.iter().filter(|options| options.retain_handling != NEVER_SEND_RETAINED);
+        let filters = requests.filter_map(|options| super::exchanges::parse_filter(&options.filter));
+        for filter in filters.filter(|filter| filter.share().is_none()) {
+            let matching = retained_bytes.iter().filter(|(topic, _)| filter.matches(topic));
+            copies.extend(matching.map(|(_, bytes)| HeldCopy {
+                added: record.at,
+                bytes: *bytes,
+                routed_at: None,
+                released: None,
+            }));
+        }
+    }
+    copies
 }
 
 /// Releases, at `at`, the latest of `candidates` that existed at `seen_at`.

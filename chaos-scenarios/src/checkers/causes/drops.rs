@@ -78,7 +78,7 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::Apart => {
                 unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")
             }
-            DropReason::QueueFull => self.fits_queue(cx.backlogs().sent_by(self.period.until)),
+            DropReason::QueueFull => self.fits_queue(cx.backlogs().of_gateway(self.period.until)),
             DropReason::Expired => self.has_not_expired(),
             DropReason::SlowConsumer | DropReason::SessionEnded | DropReason::PacketTooLarge => {
                 Some("that reason requires a session".to_owned())
