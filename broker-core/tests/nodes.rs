@@ -8,6 +8,8 @@ use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::{Member, Placement};
 use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::view::View;
+use broker_core::view::health::Health;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, ClusterSetup, Durability, FeatureLevel, Input, Output, Setup, TopicName, broker};
 use bytes::Bytes;
@@ -81,7 +83,9 @@ impl Nodes {
 
     /// Like [`Nodes::start`], but simulates a build that supports feature levels up to `max_level`.
     pub(crate) fn start_as(&mut self, max_level: FeatureLevel, node: NodeId) -> Result<(), OpenError> {
-        let founders = (1..=self.founders).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
+        // A node that joins later is configured without founders.
+        let founders = (1..=self.founders).map(NodeId).filter(|_| node.0 <= self.founders);
+        let founders = founders.map(|node| (node, Member::plain(node, ""))).collect();
         self.seed += 1;
         let setup = Setup {
             node,
@@ -194,6 +198,11 @@ impl Nodes {
         self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(b"\xe0\0") });
     }
 
+    /// The client closes its socket.
+    pub(crate) fn hang_up(&mut self, node: NodeId) {
+        self.input(node, Input::ClientClosed { conn: CONN });
+    }
+
     /// The client publishes with QoS 1 to a topic of `shard`.
     pub(crate) fn publish(&mut self, node: NodeId, shard: ShardId) {
         self.send_publish(node, shard, 0x32);
@@ -242,6 +251,10 @@ impl Nodes {
             all.into_iter().for_each(|node| self.input(node, Input::Wake));
             self.settle();
         }
+    }
+
+    pub(crate) fn health(&self, node: NodeId) -> Health {
+        self.nodes[&node].view().and_then(View::health).expect("a member reports its health")
     }
 
     pub(crate) fn may_stop(&self, node: u32) -> bool {

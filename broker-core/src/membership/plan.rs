@@ -11,20 +11,26 @@ use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
 impl Directory {
-    /// The next operation towards the target placement, assuming that every member is reachable.
+    /// The next operation towards the target placement, assuming that every member is reachable
+    /// and has disk space.
     pub(crate) fn next_op(&self) -> Option<MetaOp> {
-        self.next_op_with(&|_| true)
+        self.next_op_with(&|_| true, &[])
     }
 
     /// Like [`Directory::next_op`], but adds replicas to reachable members first, and removes those
-    /// of unreachable members first.
-    pub(crate) fn next_op_with(&self, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
-        next_op(self, is_reachable)
+    /// of unreachable members first. Among reachable members, those with a `full` disk are the last
+    /// to gain a missing replica and the first to lose a surplus one.
+    pub(crate) fn next_op_with(
+        &self,
+        is_reachable: &dyn Fn(NodeId) -> bool,
+        full: &[NodeId],
+    ) -> Option<MetaOp> {
+        next_op(self, is_reachable, full)
     }
 }
 
 /// The planner's next operation, or `None` if it has to wait or is done.
-fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Option<MetaOp> {
+fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool, full: &[NodeId]) -> Option<MetaOp> {
     let plan = Plan::new(directory);
     let unsettled =
         directory.assignments().iter().find(|(_, assignment)| !assignment.settled).map(|(group, _)| *group);
@@ -35,7 +41,11 @@ fn next_op(directory: &Directory, is_reachable: &dyn Fn(NodeId) -> bool) -> Opti
     groups()
         .find_map(|group| plan.evacuate(group))
         .or_else(|| groups().find_map(|group| plan.trim(group, |node| !is_reachable(node))))
+        .or_else(|| groups().find_map(|group| plan.trim(group, |node| full.contains(&node))))
         .or_else(|| groups().find_map(|group| plan.trim(group, |_| true)))
+        .or_else(|| {
+            groups().find_map(|group| plan.fill(group, |node| is_reachable(node) && !full.contains(&node)))
+        })
         .or_else(|| groups().find_map(|group| plan.fill(group, is_reachable)))
         .or_else(|| groups().find_map(|group| plan.fill(group, |_| true)))
         .or_else(|| plan.remove_drained_member())

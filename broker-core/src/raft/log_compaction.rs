@@ -55,6 +55,18 @@ impl RaftGroup {
         self.raw.mut_store().compact(upto);
     }
 
+    /// Drops the prepared snapshot if a `stalled` follower has no space for it, and the state has since
+    /// shrunk to `state_bytes`. Otherwise every retry would send the same snapshot.
+    pub(crate) fn discard_oversized_snapshot(&mut self, stalled: &[NodeId], state_bytes: u64) {
+        let is_oversized = self.raw.store().prepared().is_some_and(|prepared| {
+            stalled.iter().any(|follower| self.sending.is_sending(*follower, prepared.base.index))
+                && state_bytes < prepared.pieces.iter().map(|piece| piece.len() as u64).sum()
+        });
+        if is_oversized {
+            self.raw.mut_store().discard_prepared_snapshot();
+        }
+    }
+
     /// The lowest index that a responsive follower still needs; `None` if there is no such follower
     /// or this replica is not the leader. Unresponsive followers are ignored, since they may be
     /// down for a long time. A follower that is receiving a snapshot needs the entries after it.

@@ -222,6 +222,11 @@ impl GroupLog {
         }
     }
 
+    /// Drops the prepared snapshot, without affecting one that is being prepared.
+    pub(super) fn discard_prepared_snapshot(&mut self) {
+        self.prepared = None;
+    }
+
     /// The snapshot prepared for lagging followers.
     pub(super) fn prepared(&self) -> Option<&PreparedSnapshot> {
         self.prepared.as_ref()

@@ -108,6 +108,13 @@ impl RaftGroup {
     /// single replica, the new replica is first added as an extra voter. A voter is removed without
     /// a replacement only if a majority of the remaining voters is caught up.
     pub fn reconfigure_towards(&mut self, wanted: &[NodeId], epoch: u64) -> bool {
+        self.reconfigure_despite(wanted, epoch, &[])
+    }
+
+    /// Like [`RaftGroup::reconfigure_towards`], but postpones a step that relies on a `stalled`
+    /// member, which drops appends for lack of disk space. Such a member answers heartbeats and may
+    /// trail by only a few entries, but a quorum that needs it could not commit.
+    pub(crate) fn reconfigure_despite(&mut self, wanted: &[NodeId], epoch: u64, stalled: &[NodeId]) -> bool {
         if self.is_at(wanted, epoch) {
             return true;
         }
@@ -124,7 +131,7 @@ impl RaftGroup {
         // Remove unresponsive members first, so that each step keeps its quorum.
         let next_to_remove = |of: &[NodeId]| {
             let unwanted = of.iter().copied().filter(|member| !wanted.contains(member));
-            unwanted.min_by_key(|member| self.is_responsive(*member))
+            unwanted.min_by_key(|member| self.is_responsive(*member, stalled))
         };
         if let Some(stray) = next_to_remove(&members.learners) {
             self.reconfigure(&change(vec![MemberStep::Remove(stray)]));
@@ -138,14 +145,14 @@ impl RaftGroup {
             (Some(joining), _) if !members.learners.contains(&joining) => {
                 self.reconfigure(&change(vec![MemberStep::Learner(joining)]));
             }
-            (Some(joining), _) if !self.is_caught_up(joining) => {}
+            (Some(joining), _) if !self.is_responsive(joining, stalled) => {}
             (Some(joining), Some(_)) if !members.voters.iter().any(|member| wanted.contains(member)) => {
                 self.reconfigure(&change(vec![MemberStep::Voter(joining)]));
             }
             (_, Some(leaving)) if leaving == self.node() => {
-                self.transfer_to_remaining_voter(&members.voters, wanted);
+                self.transfer_to_remaining_voter(&members.voters, wanted, stalled);
             }
-            (None, Some(leaving)) if !self.has_quorum_without(leaving) => {}
+            (None, Some(leaving)) if !self.has_quorum_without(leaving, stalled) => {}
             (joining, leaving) => {
                 let steps = joining.map(MemberStep::Voter).into_iter().chain(leaving.map(MemberStep::Remove));
                 self.reconfigure(&change(steps.collect()));
@@ -154,21 +161,22 @@ impl RaftGroup {
         false
     }
 
-    /// Whether `member` is this leader or a caught-up follower.
-    fn is_responsive(&self, member: NodeId) -> bool {
-        member == self.node() || self.is_caught_up(member)
+    /// Whether `member` is this leader or a caught-up follower that is not `stalled`.
+    fn is_responsive(&self, member: NodeId, stalled: &[NodeId]) -> bool {
+        member == self.node() || (self.is_caught_up(member) && !stalled.contains(&member))
     }
 
     /// Whether a majority of the voters other than `removed` is responsive.
-    fn has_quorum_without(&self, removed: NodeId) -> bool {
+    fn has_quorum_without(&self, removed: NodeId, stalled: &[NodeId]) -> bool {
         let remaining: Vec<NodeId> = self.members().voting().filter(|voter| *voter != removed).collect();
-        Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter))
+        Configuration::of(&remaining).is_majority(|voter| self.is_responsive(voter, stalled))
     }
 
     /// Transfers leadership to a caught-up voter that stays in the group.
-    fn transfer_to_remaining_voter(&mut self, voters: &[NodeId], wanted: &[NodeId]) {
+    fn transfer_to_remaining_voter(&mut self, voters: &[NodeId], wanted: &[NodeId], stalled: &[NodeId]) {
         let stays = |member: &&NodeId| **member != self.node() && wanted.contains(member);
-        let candidate = voters.iter().filter(stays).copied().find(|member| self.is_caught_up(*member));
+        let candidate =
+            voters.iter().filter(stays).copied().find(|member| self.is_responsive(*member, stalled));
         if let Some(to) = candidate.filter(|_| self.transfer_target().is_none()) {
             self.transfer_leader(to);
         }

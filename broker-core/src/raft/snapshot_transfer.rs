@@ -107,6 +107,11 @@ impl SnapshotSender {
         self.to.remove(&to).is_some()
     }
 
+    /// Whether the snapshot at `index` is being sent to `to`.
+    pub(super) fn is_sending(&self, to: NodeId, index: Index) -> bool {
+        self.to.get(&to).is_some_and(|transfer| transfer.prepared.base.index == index)
+    }
+
     /// Whether no transfer is in progress.
     pub(super) fn is_empty(&self) -> bool {
         self.to.is_empty()

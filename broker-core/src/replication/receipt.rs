@@ -77,6 +77,11 @@ impl Receipt {
         }
     }
 
+    /// Whether the response is a PUBREC.
+    pub(crate) fn is_pubrec(&self) -> bool {
+        matches!(self.kind, ResponseKind::PubRec(_))
+    }
+
     /// Consumes the receipt and returns the response to send. `_proof` shows that the effect of the
     /// client's request is committed.
     pub fn spend(self, _proof: Committed) -> ResponseKind {

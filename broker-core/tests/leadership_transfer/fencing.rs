@@ -3,6 +3,7 @@
 
 use super::{STABLE_PERIOD, TICK, elected};
 use crate::nodes::SHARDS;
+use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::membership::Placement;
 use broker_core::time::Duration;
@@ -49,4 +50,22 @@ fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack()
     nodes.disconnect(gateway);
     nodes.advance(2 * BOUND);
     assert_eq!(nodes.connacks, [0]);
+}
+
+#[test]
+fn an_abandoned_connect_does_not_evict_the_next_connection() {
+    let mut nodes = elected(1);
+    let leader = nodes.leaders()[&Placement::new(SHARDS).session_shard("c")];
+    let gateway = NodeId(leader.0 % 3 + 1);
+    nodes.unlink(gateway, leader);
+    nodes.connect(gateway);
+    nodes.hang_up(gateway);
+    nodes.connect(leader);
+    assert_eq!(nodes.connacks, [0]);
+    nodes.events.clear();
+    nodes.link(gateway, leader);
+    nodes.settle();
+    nodes.advance(Duration::from_secs(2));
+    let mut events = nodes.events.iter();
+    assert_eq!(events.find(|(_, event)| matches!(event, Event::Disconnected { .. })), None);
 }

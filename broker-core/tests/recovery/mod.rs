@@ -2,6 +2,7 @@
 
 mod damage;
 mod identity;
+mod replacement;
 mod rollback;
 
 use crate::nodes::{Nodes, SHARDS};

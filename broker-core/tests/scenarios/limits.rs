@@ -12,6 +12,31 @@ const QOS1: QoS = QoS::AtLeastOnce;
 const QOS2: QoS = QoS::ExactlyOnce;
 
 #[test]
+fn an_acknowledged_qos_2_resend_does_not_block_later_publishes() {
+    for (is_resend, is_outcome_pending) in [(true, false), (true, true), (false, false), (false, true)] {
+        let mut harness = Harness::new();
+        harness.connect("pub", durable("p", 600));
+        if is_resend {
+            harness.send("pub", publish("t", "first", QOS2, 1));
+        }
+        harness.lose("pub");
+        harness.connect("pub", durable("p", 600));
+        // The PUBREC of the refused publish waits for this one to be synced.
+        harness.disk_is_fast = !is_outcome_pending;
+        harness.send("pub", publish("u", "other", QOS2, 2));
+        harness.set_memory(MemoryPressure::Full);
+        harness.send("pub", publish("t", "first", QOS2, 1));
+        harness.set_memory(MemoryPressure::Ample);
+        harness.send("pub", publish("t", "second", QOS2, 3));
+        harness.disk_is_fast = true;
+        harness.sync();
+        harness.sync();
+        let (is_open, timeline) = (harness.is_open("pub"), harness.timeline());
+        assert_eq!((is_open, timeline.contains("PUBREC id=3")), (is_resend, is_resend), "{timeline}");
+    }
+}
+
+#[test]
 fn connection_and_session_limits_refuse_with_a_reason_code() {
     let limits = Limits { connections_max: 2, sessions_max: 2, ..Limits::default() };
     let mut harness = Harness::with_limits(limits);

@@ -309,28 +309,22 @@ impl Centralized {
         if self.cut_off == Some(conn) {
             return;
         }
-        if message.retain || inbound.is_some() || wanted {
-            if !self.has_space_for_message(conn, &message, gateway) {
-                return self.refuse_publish(
-                    conn,
-                    receipt,
-                    inbound.map(|id| (session.incarnation, id)),
-                    &message,
-                    &DISK_FULL,
-                    gateway,
-                );
-            }
-            if !gateway.keeps_order(conn, &message) {
-                return;
-            }
+        let is_stored = message.retain || inbound.is_some() || wanted;
+        if is_stored && !self.has_space_for_message(conn, &message, gateway) {
+            let taken = inbound.map(|id| (session.incarnation, id));
+            return self.refuse_publish(conn, receipt, taken, &message, &DISK_FULL, gateway);
+        }
+        if gateway.awaits_refusal(conn, &message) {
+            return gateway.hold_publish(conn, session, receipt, inbound, message);
+        }
+        if !gateway.keeps_order(conn, &message) {
+            return;
+        }
+        if is_stored {
             gateway.add_uncommitted(conn);
             let message = Rc::new(Rc::unwrap_or_clone(message).owned());
             let op = Op::Publish(Publish { session, inbound, message });
             self.propose(gateway, op, Ticket::Publish { conn, receipt }, true);
-        } else if !gateway.keeps_order(conn, &message) {
-            // An earlier publish on this connection was refused, and accepting this one would
-            // reorder them. The gateway closes the connection, and the client resends after it
-            // reconnects.
         } else if gateway.has_uncommitted(conn) {
             gateway.add_uncommitted(conn);
             self.group.propose_barrier(Ticket::Volatile { conn, receipt, message });

@@ -93,7 +93,8 @@ impl Ownership {
         let common_level =
             |directory: &Directory| Ownership::common_level(max_level, node, peer_levels, directory);
         meta.identity.candidate = (max_level >= FeatureLevel::THIRD).then_some(self.identity_candidate);
-        let directory = meta.advance(common_level, &self.linked, gateway, out);
+        let directory =
+            meta.advance(common_level, &self.linked, &self.disks.full_members(node), gateway, out);
         let needs_advance = meta.group.needs_advance();
         self.is_meta_dirty = !meta.group.is_settled(&self.log) || directory.is_some();
         if let Some(id) = meta.identity.decided.take() {

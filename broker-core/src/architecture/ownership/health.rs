@@ -2,18 +2,18 @@
 //!
 //! `Frame::Leads` announces a new leader, but no frame of the Raft protocol tells other nodes that
 //! a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes.
-//! A status affects health reports only, never routing. Below feature level 3 there is no such
-//! frame, and a node infers the same facts from its own links and replicas.
+//! A status never affects routing. Below feature level 3 there is no such frame, and a node infers
+//! the same facts from its own links and replicas.
 
 use super::Ownership;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::status::Status;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
-use crate::membership::{META, MemberState};
+use crate::membership::{Assignment, Directory, META, MemberState};
 use crate::raft::{RaftGroup, Role};
 use crate::replication::configuration::Configuration;
-use crate::view::health::{GroupHealth, GroupState, Health};
+use crate::view::health::{GroupHealth, Health};
 use std::collections::BTreeMap;
 
 /// The statuses that this node has sent and received.
@@ -26,6 +26,8 @@ pub(super) struct Statuses {
     received: BTreeMap<NodeId, Status>,
     /// For each group, the latest term whose leader is known to have stepped down.
     ended_terms: BTreeMap<ShardId, u64>,
+    /// For each group that was reassigned since this node started, its previous settled assignment.
+    replaced: BTreeMap<ShardId, Assignment>,
 }
 
 impl Statuses {
@@ -33,6 +35,16 @@ impl Statuses {
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.received.remove(&peer);
         self.sent = None;
+    }
+
+    /// Remembers the settled assignments of `old` that `new` replaces.
+    pub(super) fn on_directory(&mut self, old: &Directory, new: &Directory) {
+        for (group, before) in old.assignments() {
+            if before.settled && new.assignments().get(group).is_some_and(|after| after.epoch > before.epoch)
+            {
+                self.replaced.insert(*group, before.clone());
+            }
+        }
     }
 }
 
@@ -54,6 +66,12 @@ impl Ownership {
             );
             self.statuses.sent = Some(current);
         }
+    }
+
+    /// The newest configuration of `group` that a peer has reported as its leader.
+    pub(super) fn reported_configuration(&self, group: ShardId) -> Option<&Configuration> {
+        let reported = self.statuses.received.values().filter_map(|status| status.led.get(&group));
+        reported.max_by_key(|configuration| configuration.epoch)
     }
 
     /// Handles a peer's status. Links keep the order of frames. So if the peer has announced itself
@@ -105,8 +123,11 @@ impl Ownership {
         };
         let linked = status.map_or(&self.linked, |status| &status.linked);
         let mut health = GroupHealth::new(group, voters, outgoing, |voter| linked.contains(&voter));
+        // An assignment can list this node before its replica has a snapshot, and therefore a vote.
+        let is_empty = self.raft_group(group).is_some_and(|own| own.members().voters.is_empty());
+        let votes = |voter| linked.contains(&voter) && !(is_empty && status.is_none() && voter == self.node);
         // A leader without a quorum cannot commit, even before it steps down.
-        let has_quorum = health.state != GroupState::NoQuorum;
+        let has_quorum = health.spare_voters(votes).is_some();
         // Only a voter notices that its leader is gone: a learner never starts an election.
         let is_voter = |own: &&RaftGroup| own.members().voting().any(|voter| voter == self.node);
         let voter = self.raft_group(group).filter(is_voter);
@@ -121,7 +142,8 @@ impl Ownership {
 
     /// The voters and the outgoing voters (joint consensus) of a Raft group, as far as this node
     /// knows them. Outside a reconfiguration, the directory's replica assignment lists the voters.
-    /// During a reconfiguration, only the group's replicas know them.
+    /// During a reconfiguration, only the group's replicas know them. Other nodes assume the
+    /// previous voters, because the reconfiguration cannot begin without a majority of them.
     fn voters(&self, group: ShardId) -> (&[NodeId], &[NodeId]) {
         let assignment = self.directory.assignments().get(&group);
         let own = self.raft_group(group).map(RaftGroup::members).filter(|own| !own.voters.is_empty());
@@ -130,7 +152,12 @@ impl Ownership {
         };
         match (own.filter(is_current), assignment) {
             (Some(own), _) => (&own.voters, &own.outgoing),
-            (None, Some(assignment)) => (&assignment.replicas, &[]),
+            (None, Some(assignment)) => {
+                let previous = self.statuses.replaced.get(&group);
+                let previous =
+                    previous.filter(|previous| !assignment.settled && previous.epoch + 1 == assignment.epoch);
+                (&previous.unwrap_or(assignment).replicas, &[])
+            }
             (None, None) => (&[], &[]),
         }
     }

@@ -168,9 +168,9 @@ impl ShardReplica {
     }
 
     /// As leader, takes the next reconfiguration step towards the assignment `wanted`. Returns true
-    /// once the group matches it.
-    pub(super) fn reconfigure_towards(&mut self, wanted: &Assignment) -> bool {
-        self.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
+    /// once the group matches it. The `stalled` members drop appends for lack of disk space.
+    pub(super) fn reconfigure_towards(&mut self, wanted: &Assignment, stalled: &[NodeId]) -> bool {
+        self.group.reconfigure_despite(&wanted.replicas, wanted.epoch, stalled)
     }
 
     /// Stops accepting publishes that bypass the Raft log, and returns whether all those in flight

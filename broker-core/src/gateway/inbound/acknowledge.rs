@@ -37,6 +37,12 @@ impl Client<'_> {
             }
             ResponseKind::PubRec(id) => {
                 marker!(Qos2PublishAnswered);
+                // Check through a shared borrow first: a mutable borrow allocates the cold state.
+                if let Some(connected) = self.conn.connected_mut()
+                    && connected.cold.refusals.is_provisional(id)
+                {
+                    connected.cold.refusals.on_pubrec(id, !reason.is_error());
+                }
                 if reason.is_error() {
                     self.end_refused_exchange(id);
                 }

@@ -14,7 +14,7 @@ use self::acknowledge::Answer;
 use self::dispatch::StopReason;
 use self::order::{CloseCause, HELD_MAX, ordered_conn};
 use self::refusal_order::Blocks;
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, PacketId};
 use crate::codec::ReasonCode;
 use crate::codec::packet::QoS;
 use crate::gateway::Gateway;
@@ -26,8 +26,10 @@ use crate::gateway::intent::Intent;
 use crate::gateway::stats::client_errors::detect_other_protocol;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt, ResponseKind};
+use crate::shard::Attachment;
 use crate::topic::TopicName;
 use bytes::Bytes;
+use std::rc::Rc;
 
 /// The number of bytes beyond one maximum-size packet that may be buffered before CONNACK. It
 /// allows for bytes that the driver had already read when reading was paused.
@@ -217,6 +219,39 @@ impl Gateway {
         self.block_after(receipt, Blocks::Topic(topic.owned()));
     }
 
+    /// Whether `message` must wait for the outcome of a provisional refusal. If so, the caller must
+    /// pass the publish to [`Gateway::hold_publish`]. See [`refusal_order`].
+    pub(crate) fn awaits_refusal(&self, conn: ConnId, message: &Message) -> bool {
+        message.qos != QoS::AtMostOnce
+            && self.conns.connected(conn).is_some_and(|connected| {
+                connected.cold.refusals.blocks_provisionally(&message.topic) && connected.uncommitted > 0
+            })
+    }
+
+    /// Takes back a publish of a durable session, and submits it again once the connection's earlier
+    /// packets are answered.
+    pub(crate) fn hold_publish(
+        &mut self,
+        conn: ConnId,
+        session: Attachment,
+        receipt: Option<Receipt>,
+        inbound: Option<PacketId>,
+        message: Rc<Message>,
+    ) {
+        let Some(connected) = self.conns.connected_mut(conn) else { return };
+        if let Some(id) = receipt.as_ref().and_then(Receipt::publish_id) {
+            connected.cold.refusals.retract(id);
+        }
+        connected.order.hold_again(Intent::Publish {
+            conn,
+            session,
+            durable: true,
+            receipt,
+            inbound,
+            message,
+        });
+    }
+
     /// Whether the routing layer may accept `message` without overtaking a refused message that the
     /// client may still resend. If not, this schedules the connection to close, and the caller must
     /// leave the publish unanswered. See [`refusal_order`].
@@ -275,6 +310,9 @@ impl Gateway {
         let connected = self.conns.connected_mut(receipt.conn()).filter(|connected| connected.durable);
         if let Some((connected, id)) = connected.zip(receipt.publish_id()) {
             connected.cold.refusals.on_refusal(id, blocks);
+            if receipt.is_pubrec() {
+                connected.cold.refusals.set_provisional(id);
+            }
         }
     }
 }

@@ -65,6 +65,11 @@ impl InboundOrder {
         Some(intent)
     }
 
+    /// Takes back the intent that was admitted last, and holds it until earlier intents are applied.
+    pub(super) fn hold_again(&mut self, intent: Intent) {
+        self.0.held.push_front(intent);
+    }
+
     /// Holds `later` behind the intents that are already held, in time independent of its length.
     pub(super) fn hold_all(&mut self, mut later: VecDeque<Intent>) {
         self.0.held.drain(..).rev().for_each(|intent| later.push_front(intent));

@@ -12,18 +12,23 @@
 //!
 //! Without a confirmation, the connection is closed after its pending acknowledgements. The client
 //! reconnects and resends its unacknowledged publishes in their original order. \[MQTT-4.6.0-1\]
+//!
+//! The refusal of a QoS 2 publish is *provisional* until its PUBREC is sent: the publish succeeds if
+//! it repeats a message that the session has accepted. A later message waits for that outcome.
 
 use crate::base::ids::PacketId;
 use crate::base::lazy_box::Empty;
 use crate::gateway::intent::Intent;
 use crate::topic::TopicName;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 /// The packet identifiers of one connection's publishes in arrival order, starting at the oldest
 /// refused publish whose refusal the client may not have received yet.
 #[derive(Debug, Default)]
 pub(crate) struct UnconfirmedRefusals {
     publishes: VecDeque<(PacketId, Blocks)>,
+    /// The refused QoS 2 publishes whose PUBREC is not sent yet.
+    provisional: BTreeSet<PacketId>,
     /// Whether the connection is closing because a publish was left unacknowledged. All later
     /// publishes are then ignored too.
     is_closing: bool,
@@ -41,8 +46,19 @@ pub(crate) enum Blocks {
     AllTopics,
 }
 
+impl Blocks {
+    fn covers(&self, topic: &TopicName) -> bool {
+        match self {
+            Blocks::NoTopic => false,
+            Blocks::Topic(refused) => refused == topic,
+            Blocks::AllTopics => true,
+        }
+    }
+}
+
 impl Empty for UnconfirmedRefusals {
-    const NOTHING: &'static Self = &UnconfirmedRefusals { publishes: VecDeque::new(), is_closing: false };
+    const NOTHING: &'static Self =
+        &UnconfirmedRefusals { publishes: VecDeque::new(), provisional: BTreeSet::new(), is_closing: false };
 }
 
 impl UnconfirmedRefusals {
@@ -95,11 +111,37 @@ impl UnconfirmedRefusals {
     }
 
     pub(crate) fn blocks(&self, topic: &TopicName) -> bool {
-        self.publishes.iter().any(|(_, blocks)| match blocks {
-            Blocks::NoTopic => false,
-            Blocks::Topic(refused) => refused == topic,
-            Blocks::AllTopics => true,
-        })
+        self.publishes.iter().any(|(_, blocks)| blocks.covers(topic))
+    }
+
+    /// Marks the refusal of the QoS 2 publish `id` as provisional.
+    pub(super) fn set_provisional(&mut self, id: PacketId) {
+        self.provisional.insert(id);
+    }
+
+    pub(super) fn is_provisional(&self, id: PacketId) -> bool {
+        self.provisional.contains(&id)
+    }
+
+    /// Whether a refusal that may still be withdrawn blocks `topic`.
+    pub(super) fn blocks_provisionally(&self, topic: &TopicName) -> bool {
+        self.publishes.iter().any(|(id, blocks)| blocks.covers(topic) && self.is_provisional(*id))
+    }
+
+    /// Records the PUBREC for the provisionally refused publish `id`. A success withdraws the
+    /// refusal.
+    pub(super) fn on_pubrec(&mut self, id: PacketId, is_success: bool) {
+        self.provisional.remove(&id);
+        if is_success && let Some((_, blocks)) = self.publishes.iter_mut().find(|(other, _)| *other == id) {
+            *blocks = Blocks::NoTopic;
+            self.discard_oldest(0);
+        }
+    }
+
+    /// Forgets the latest publish, `id`, which will be submitted again. It would otherwise look like
+    /// a reused packet identifier, and confirm the earlier refusals.
+    pub(super) fn retract(&mut self, id: PacketId) {
+        self.publishes.pop_back_if(|(latest, _)| *latest == id);
     }
 
     fn discard_oldest(&mut self, count: usize) {
@@ -145,6 +187,22 @@ mod tests {
         assert!(refusals.blocks(&topic("a")), "all three may be in flight");
         refusals.on_publish(id(4), 3);
         assert!(refusals.publishes.is_empty());
+    }
+
+    #[test]
+    fn only_a_successful_pubrec_withdraws_a_provisional_refusal() {
+        for is_success in [false, true] {
+            let mut refusals = after_refusal(10);
+            refusals.set_provisional(id(1));
+            assert!(
+                refusals.blocks_provisionally(&topic("a")) && !refusals.blocks_provisionally(&topic("b"))
+            );
+            refusals.retract(id(2));
+            refusals.on_pubrec(id(1), is_success);
+            refusals.on_publish(id(2), 10);
+            assert!(!refusals.blocks_provisionally(&topic("a")));
+            assert_eq!((refusals.blocks(&topic("a")), refusals.is_active()), (!is_success, !is_success));
+        }
     }
 
     #[test]

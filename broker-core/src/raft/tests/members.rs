@@ -127,6 +127,23 @@ fn a_removed_replica_keeps_only_its_recorded_vote() {
 }
 
 #[test]
+fn no_step_relies_on_a_stalled_follower() {
+    for wanted in [nodes([1, 2]), nodes([2, 3])] {
+        let mut subject = TestReplica::new(1);
+        elect(&mut subject);
+        acknowledge_all(&mut subject, &[2, 3]);
+        let before = subject.group.last();
+        let mut has_begun = |stalled: &[NodeId]| {
+            assert!(!subject.group.reconfigure_despite(&wanted, EPOCH, stalled));
+            subject.turn(true);
+            before < subject.group.last() || subject.group.transfer_target().is_some()
+        };
+        assert!(!has_begun(&wanted), "{wanted:?}");
+        assert!(has_begun(&[]), "{wanted:?}");
+    }
+}
+
+#[test]
 fn departing_leader_transfers_to_remaining_voter() {
     let mut subject = TestReplica::new(1);
     elect(&mut subject);

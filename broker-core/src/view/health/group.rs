@@ -91,7 +91,7 @@ impl GroupHealth {
 
     /// The number of healthy voters that can fail before the group loses its majority. `None` if
     /// the healthy voters are already fewer than a majority.
-    pub(super) fn spare_voters(&self, is_healthy: impl Fn(NodeId) -> bool) -> Option<usize> {
+    pub(crate) fn spare_voters(&self, is_healthy: impl Fn(NodeId) -> bool) -> Option<usize> {
         let spare = |voters: &[NodeId]| {
             voters.iter().filter(|voter| is_healthy(**voter)).count().checked_sub(voters.len() / 2 + 1)
         };

@@ -6,6 +6,8 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, RecordIndex};
+use broker_core::event::Event;
+use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
 use broker_core::{Availability, TopicName};
 use sim::history::{Closer, Connect, Packet, Qos, Version, What};
@@ -203,10 +205,44 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 Some((_, at, connack)) if !other.put_off && connack.reason != 0x9C => Some(at),
                 _ => other.settled_at(ground),
             };
-            was_partitioned
-                || decided_at
-                    .is_none_or(|at| at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at)
+            let is_in_time = decided_at
+                .is_none_or(|at| at + cx.transit * u32::from(!cx.is_simulated) >= self.conn.opened_at);
+            was_partitioned || (is_in_time && !self.has_ended_without_leader(other))
         })
+    }
+
+    /// Whether the node of `other` dropped that connection before this one was opened, and was not
+    /// linked to a leader of the session's shard meanwhile. No session query can have left the node.
+    fn has_ended_without_leader(&self, other: &Conn<'_>) -> bool {
+        let (cx, model) = (self.cx, self.cx.model);
+        let (Architecture::Ownership { shards, .. }, Some(client_id)) =
+            (model.scenario.architecture, other.client_id())
+        else {
+            return false;
+        };
+        if !cx.is_simulated || other.opened > self.conn.opened || other.accepted().is_some() {
+            return false;
+        }
+        let session_shard = Placement::new(shards).session_shard(client_id);
+        let mut known = None;
+        for (place, record) in model.history.records[..self.conn.opened].iter().enumerate() {
+            if place >= other.opened && known.is_some() {
+                return false;
+            }
+            match &record.what {
+                What::Broker { node, event } if *node == other.node => match event {
+                    Event::LeaderKnown { shard, leader, .. } if *shard == session_shard => {
+                        known = Some(*leader)
+                    }
+                    Event::Disconnected { conn, .. } if *conn == other.id => return true,
+                    _ => {}
+                },
+                What::PeerDown { node, peer } if *node == other.node && known == Some(*peer) => known = None,
+                What::NodeDown { node, .. } if *node == other.node => known = None,
+                _ => {}
+            }
+        }
+        false
     }
 
     fn has_violated_protocol(&self) -> bool {
@@ -309,12 +345,10 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         let blocks_all_topics = cx.is_out_of_memory(self.conn.node, self.lifetime());
         let may_be_refused = |exchange: &Exchange<'_>| {
             let period = Period::new(cx.model.at(exchange.sent), self.period.until);
-            // A client ignores responses once it has opened another connection, and the refusal of a
-            // QoS 2 resend becomes a success if the session has the original.
-            let is_hidden = exchange.publish().is_some_and(|publish| match exchange.response {
-                None => publish.qos != Qos::AtMostOnce && self.conn.kept_until < self.period.until,
-                Some(_) => publish.dup && publish.qos == Qos::ExactlyOnce,
-            });
+            // A client ignores responses once it has opened another connection.
+            let is_hidden = exchange.response.is_none()
+                && exchange.publish().is_some_and(|publish| publish.qos != Qos::AtMostOnce)
+                && self.conn.kept_until < self.period.until;
             exchange.is_refused()
                 || (is_hidden
                     && (cx.lacks_disk_space_for(self.conn.node, period)

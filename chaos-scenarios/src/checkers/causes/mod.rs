@@ -67,9 +67,9 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   the latency, the faults of the client and the data ahead of the close.
 /// - Without a DISCONNECT, the cause of any reason code counts, as do a reset, a half-open connection
 ///   and a node that went down.
-/// - A QoS 2 resend to a full disk counts as a refused publish, even if it is acknowledged.
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
-///   settled.
+///   settled, because its session query may be in transit. In `des`, this requires that its node was
+///   linked to a leader of the session's shard while the connection was open.
 /// - A close that the client did not observe, or that follows its own DISCONNECT.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,

@@ -310,6 +310,44 @@ fn only_a_later_connect_takes_a_session_over() {
 }
 
 #[test]
+fn an_abandoned_connect_explains_a_takeover_only_if_it_could_reach_a_leader() {
+    for is_linked in [true, false] {
+        let mut run = cluster();
+        for shard in run.scenario.leaders().into_keys() {
+            let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
+            run.push(What::Broker { node: NODE, event });
+        }
+        if !is_linked {
+            run.push(What::PeerDown { node: NODE, peer: NodeId(2) });
+        }
+        let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
+        let conn = run.call(client, run.connect_of(client));
+        run.closes(client, Closer::Client);
+        let event = Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() };
+        run.push(What::Broker { node: NODE, event });
+        run.join(client);
+        disconnect(&mut run, client, 0x8E);
+        assert_eq!(holds(&run, CLOSES), is_linked);
+    }
+}
+
+#[test]
+fn an_acknowledged_resend_does_not_explain_a_close() {
+    for (reason, is_justified) in [(0x97, true), (0, false)] {
+        let mut run = single_node(Limits::default());
+        let client = run.durable("client");
+        let publish = Publish { topic: "t".into(), qos: QOS2, ..Publish::default() };
+        run.publishes_with(client, Publish { id: 1, dup: true, ..publish.clone() });
+        run.fault(FaultKind::DiskFull { node: NODE }, 100);
+        run.got(client, Packet::PubRec(Ack { id: 1, reason }));
+        run.wait_ms(5_000);
+        run.publishes_with(client, Publish { id: 2, ..publish });
+        disconnect(&mut run, client, 0x89);
+        assert_eq!(holds(&run, CLOSES), is_justified);
+    }
+}
+
+#[test]
 fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
     let cases = [(1, 8_000, 0, true), (1, 1_000, 0, false), (1, 8_000, 6_000, false), (2, 8_000, 0, false)];
     for (isolated, lasts_ms, after_ms, is_justified) in cases {

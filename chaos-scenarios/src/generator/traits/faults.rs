@@ -95,8 +95,7 @@ pub(super) fn full_disks(builder: &mut Builder<'_>) {
 /// Gives some nodes disks of a fixed capacity, and fills them with the queue of an absent subscriber.
 pub(super) fn small_disks(builder: &mut Builder<'_>) {
     // Older programs stop when their disk is full, and the queues of the base clients must fit.
-    let is_excluded = |kind: &FaultKind| kind.upgrades_from().is_some() || moves_replicas(kind);
-    if builder.has_fault(is_excluded) || builder.has_large_payloads() {
+    if builder.has_fault(|kind| kind.upgrades_from().is_some()) || builder.has_large_payloads() {
         return;
     }
     let mut nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
@@ -121,7 +120,7 @@ pub(super) fn small_disks(builder: &mut Builder<'_>) {
 
 /// One member loses its disk, or fails for good. The operator replaces a member with a bad disk.
 pub(super) fn lost_disk(builder: &mut Builder<'_>) {
-    if !builder.is_cluster() || builder.has_fault(changes_membership) || builder.has_small_disks() {
+    if !builder.is_cluster() || builder.has_fault(changes_membership) {
         return;
     }
     let node = builder.any_node();
@@ -149,7 +148,7 @@ pub(super) fn administration(builder: &mut Builder<'_>) {
     let has_lost_node = |kind: &FaultKind| {
         matches!(kind, FaultKind::PermanentFailure { .. } | FaultKind::Replace { lost: true, .. })
     };
-    if !builder.is_cluster() || builder.has_fault(has_lost_node) || builder.has_small_disks() {
+    if !builder.is_cluster() || builder.has_fault(has_lost_node) {
         return;
     }
     let mut at_ms = builder.rng.between(builder.base.min + 500, builder.base.min + 4_000);
@@ -273,10 +272,6 @@ pub(super) fn faults_at_requests(builder: &mut Builder<'_>) {
         let (kind, length_ms) = (builder.pick(&kinds), builder.pick(&[50, 400, 2_000]));
         builder.fault(from_ms, length_ms, kind);
     }
-}
-
-fn moves_replicas(kind: &FaultKind) -> bool {
-    changes_membership(kind) || matches!(kind, FaultKind::Drain { .. })
 }
 
 fn changes_membership(kind: &FaultKind) -> bool {

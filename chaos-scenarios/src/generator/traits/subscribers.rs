@@ -134,7 +134,7 @@ pub(super) fn crowd(builder: &mut Builder<'_>) {
         }
     }
     let (at_ms, crash) = (builder.within(builder.base), builder.crash_of(node));
-    let is_drained = builder.is_cluster() && !builder.has_small_disks() && builder.rng.chance(1, 2);
+    let is_drained = builder.is_cluster() && builder.rng.chance(1, 2);
     builder.fault(at_ms, 2_000, if is_drained { FaultKind::Drain { node } } else { crash });
 }
 

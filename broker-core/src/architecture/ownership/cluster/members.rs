@@ -93,6 +93,7 @@ impl Ownership {
         }
         marker!(DirectoryAdopted);
         self.log.directory(&directory);
+        self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;
         self.reconcile_replicas(Some(gateway));
         let frame = Frame::for_directory(&self.directory);
@@ -143,7 +144,9 @@ impl Ownership {
                 continue;
             };
             let is_reached = replica.group().is_at(&wanted.replicas, wanted.epoch)
-                || self.replicas.get_mut(shard).is_some_and(|replica| replica.reconfigure_towards(wanted));
+                || self.replicas.get_mut(shard).is_some_and(|replica| {
+                    replica.reconfigure_towards(wanted, &self.disks.stalled_peers(shard))
+                });
             if is_reached && !wanted.settled {
                 settled.push((shard, wanted.epoch));
             }

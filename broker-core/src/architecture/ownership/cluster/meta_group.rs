@@ -151,11 +151,13 @@ impl MetaReplica {
     }
 
     /// Applies committed entries, and returns the directory if it has changed. `common_level`
-    /// returns the highest feature level that every member supports, if known.
+    /// returns the highest feature level that every member supports, if known. The disks of the
+    /// members in `full` are full.
     pub(in crate::architecture::ownership) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
         linked: &[NodeId],
+        full: &[NodeId],
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) -> Option<Directory> {
@@ -177,7 +179,7 @@ impl MetaReplica {
         if self.group.needs_snapshot() {
             self.group.provide_snapshot(&self.snapshot());
         }
-        self.plan(linked);
+        self.plan(linked, full);
         self.raise(common_level);
         (self.directory.version() != before).then(|| self.directory.clone())
     }
@@ -247,13 +249,13 @@ impl MetaReplica {
     }
 
     /// Proposes the next step of the rebalancing planner, at most once per directory version.
-    fn plan(&mut self, linked: &[NodeId]) {
+    fn plan(&mut self, linked: &[NodeId], full: &[NodeId]) {
         let version = self.directory.version();
         let due = |leader: &&MetaLeader| leader.serves && leader.planned != Some(version);
         if self.leader.as_ref().filter(due).is_none() {
             return;
         }
-        let planned = match self.directory.next_op_with(&|node| linked.contains(&node)) {
+        let planned = match self.directory.next_op_with(&|node| linked.contains(&node), full) {
             Some(op) => self.propose(op, None),
             None => true,
         };

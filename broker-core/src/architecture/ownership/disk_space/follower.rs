@@ -54,13 +54,15 @@ impl Ownership {
     }
 
     /// Called each tick. Makes the leader send a snapshot to each follower that drops appends for
-    /// lack of disk space, if the snapshot is smaller than that follower's current state.
+    /// lack of disk space, if the snapshot is smaller than that follower's current state. A
+    /// snapshot that the follower has rejected is prepared again once the state has shrunk.
     pub(in crate::architecture::ownership) fn help_stalled_followers(&mut self) {
         if self.disks.peers.values().all(|status| status.stalled.is_empty()) {
             return;
         }
         for (shard, replica) in self.replicas.iter_mut_untracked() {
             let bytes = replica.state.size();
+            replica.group_mut().discard_oversized_snapshot(&self.disks.stalled_peers(shard), bytes);
             let larger =
                 self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
             let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
@@ -105,12 +107,19 @@ impl Ownership {
     /// Whether `shard` needs this replica for a quorum: the other replicas that are connected and
     /// still store appends are not a majority. Always true below feature level 3, where members do
     /// not report that they drop appends.
+    ///
+    /// During a reconfiguration, the voters that the leader reports count. The assignment is only
+    /// the target, and the leader postpones a step that would need a stalled follower.
     fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
-        let stores = |node: &&NodeId| {
-            self.up.contains(node) && !self.disks.of_peer(**node).stalled.contains_key(&shard)
+        let stores =
+            |node: NodeId| self.up.contains(&node) && !self.disks.of_peer(node).stalled.contains_key(&shard);
+        let has_quorum = match self.reported_configuration(shard).filter(|_| !assigned.settled) {
+            Some(configuration) => configuration.is_majority(stores),
+            None => {
+                assigned.replicas.iter().filter(|node| stores(**node)).count() > assigned.replicas.len() / 2
+            }
         };
-        self.directory.level() < FeatureLevel::THIRD
-            || assigned.replicas.iter().filter(stores).count() <= assigned.replicas.len() / 2
+        self.directory.level() < FeatureLevel::THIRD || !has_quorum
     }
 }

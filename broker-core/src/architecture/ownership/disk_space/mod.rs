@@ -70,6 +70,18 @@ impl Disks {
         self.limits_basis = None;
     }
 
+    /// The peers that drop the appends of `shard` for lack of space.
+    pub(super) fn stalled_peers(&self, shard: ShardId) -> Vec<NodeId> {
+        let stalled = self.peers.iter().filter(|(_, status)| status.stalled.contains_key(&shard));
+        stalled.map(|(node, _)| *node).collect()
+    }
+
+    /// The members whose disks are full. `own` is this node.
+    pub(super) fn full_members(&self, own: NodeId) -> Vec<NodeId> {
+        let all = self.peers.iter().chain([(&own, &self.own)]);
+        all.filter(|(_, status)| status.is_full).map(|(node, _)| *node).collect()
+    }
+
     fn of_peer(&self, peer: NodeId) -> &DiskStatus {
         self.peers.get(&peer).unwrap_or(&AMPLE)
     }

@@ -82,14 +82,26 @@ impl ShardClient {
     }
 
     /// Resends the unanswered session queries to the new leader of `shard`.
-    pub(super) fn resend_queries_to(&mut self, shard: ShardId, out: &mut Vec<OutgoingFrame>) {
-        self.resend_session_queries(Some(shard), out);
+    pub(super) fn resend_queries_to(
+        &mut self,
+        shard: ShardId,
+        gateway: &Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        self.resend_session_queries(Some(shard), gateway, out);
     }
 
     /// Resends the unanswered session queries to the shard `only`, or to all shards if it is
-    /// `None`.
-    fn resend_session_queries(&mut self, only: Option<ShardId>, out: &mut Vec<OutgoingFrame>) {
-        let all = self.arriving.values().map(|arriving| (&arriving.attach.client_id, &arriving.claim));
+    /// `None`. Skips closed connections: a query closes the session's current connection, which may
+    /// be the client's next one.
+    fn resend_session_queries(
+        &mut self,
+        only: Option<ShardId>,
+        gateway: &Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let open = self.arriving.values().filter(|arriving| gateway.is_attaching(arriving.receipt.conn()));
+        let all = open.map(|arriving| (&arriving.attach.client_id, &arriving.claim));
         let wanted = all.filter(|(client_id, _)| {
             only.is_none_or(|shard| self.placement.session_shard(client_id) == shard)
         });
@@ -107,7 +119,7 @@ impl ShardClient {
         for client_id in left {
             gateway.abandon_attach(&client_id);
         }
-        self.resend_session_queries(None, out);
+        self.resend_session_queries(None, gateway, out);
     }
 
     /// Handles the answer to a session query: requests the attach for each waiting connection of

@@ -39,6 +39,9 @@ impl ShardClient {
         if self.is_refused(shard, &message, gateway.now()) {
             return self.refuse_publish(conn, receipt, inbound, &message, gateway);
         }
+        if gateway.awaits_refusal(conn, &message) {
+            return gateway.hold_publish(conn, session, receipt, inbound, message);
+        }
         if !gateway.keeps_order(conn, &message) {
             return;
         }

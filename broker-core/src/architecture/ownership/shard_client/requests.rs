@@ -31,7 +31,7 @@ impl ShardClient {
         let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
         out.push(OutgoingFrame { to: node, frame: Frame::Holds { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
-        self.resend_queries_to(shard, out);
+        self.resend_queries_to(shard, gateway, out);
         for PushRequest { session, next } in gateway.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
         }

@@ -29,7 +29,7 @@ fn set(directory: &mut Directory, replicas: u8) -> Result<(), Refusal> {
 fn run_plan(directory: &mut Directory, down: &[u32]) -> usize {
     let is_up = |node: NodeId| !down.contains(&node.0);
     let mut moves = 0;
-    while let Some(op) = directory.next_op_with(&is_up) {
+    while let Some(op) = directory.next_op_with(&is_up, &[]) {
         directory.apply(&op).expect("planned operations are never refused");
         if let MetaOp::Move { group, epoch, to, .. } = op {
             moves += 1;
@@ -121,7 +121,7 @@ fn raising_uses_reachable_members_first_and_can_be_undone_while_one_is_down() {
         .find(|(_, assignment)| !assignment.settled)
         .expect("one group is unsettled");
     set(&mut directory, 3).expect("a lower count is valid");
-    let op = directory.next_op_with(&|node| node != NodeId(5));
+    let op = directory.next_op_with(&|node| node != NodeId(5), &[]);
     assert!(
         matches!(op, Some(MetaOp::Move { group, to: None, from: Some(NodeId(5)), .. }) if group == blocked),
         "{op:?}"
@@ -164,4 +164,20 @@ fn the_encodings_are_stable() {
     let too_few = ReplicaCountError::TooFewMembers { replicas: 5, serving: 4 };
     let errors = [ReplicaCountError::NotUpgraded, ReplicaCountError::Zero, too_few];
     check_golden_nested("Refusal", &errors.map(|error| ("ReplicaCount", Refusal::ReplicaCount(error))));
+}
+
+#[test]
+fn a_full_member_loses_a_replica_first_and_gains_one_last() {
+    for full in (1..=5).map(NodeId) {
+        let first_move = |replicas| {
+            let mut directory = cluster(5, 3);
+            set(&mut directory, replicas).expect("there are enough members");
+            match directory.next_op_with(&|_| true, &[full]) {
+                Some(MetaOp::Move { to, from, .. }) => (to, from),
+                other => panic!("expected a move, got {other:?}"),
+            }
+        };
+        assert_eq!(first_move(1), (None, Some(full)));
+        assert!(matches!(first_move(4), (Some(to), None) if to != full));
+    }
 }
