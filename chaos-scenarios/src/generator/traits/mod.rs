@@ -9,6 +9,7 @@
 
 mod builder;
 mod faults;
+mod handovers;
 mod lifetimes;
 mod settings;
 mod subscribers;
@@ -61,6 +62,7 @@ const TRAITS: &[Trait] = &[
     ("enhanced authentication", 14, faults::enhanced_authentication),
     ("full sockets", 10, faults::full_sockets),
     ("faults at requests", 5, faults::faults_at_requests),
+    ("handovers over slow links", 2, handovers::handovers_over_slow_links),
     ("restored copy", 20, faults::restored_copy),
     ("low replication limits", 3, settings::low_replication_limits),
     ("low quotas", 8, settings::low_quotas),

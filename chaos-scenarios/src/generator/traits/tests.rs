@@ -2,7 +2,7 @@
 
 use super::{Rng, TRAITS, drawn};
 use crate::generator::{cluster_scenario, scenario};
-use sim::scenario::{Action, When};
+use sim::scenario::{Action, FaultKind, When};
 use std::collections::BTreeSet;
 
 #[test]
@@ -36,4 +36,24 @@ fn each_scenario_is_valid_and_ends_with_a_probe_at_each_founder() {
             assert_eq!(probed.collect::<Vec<_>>(), founders.collect::<Vec<_>>(), "seed {}", scenario.seed);
         }
     }
+}
+
+#[test]
+fn only_slow_links_disturb_the_moving_subscribers() {
+    let mut count = 0;
+    for scenario in (0..200).map(cluster_scenario) {
+        let moves = scenario.steps.iter().filter_map(|step| match (step.when, &step.action) {
+            (When::At(at), Action::Connect { .. }) => {
+                scenario.clients[step.client.index()].client_id.starts_with("moving").then_some(at)
+            }
+            _ => None,
+        });
+        for at in moves {
+            for fault in scenario.faults.iter().filter(|fault| (fault.from..=fault.until).contains(&at)) {
+                assert!(matches!(fault.kind, FaultKind::PeerLatency { .. }), "seed {}", scenario.seed);
+                count += 1;
+            }
+        }
+    }
+    assert!(count > 100, "only {count} slow links meet a move");
 }
