@@ -18,8 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   published the message: the session may have had no claim to it.
 /// - A QoS 0 delivery, unless both messages used the same two connections, and leaders, links and nodes
 ///   were stable in between: QoS 0 is never resent. This needs the simulator's exact time.
-/// - A QoS 0 delivery followed by 200 messages within a second: a leader buffers only 256 for a session
-///   that moves.
+/// - A QoS 0 delivery followed by 200 messages for the same session, within a second and before the later
+///   message arrived: a leader buffers only 256 for a session that moves.
 pub(in crate::checkers) const NO_GAP: Checker = Checker {
     number: 65,
     name: "NoGap",
@@ -46,7 +46,7 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
             let is_due = is_accepted_before(model, missing, later)
                 && !is_excused(model, session, missing)
-                && (qos > Qos::AtMostOnce || is_qos0_due(model, &stability, missing, later, delivery));
+                && (qos > Qos::AtMostOnce || is_qos0_due(model, &stability, subs, missing, later, delivery));
             is_due.then(|| {
                 let what = format!(
                     "'{}' received {} on '{}' but not the earlier {} (QoS {}), although its subscription to '{}' was in force for both",
@@ -126,13 +126,16 @@ fn is_excused(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Publis
 fn is_qos0_due(
     model: &Model<'_>,
     stability: &Stability,
+    subs: &[Sub<'_>],
     message: &Published<'_>,
     later: &Published<'_>,
     delivery: &Delivery<'_>,
 ) -> bool {
     let (sent, sent_at) = (message.first().place, model.at(message.first().place));
     let is_buffered = |other: &&Published<'_>| {
-        other.first().place > sent && model.at(other.first().place) < sent_at + Duration::from_secs(1)
+        (sent + 1..delivery.place).contains(&other.first().place)
+            && model.at(other.first().place) < sent_at + Duration::from_secs(1)
+            && subs.iter().any(|sub| sub.matches(&other.topic))
     };
     share_one_connection(message, later)
         && model.conns[&delivery.conn].accepted().is_some_and(|accepted| accepted < sent)

@@ -70,6 +70,28 @@ fn a_node_fault_explains_a_gap_only_for_qos0() {
 }
 
 #[test]
+fn only_messages_that_share_the_reconnect_buffer_explain_a_qos0_gap() {
+    let flood = |builder: &mut HistoryBuilder, topic| {
+        for _ in 0..200 {
+            builder.says(ClientNo(0), topic, QOS0);
+        }
+    };
+    let (mut builder, publisher, subscriber) = history();
+    builder.subscribes(subscriber, "+", QOS1);
+    builder.says(publisher, "t", QOS0);
+    flood(&mut builder, "u");
+    let later = builder.says(publisher, "t", QOS0);
+    builder.takes(subscriber, later, 0);
+    builder.holds(&[NO_GAP.number]);
+
+    let (builder, skipped) = skip_one(QOS0, |builder, _, _| flood(builder, "u"));
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the session is not subscribed");
+    let (mut builder, skipped) = skip_one(QOS0, |_, _, _| {});
+    flood(&mut builder, "t");
+    assert_eq!(builder.violation(NO_GAP.number).message, Some(skipped), "the flood follows the delivery");
+}
+
+#[test]
 fn a_second_copy_needs_a_second_sending() {
     for is_resent in [false, true] {
         let (mut builder, publisher, subscriber) = history();
