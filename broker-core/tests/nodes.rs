@@ -11,7 +11,9 @@ use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::view::View;
 use broker_core::view::health::Health;
 use broker_core::wal::Recovered;
-use broker_core::{Broker, ClusterSetup, Durability, FeatureLevel, Input, Output, Setup, TopicName, broker};
+use broker_core::{
+    Broker, ClusterSetup, Durability, FeatureLevel, Federation, Input, Output, Setup, TopicName, broker,
+};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -39,6 +41,8 @@ pub(crate) struct LeadershipEvent {
 #[derive(Default)]
 pub(crate) struct Nodes {
     founders: u32,
+    /// Makes the nodes that start from now on federated.
+    pub(crate) federation: Option<Federation>,
     /// The seed of the next node that starts.
     seed: u64,
     /// The persisted data of each node.
@@ -102,8 +106,11 @@ impl Nodes {
                 groups: GroupLimits::default(),
             }),
         };
-        let opened =
-            broker::open_as(max_level, setup, self.disks.entry(node).or_default().clone(), self.now)?;
+        let disk = self.disks.entry(node).or_default().clone();
+        let opened = match self.federation {
+            Some(federation) => broker::open_federated(federation, setup, disk, self.now)?,
+            None => broker::open_as(max_level, setup, disk, self.now)?,
+        };
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         self.nodes.insert(node, opened);
         others.into_iter().for_each(|other| self.link(node, other));
@@ -255,6 +262,17 @@ impl Nodes {
 
     pub(crate) fn health(&self, node: NodeId) -> Health {
         self.nodes[&node].view().and_then(View::health).expect("a member reports its health")
+    }
+
+    /// Advances time, and wakes `node` only at its own deadlines.
+    pub(crate) fn run_timers(&mut self, node: NodeId, time: Duration) {
+        let end = self.now + time;
+        while let Some((at, _)) = self.nodes[&node].deadline().filter(|(at, _)| *at <= end) {
+            self.now = self.now.max(at);
+            self.input(node, Input::Wake);
+            self.settle();
+        }
+        self.now = end;
     }
 
     pub(crate) fn may_stop(&self, node: u32) -> bool {

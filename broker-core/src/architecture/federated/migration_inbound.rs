@@ -53,9 +53,6 @@ impl Federated {
             }
         }
         let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
-        if !waits_for.is_empty() {
-            self.schedule_maintenance(until, gateway);
-        }
         let connect = PendingConnect { receipt, claim, attach, waits_for, until, refused: None };
         self.migrations.pending_connects.insert(number, client_id, connect);
     }
@@ -129,10 +126,8 @@ impl Federated {
         let Some(claim) = known.map(|known| known.claim.clone()) else {
             return send_frame(peer, &Frame::Declines { number }, gateway);
         };
-        let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
         if let Some(connect) = self.migrations.pending_connects.update(number) {
-            connect.until = until;
-            self.schedule_maintenance(until, gateway);
+            connect.until = gateway.now() + PEER_RESPONSE_TIMEOUT;
         }
         if let Some(inbound) = self.migrations.inbound.update((peer, number)) {
             return inbound.chunks.push_back(session_chunk);
@@ -273,10 +268,13 @@ impl Federated {
     /// Accepts or refuses the pending CONNECTs whose peers have all responded or timed out.
     pub(super) fn finish_ready_connects(&mut self, all: bool, gateway: &mut Gateway) {
         let now = gateway.now();
-        let is_ready = |connect: &mut PendingConnect| connect.waits_for.is_empty() || connect.until <= now;
         for number in self.migrations.pending_connects.take_due(all) {
             let pending = &mut self.migrations.pending_connects;
-            if !pending.poll(number).is_some_and(is_ready) {
+            let Some(connect) = pending.poll(number) else { continue };
+            if !connect.waits_for.is_empty() && connect.until > now {
+                // The timer holds only the earliest deadline, so each poll sets it again.
+                let until = connect.until;
+                self.schedule_maintenance(until, gateway);
                 continue;
             }
             let PendingConnect { receipt, claim, attach, refused, waits_for, .. } =
