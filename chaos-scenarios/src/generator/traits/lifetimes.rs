@@ -14,6 +14,39 @@ const GATEWAY_LOST_MS: u64 = 13_000;
 /// takeover would hide a missed deadline.
 const OBSERVATION_MS: u64 = 4_000;
 
+/// The time after which a running node has recorded a step of its wall clock, in milliseconds.
+const STEP_RECORDED_MS: u64 = 6_500;
+
+/// Session expiry intervals, in seconds. Most of them end within a run.
+const EXPIRIES_S: &[u32] = &[0, 1, 3, 3, 6, 6, 12, 3_600];
+
+/// The outage of a node, some of whose clients do not reconnect on their own.
+#[derive(Clone, Copy)]
+struct Outage {
+    /// When these clients connect, in milliseconds.
+    connect_ms: u64,
+    from_ms: u64,
+    /// The number of these clients.
+    clients: Span,
+    /// The choices for the length of the outage.
+    lengths_ms: &'static [u64],
+    /// The choices for the session expiry intervals of these clients.
+    expiries_s: &'static [u32],
+}
+
+impl Outage {
+    /// An outage of any length. The clients connect early in the run.
+    fn starting_at(builder: &Builder<'_>, from_ms: u64) -> Self {
+        Outage {
+            connect_ms: (from_ms - 1_000).min(builder.base.min + 3_000),
+            from_ms,
+            clients: Span { min: 1, max: 3 },
+            lengths_ms: &[300, 300, 2_000, 6_000, 11_000, 15_000, 19_000],
+            expiries_s: EXPIRIES_S,
+        }
+    }
+}
+
 /// Gives the base clients short session expiry intervals, and expiring messages and wills.
 pub(super) fn short_expiry(builder: &mut Builder<'_>) {
     for index in 0..builder.base_clients {
@@ -49,7 +82,8 @@ pub(super) fn idle_period(builder: &mut Builder<'_>) {
     }
     if builder.rng.chance(1, 2) {
         // The shards have logged no request for a long time when they lose the gateway.
-        return abandon_clients(builder, until_ms - 1_000);
+        let outage = Outage::starting_at(builder, until_ms - 1_000);
+        return abandon_clients(builder, outage);
     }
     for _ in 0..builder.rng.below(3) {
         let (node, at_ms) = (builder.any_node(), builder.rng.between(from_ms, until_ms - 2_000));
@@ -71,13 +105,40 @@ pub(super) fn idle_period(builder: &mut Builder<'_>) {
 /// so only the broker can end their connections.
 pub(super) fn outage_with_absent_clients(builder: &mut Builder<'_>) {
     let from_ms = builder.rng.between(builder.base.min + 1_500, builder.end_ms() - 1_000);
-    abandon_clients(builder, from_ms);
+    let outage = Outage::starting_at(builder, from_ms);
+    abandon_clients(builder, outage);
 }
 
-/// Takes a node out at `from_ms`, with some clients that do not reconnect on their own.
-fn abandon_clients(builder: &mut Builder<'_>, from_ms: u64) {
+/// Lets an idle cluster lose a gateway whose sessions outlast its lease. Only such sessions show from which
+/// time the shards count, because shorter ones have expired when the lease ends.
+pub(super) fn outage_of_an_idle_cluster(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() {
+        return;
+    }
+    // The clients connect after the earlier faults, which would end their connections for good.
+    let connect_ms = builder.end_ms() + 1_500;
+    let outage = Outage {
+        connect_ms,
+        // A shard assumes that a lost gateway lived for up to 10 s after the last entry.
+        from_ms: connect_ms + builder.pick(&[16_000, 22_000]),
+        // With several clients, one of their shards probably keeps its leader.
+        clients: Span { min: 3, max: 5 },
+        lengths_ms: &[12_000, 19_000],
+        expiries_s: &[12, 12, 15],
+    };
+    abandon_clients(builder, outage);
+    // The base clients are away meanwhile, because a reconnect after the outage would log an entry.
+    for client in (0..).map(ClientNo).take(builder.base_clients) {
+        builder.leave(connect_ms, client);
+        builder.connect(builder.end_ms(), client);
+    }
+}
+
+/// Adds an outage of any node, and the clients that stay away.
+fn abandon_clients(builder: &mut Builder<'_>, outage: Outage) {
+    let Outage { connect_ms, from_ms, clients, lengths_ms, expiries_s } = outage;
     let node = builder.any_node();
-    let length_ms = builder.pick(&[300, 300, 2_000, 6_000, 11_000, 15_000, 19_000]);
+    let length_ms = builder.pick(lengths_ms);
     let crash = builder.crash_of(node);
     let kind = match builder.is_cluster() {
         true => builder.pick(&[
@@ -92,10 +153,9 @@ fn abandon_clients(builder: &mut Builder<'_>, from_ms: u64) {
     builder.fault(from_ms, length_ms, kind);
     let noticed_ms =
         from_ms + if builder.is_cluster() { GATEWAY_LOST_MS.min(length_ms + 3_000) } else { length_ms };
-    for _ in 0..builder.rng.between(1, 3) {
-        let (client, deadline_ms) = add_expiring_client(builder);
+    for _ in 0..builder.within(clients) {
+        let (client, deadline_ms) = add_expiring_client(builder, expiries_s);
         builder.pin(client, node);
-        let connect_ms = (from_ms - 1_000).min(builder.base.min + 3_000);
         let spec = builder.spec(client);
         spec.conduct.backoff = Backoff { first_ms: 600_000, max_ms: 600_000 };
         // A client that stays away after a failed attempt needs a node that is ready.
@@ -114,7 +174,7 @@ pub(super) fn departures(builder: &mut Builder<'_>) {
     let mut first_ms = builder.end_ms();
     let latest_ms = (builder.end_ms() - OBSERVATION_MS).max(builder.base.min + 1_000);
     for _ in 0..builder.rng.between(1, 4) {
-        let (client, deadline_ms) = add_expiring_client(builder);
+        let (client, deadline_ms) = add_expiring_client(builder, EXPIRIES_S);
         let left_ms = builder.rng.between(builder.base.min + 500, latest_ms);
         let is_durable = builder.spec(client).session_expiry_s > 0;
         // Only a session that outlives its connection may get a new interval. [MQTT-3.14.2-2]
@@ -134,6 +194,41 @@ pub(super) fn departures(builder: &mut Builder<'_>) {
     restart_shards(builder, Span { min: first_ms, max: first_ms + 2_000 });
 }
 
+/// Steps the wall clocks of some or all members, forward or back. Either will delays and session expiry
+/// intervals run during the step, or they run later, during a restart that must apply the recorded step.
+/// On a single node, each step of the base scenario already hits the node with the timers.
+pub(super) fn clock_steps(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() {
+        return;
+    }
+    let restarts = builder.rng.chance(1, 2);
+    let step_ms = match restarts {
+        true => builder.end_ms() + 1_500,
+        false => builder.rng.between(builder.base.min + 2_000, builder.end_ms() - OBSERVATION_MS),
+    };
+    let by_ms = builder.pick(&[-1, 1]) * builder.pick(&[2_000, 30_000, 3_600_000]);
+    let mut nodes = cluster::shuffled(&mut builder.rng, &builder.nodes);
+    nodes.truncate(builder.pick(&[1, 2, usize::MAX, usize::MAX]));
+    for node in nodes {
+        builder.fault(step_ms, 0, FaultKind::WallJump { node, by_ms });
+    }
+    let running_ms = if restarts { step_ms + STEP_RECORDED_MS } else { step_ms };
+    for _ in 0..2 {
+        let (client, deadline_ms) = add_expiring_client(builder, &[3, 6, 6]);
+        let left_ms = running_ms - builder.rng.between(200, 1_000);
+        builder.at(left_ms, client, Action::Drop);
+        if builder.rng.chance(1, 2) {
+            builder.connect(left_ms + deadline_ms - 1_000, client);
+        }
+        builder.extend_to(left_ms + deadline_ms + OBSERVATION_MS);
+    }
+    if restarts {
+        for (from_ms, until_ms, kind) in cluster::blackout(&mut builder.rng, &builder.nodes, running_ms) {
+            builder.fault(from_ms, until_ms - from_ms, kind);
+        }
+    }
+}
+
 /// Adds a subscriber to all wills. No client fault targets it, and it never leaves.
 pub(super) fn will_observer(builder: &mut Builder<'_>) {
     let is_unlogged = builder.is_clean_only && builder.topics.iter().any(|topic| topic.starts_with("will/"));
@@ -146,11 +241,11 @@ pub(super) fn will_observer(builder: &mut Builder<'_>) {
     }
 }
 
-/// Adds a client with a will and a short session. Returns the time from its departure to its last deadline,
-/// in milliseconds.
-fn add_expiring_client(builder: &mut Builder<'_>) -> (ClientNo, u64) {
+/// Adds a client with a will and one of the session expiry intervals `expiries_s`. Returns the time from its
+/// departure to its last deadline, in milliseconds.
+fn add_expiring_client(builder: &mut Builder<'_>, expiries_s: &[u32]) -> (ClientNo, u64) {
     let client = builder.add_client("absent", true);
-    let (expiry_s, delay_s) = (builder.pick(&[0, 1, 3, 3, 6, 6, 12, 3_600]), builder.pick(&[0, 0, 1, 3, 6]));
+    let (expiry_s, delay_s) = (builder.pick(expiries_s), builder.pick(&[0, 0, 1, 3, 6]));
     let (qos, retain) = (builder.reliable_qos(), builder.rng.chance(1, 3));
     let spec = builder.spec(client);
     (spec.version, spec.session_expiry_s) = (Version::V5, expiry_s);

@@ -32,6 +32,8 @@ const TRAITS: &[Trait] = &[
     ("idle period", 8, lifetimes::idle_period),
     ("outage with absent clients", 6, lifetimes::outage_with_absent_clients),
     ("departures", 4, lifetimes::departures),
+    ("clock steps", 10, lifetimes::clock_steps),
+    ("outage of an idle cluster", 20, lifetimes::outage_of_an_idle_cluster),
     ("fault-free period", 5, traffic::fault_free_period),
     ("small disks", 30, faults::small_disks),
     ("offline subscriber", 2, subscribers::offline_subscriber),
