@@ -235,7 +235,10 @@ impl Gateway {
     /// Closes a connection whose keep-alive timeout has passed; otherwise re-arms the timer.
     fn check_keep_alive(&mut self, id: ConnId) {
         let Some(Conn { state: ConnState::Open(connected), pauses, .. }) = self.conns.get(id) else { return };
-        match connected.keep_alive.check(self.shared.now, pauses.suspend_keep_alive()) {
+        // A client sends nothing after DISCONNECT. A timeout while its earlier packets are pending
+        // would discard them and publish its will. [MQTT-3.14.4-3]
+        let is_suspended = pauses.suspend_keep_alive() || connected.order.has_disconnect();
+        match connected.keep_alive.check(self.shared.now, is_suspended) {
             Liveness::Disabled => {}
             Liveness::AliveUntil(deadline) => self.shared.timers.set(TimerKind::KeepAlive(id), deadline),
             Liveness::TimedOut => {

@@ -2,7 +2,8 @@
 //! shutdown.
 
 use super::harness::{Harness, ack, clean, durable, publish, retain, subscribe};
-use broker_core::codec::packet::{Connect, Packet, QoS, Version};
+use broker_core::codec::ReasonCode;
+use broker_core::codec::packet::{Connect, Disconnect, Packet, QoS, Version};
 use broker_core::limits::Limits;
 use broker_core::time::Duration;
 use broker_core::{MemoryPressure, RateLimits};
@@ -129,6 +130,22 @@ fn disk_backpressure_pauses_reading_and_suspends_keep_alive() {
     harness.pass(Duration::from_secs(14));
     harness.pass(Duration::from_secs(2));
     assert_snapshot!(harness.timeline());
+}
+
+#[test]
+fn keep_alive_does_not_expire_while_disconnect_waits_for_a_publish() {
+    let mut harness = Harness::new();
+    harness.connect("sub", durable("s", u32::MAX));
+    harness.send("sub", subscribe("t", QOS1));
+    harness.connect("pub", Connect { keep_alive_s: 10, ..clean("p") });
+    harness.disk_is_fast = false;
+    harness.send("pub", publish("t", "x", QOS1, 1));
+    harness.send("pub", Packet::Disconnect(Disconnect::new(ReasonCode::NORMAL_DISCONNECTION)));
+    harness.pass(Duration::from_secs(16));
+    assert!(harness.is_open("pub"), "{}", harness.timeline());
+    harness.disk_is_fast = true;
+    harness.sync();
+    assert!(!harness.is_open("pub"), "{}", harness.timeline());
 }
 
 #[test]

@@ -57,10 +57,11 @@ impl Client<'_> {
             let ConnState::Open(connected) = &mut self.conn.state else {
                 return Ok(StopReason::FirstPacket(frame));
             };
+            // A closing connection discards the packet, but its client is not silent.
+            connected.keep_alive.restart(self.shared.now);
             if connected.order.is_closing() {
                 return Ok(StopReason::NoMorePackets);
             }
-            connected.keep_alive.restart(self.shared.now);
             if self.shared.rates.bytes_per_s > 0 {
                 connected.cold.rate_limiter.charge_bytes(
                     frame.packet_bytes() as u64,

@@ -108,6 +108,11 @@ impl InboundOrder {
         self.0.close.is_some()
     }
 
+    /// Whether the client has sent a DISCONNECT that waits for its earlier packets.
+    pub(crate) fn has_disconnect(&self) -> bool {
+        matches!(self.0.close, Some(CloseCause::Disconnect(_)))
+    }
+
     /// Schedules the connection to close. Returns false if it already was; the first cause stays.
     pub(super) fn schedule_close(&mut self, cause: CloseCause) -> bool {
         let is_first = !self.is_closing();
