@@ -154,7 +154,8 @@ impl RaftGroup {
     /// Speeds up the election if `peer`, whose link is down, is the leader. The leader's process
     /// has probably exited, so all followers lose their links at about the same time. They campaign
     /// in a fixed, staggered order without waiting for the election timeout. If the leader is still
-    /// alive, the other replicas reject the pre-vote.
+    /// alive, the other replicas reject the pre-vote. The same applies if a configuration change has
+    /// removed `peer`.
     pub(super) fn note_lost_leader(&mut self, peer: NodeId) {
         if self.role() != (Role::Follower { leader: Some(peer), term: Term(self.raw.raft.term) }) {
             return;

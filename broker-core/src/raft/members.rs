@@ -193,11 +193,19 @@ impl RaftGroup {
         let excluded = !members.voters.contains(&self.node()) && !members.outgoing.contains(&self.node());
         marker!(ConfigurationApplied, if !members.is_joint());
         marker!(JointConsensusEntered, if members.is_joint());
+        let removed_leader = node_of(self.raw.raft.leader_id).filter(|leader| {
+            let votes_in = |members: &Configuration| members.voting().any(|voter| voter == *leader);
+            votes_in(self.members()) && !votes_in(&members)
+        });
         self.raw.mut_store().set_members(members);
         if excluded && self.is_leader() {
             // raft-rs would let a removed leader continue, so step down explicitly.
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, INVALID_ID);
+        } else if let Some(leader) = removed_leader {
+            // A replica that was elected while its removal was uncommitted steps down without a
+            // leadership transfer. The remaining voters need not wait for the election timeout.
+            self.note_lost_leader(leader);
         }
         self.mark_needs_advance();
     }

@@ -1,6 +1,6 @@
 use super::{
-    Configuration, GROUP, Index, MemberStep, NodeId, Reconfigure, Role, Term, TestReplica, Wire, append,
-    elect, position,
+    Configuration, EntryKind, GROUP, Index, LogEntry, MemberStep, NodeId, Reconfigure, Role, Term,
+    TestReplica, Wire, append, elect, position,
 };
 use crate::raft::convert::{members_of, members_to_raft};
 use bytes::Bytes;
@@ -302,6 +302,21 @@ fn campaigns_are_staggered_after_losing_leader_link() {
         subject.receive(2, &append(2, position(1, 1), 2, b"a")).expect("the append is valid");
         subject.turn(true);
         subject.group.unreachable(NodeId(2));
+        ticks_until_campaign(&mut subject)
+    });
+    assert_eq!(followers, [5, 2]);
+}
+
+#[test]
+fn campaigns_are_staggered_after_the_leader_is_removed() {
+    let followers = [1, 3].map(|node| {
+        let mut subject = TestReplica::new(node);
+        let removal = Reconfigure { epoch: EPOCH, steps: vec![MemberStep::Remove(NodeId(2))] };
+        let entries = vec![LogEntry { term: Term(2), kind: EntryKind::Members, data: removal.encode() }];
+        let append = Wire::Append { term: Term(2), previous: position(1, 1), commit: Index(2), entries };
+        subject.receive(2, &append).expect("the append is valid");
+        subject.turn(true);
+        assert_eq!(subject.group.members().voters, nodes([1, 3]));
         ticks_until_campaign(&mut subject)
     });
     assert_eq!(followers, [5, 2]);
