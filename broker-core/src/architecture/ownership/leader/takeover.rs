@@ -37,8 +37,9 @@ struct BlockedQueries {
 pub(super) struct Takeovers {
     /// The blocked queries, by old connection and querying node.
     waiting: BTreeMap<(Attachment, NodeId), BlockedQueries>,
-    /// The queries that are ready to be answered, each with the querying node.
-    ready: Vec<(NodeId, SessionQuery)>,
+    /// The queries that are ready to be answered, each with the querying node and the session's most
+    /// recent attachment when the query arrived.
+    ready: Vec<(NodeId, SessionQuery, Option<Attachment>)>,
 }
 
 impl Takeovers {
@@ -48,8 +49,8 @@ impl Takeovers {
         which: impl Fn(&BlockedQueries) -> bool,
     ) {
         let ended = self.waiting.extract_if(among, |_, blocked| which(blocked));
-        let ready = ended.flat_map(|((_, requester), blocked)| {
-            blocked.queries.into_iter().map(move |query| (requester, query))
+        let ready = ended.flat_map(|((awaited, requester), blocked)| {
+            blocked.queries.into_iter().map(move |query| (requester, query, Some(awaited)))
         });
         self.ready.extend(ready);
     }
@@ -98,7 +99,8 @@ impl ShardLeader {
         }
         let attached = record.and_then(|record| Some((record.attachment(), record.gateway?.node)));
         let Some((earlier, node)) = attached.filter(|(_, node)| linked.contains(node)) else {
-            self.takeovers.ready.push((requester, query));
+            let observed = state.last_attachment(client_id);
+            self.takeovers.ready.push((requester, query, observed));
             return;
         };
         let blocked = self.takeovers.waiting.entry((earlier, requester)).or_insert_with(|| {
@@ -117,15 +119,81 @@ impl ShardLeader {
     }
 
     /// Answers the session queries that are no longer blocked.
+    ///
+    /// A connection that attached after a query arrived has not been asked to close, so an `Attach`
+    /// would evict it with uncommitted progress. The answer then names the attachment that the query
+    /// observed: the compare-and-set fails, and the gateway queries again if its client still waits.
+    /// The leader must not repeat the query itself, because an abandoned query could then close every
+    /// new connection of a client that reconnects quickly.
     pub(super) fn answer_session_queries(&mut self, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
         let shard = self.shard;
-        for (to, SessionQuery { client_id, claim }) in std::mem::take(&mut self.takeovers.ready) {
-            let last = state.last_attachment(&client_id);
+        for (to, SessionQuery { client_id, claim }, observed) in std::mem::take(&mut self.takeovers.ready) {
+            let is_connected = state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
+            let last = if is_connected { observed } else { state.last_attachment(&client_id) };
             let frame = match claim {
                 None => Frame::SessionIs { shard, client_id, last },
                 Some(Claim { user, .. }) => Frame::SessionIsTo { shard, client_id, user, last },
             };
             out.push(OutgoingFrame { to, frame });
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::ids::{ShardId, Term};
+    use crate::base::time::WallTime;
+    use crate::shard::tests::attach_as;
+    use crate::shard::{Entry, GatewayId, Op, Producer, Stamp};
+
+    const CLIENT_ID: &str = "sensor 1";
+    const HOLDER: NodeId = NodeId(1);
+    const REQUESTER: NodeId = NodeId(2);
+
+    /// Applies the attach that is request number `sequence` of the gateway `HOLDER`.
+    fn attach(state: &mut ShardState, sequence: u64) -> Attachment {
+        let Op::AttachAs { attach, .. } = attach_as("alice") else { unreachable!("an attach") };
+        let gateway = GatewayId { node: HOLDER, life: 1, generation: 1 };
+        let stamp = Stamp { producer: Producer::Gateway(gateway), sequence, answered: 1 };
+        state.apply(
+            &Entry { at: WallTime::default(), stamp: Some(stamp), op: Op::Attach(attach) },
+            &mut Vec::new(),
+        );
+        state.last_attachment(CLIENT_ID).expect("the attach creates a session")
+    }
+
+    fn ask(leader: &mut ShardLeader, state: &ShardState) -> Vec<Frame> {
+        let (query, mut out) = (SessionQuery { client_id: CLIENT_ID.into(), claim: None }, Vec::new());
+        leader.on_ask_session(REQUESTER, query, state, &[HOLDER, REQUESTER], Instant::ZERO, &mut out);
+        out.into_iter().map(|sent| sent.frame).collect()
+    }
+
+    fn answer(leader: &mut ShardLeader, state: &ShardState) -> Option<Attachment> {
+        let mut out = Vec::new();
+        leader.answer_session_queries(state, &mut out);
+        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionIs { last, .. } }] = out[..] else {
+            panic!("expected one answer, got {out:?}");
+        };
+        last
+    }
+
+    #[test]
+    fn answer_never_names_a_connection_that_was_not_asked_to_close() {
+        let mut state = ShardState::standalone();
+        let mut leader = ShardLeader::new(ShardId(0), Term(1), Instant::ZERO);
+        assert!(ask(&mut leader, &state).is_empty());
+        let first = attach(&mut state, 1);
+        assert_eq!(answer(&mut leader, &state), None, "attached between the query and its answer");
+
+        assert!(matches!(ask(&mut leader, &state)[..], [Frame::Yield { session }] if session == first));
+        let second = attach(&mut state, 2);
+        assert_ne!(first, second);
+        leader.on_yielded(HOLDER, first);
+        assert_eq!(answer(&mut leader, &state), Some(first), "attached while the query was blocked");
+
+        assert!(matches!(ask(&mut leader, &state)[..], [Frame::Yield { session }] if session == second));
+        leader.on_yielded(HOLDER, second);
+        assert_eq!(answer(&mut leader, &state), Some(second));
     }
 }
