@@ -70,7 +70,7 @@ impl Check {
         // The scenarios of a single node are cheaper, so more of them pass between two checks.
         let is_single = architecture.kind == sim::scenario::Architecture::Centralized;
         let scale = if is_single { 2 } else { 1 };
-        let periods = [(Kind::Reference, 5, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];
+        let periods = [(Kind::Reference, 2, 1), (Kind::Cost, 400, 20), (Kind::Instructions, 2_000, 250)];
         let due = periods.into_iter().filter(|(_, period, offset)| seed % (scale * period) == *offset);
         due.map(|(kind, period, _)| (Check { kind, architecture }, seed / (scale * period))).collect()
     }

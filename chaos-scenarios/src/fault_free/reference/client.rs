@@ -1,12 +1,12 @@
 //! The client side of a script: turns requests into packets, and answers the broker's packets.
 
-use super::model::ASSIGNED;
-use super::script::{Ending, Request};
-use broker_core::codec::ReasonCode;
+use super::model::{ASSIGNED, has_invalid_payload};
+use super::script::{Ending, Padding, Request};
 use broker_core::codec::packet::{
-    Ack, Connect, Disconnect, Packet, Publish, PublishProperties, QoS, Subscribe, SubscribeProperties,
-    SubscriptionOptions, Unsubscribe, Version,
+    Ack, Connect, Disconnect, Packet, Publish, PublishProperties, QoS, Subscribe, SubscribeFilter,
+    SubscribeProperties, SubscriptionOptions, Unsubscribe, Version,
 };
+use broker_core::codec::{ReasonCode, encoded_len};
 use broker_core::ids::PacketId;
 use broker_core::limits::Limits;
 use bytes::Bytes;
@@ -58,8 +58,19 @@ impl Client {
         }
     }
 
-    fn is_v5(&self) -> bool {
+    pub(super) fn is_v5(&self) -> bool {
         self.connect.version == Version::V5
+    }
+
+    /// Appends to the payload until the packet has `bytes` bytes.
+    fn pad(&self, publish: &mut Publish, bytes: usize) {
+        // The second pass corrects for the longer Remaining Length.
+        for _ in 0..2 {
+            let size = encoded_len(self.connect.version, &Packet::Publish(publish.clone()));
+            let mut payload = publish.payload.to_vec();
+            payload.resize(payload.len() + bytes - size, b'.');
+            publish.payload = payload.into();
+        }
     }
 
     fn next_id(&mut self) -> PacketId {
@@ -82,18 +93,17 @@ impl Client {
             _ => false,
         });
         match request {
-            Request::Publish { packet, copies, withhold_release } => {
+            Request::Publish { packet, copies, withhold_release, padding } => {
                 for _ in 0..*copies {
                     let mut publish = Publish { payload: tag(&packet.payload, serial), ..(**packet).clone() };
-                    let is_refused =
-                        publish.topic.starts_with("$SYS/") || !limits.allow_topic(&publish.topic);
                     if !self.is_v5() {
                         publish.properties = PublishProperties::default();
                     }
-                    // Only an MQTT 5.0 acknowledgement can refuse an invalid topic without a disconnect.
-                    if !limits.allow_topic(&publish.topic)
-                        && (!self.is_v5() || publish.qos == QoS::AtMostOnce)
-                    {
+                    let is_invalid = !limits.allow_topic(&publish.topic)
+                        || has_invalid_payload(publish.properties.payload_format, &publish.payload);
+                    let is_refused = is_invalid || publish.topic.starts_with("$SYS/");
+                    // Only an MQTT 5.0 acknowledgement can refuse an invalid message without a disconnect.
+                    if is_invalid && (!self.is_v5() || publish.qos == QoS::AtMostOnce) {
                         continue;
                     }
                     publish.id = (publish.qos != QoS::AtMostOnce).then(|| self.next_id());
@@ -111,6 +121,13 @@ impl Client {
                         {
                             publish.topic = ByteString::new();
                         }
+                    }
+                    let is_tagged_once = *copies == 1 && !publish.payload.is_empty();
+                    if *padding == Some(Padding::LargestPacket)
+                        && is_tagged_once
+                        && publish.id != Some(WITHHELD_ID)
+                    {
+                        self.pad(&mut publish, limits.packet_bytes_max as usize);
                     }
                     out.push(Packet::Publish(publish));
                 }
@@ -167,9 +184,25 @@ impl Client {
                 Some(Packet::Publish(publish))
             }
             Ending::OversizedPacket => {
-                Some(Packet::Publish(Publish::new("a", vec![b'.'; limits.packet_bytes_max as usize])))
+                let mut publish = Publish::new("a", "oversized");
+                self.pad(&mut publish, limits.packet_bytes_max as usize + 1);
+                Some(Packet::Publish(publish))
             }
-            Ending::Close | Ending::AliasAboveMaximum => None,
+            Ending::UnmappedAlias if self.is_v5() => {
+                let mut aliases = (1..=limits.topic_alias_max).filter_map(NonZeroU16::new);
+                let mut publish = Publish::new("", "unmapped alias");
+                publish.properties.topic_alias =
+                    Some(aliases.find(|it| !self.aliases_sent.contains_key(it))?);
+                Some(Packet::Publish(publish))
+            }
+            Ending::SecondConnect => Some(Packet::Connect(Box::new(self.connect.clone()))),
+            Ending::SharedNoLocal if self.is_v5() => {
+                let options = SubscriptionOptions { no_local: true, ..SubscriptionOptions::default() };
+                let filters = vec![SubscribeFilter { filter: "$share/g/#".into(), options }];
+                let id = PacketId::new(IDS + 1)?;
+                Some(Packet::Subscribe(Subscribe { id, properties: SubscribeProperties::default(), filters }))
+            }
+            Ending::Close | Ending::AliasAboveMaximum | Ending::UnmappedAlias | Ending::SharedNoLocal => None,
         }
     }
 
@@ -187,7 +220,7 @@ impl Client {
         let mut acknowledgement = None;
         let reason_string = match packet {
             Packet::ConnAck(ack) => {
-                if !ack.session_present {
+                if !ack.session_present && !ack.reason.is_error() {
                     self.unreleased = None;
                 }
                 ack.properties.reason_string = None;
@@ -214,6 +247,9 @@ impl Client {
             Packet::PubRec(ack) => {
                 if ack.id != WITHHELD_ID && !ack.reason.is_error() {
                     self.replies.push(Packet::PubRel(success(ack.id)));
+                } else if ack.id == WITHHELD_ID && ack.reason.is_error() {
+                    // A refusal frees the identifier. [MQTT-4.3.3-9]
+                    self.unreleased = None;
                 }
                 ack.properties.reason_string.take()
             }

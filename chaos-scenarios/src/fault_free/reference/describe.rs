@@ -83,7 +83,14 @@ fn publish_fields(publish: &Publish) -> [Field; 14] {
     let text = String::from_utf8_lossy(&publish.payload);
     [
         ("topic", format!("'{}'", publish.topic)),
-        ("payload", format!("'{}'({}B)", text.trim_end_matches('.'), publish.payload.len())),
+        (
+            "payload",
+            format!(
+                "'{}'({}B)",
+                text.trim_end_matches(['.', char::REPLACEMENT_CHARACTER]),
+                publish.payload.len()
+            ),
+        ),
         ("qos", (publish.qos as u8).to_string()),
         ("id", optional(publish.id.map(|id| id.get()))),
         ("dup", flag(publish.dup)),

@@ -9,11 +9,14 @@ use super::client::{Client, tag};
 use super::describe;
 use super::model::Model;
 use super::queue::TOLERANCE_MS;
-use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Request, Script};
+use super::quota::{self, Quota};
+use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Padding, Request, Script};
 use super::sessions::{Differences, Sessions, shared_filter};
 use crate::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
 use broker_core::RoutingPolicy;
-use broker_core::codec::packet::{Connect, Packet, Publish, SubscribeFilter, Version};
+use broker_core::codec::packet::{
+    Connect, Packet, Publish, PublishProperties, QoS, SubscribeFilter, Version,
+};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
 use bytestring::ByteString;
@@ -22,6 +25,9 @@ use std::collections::BTreeMap;
 
 /// A script ends early if the model has more states than this.
 const STATES_MAX: usize = 256;
+
+/// A gateway reports acknowledgements within this time. Only then do they free room in a queue.
+const PROGRESS_MS: u64 = 150;
 
 /// The reason why a script did not run to its end.
 #[derive(Debug)]
@@ -33,12 +39,15 @@ pub(super) enum Stop {
 
 pub(super) struct Driver<'a> {
     config: Config,
+    quota: Option<Quota>,
     testbed: Testbed,
     states: Vec<Model>,
     clients: BTreeMap<ConnId, Client>,
     /// The unreleased QoS 2 message of each client without a connection.
     unreleased: BTreeMap<ByteString, Option<Publish>>,
     serial: u32,
+    /// Whether a client has acknowledged a delivery within the last [`PROGRESS_MS`].
+    has_recent_ack: bool,
     transcript: Option<&'a mut Vec<String>>,
 }
 
@@ -50,7 +59,11 @@ impl<'a> Driver<'a> {
         script: &Script,
         transcript: Option<&'a mut Vec<String>>,
     ) -> Result<(), Stop> {
-        let deployment = &script.deployment;
+        let (deployment, quota) = (&script.deployment, script.deployment.quota);
+        let mut limits = deployment.limits.clone();
+        if let Some(quota) = quota {
+            quota.lower(&mut limits);
+        }
         let config = Config {
             architecture: match architecture {
                 Architecture::Ownership { shards, replicas } => {
@@ -59,7 +72,7 @@ impl<'a> Driver<'a> {
                 other => other,
             },
             nodes: if architecture == Architecture::Centralized { 1 } else { deployment.nodes },
-            limits: deployment.limits.clone(),
+            limits,
             snapshot_log_bytes: if deployment.snapshots { 1 } else { u64::MAX },
             seed,
             shuffle: true,
@@ -69,10 +82,20 @@ impl<'a> Driver<'a> {
             separate_nodes: policy(architecture).is_some(),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
         };
-        let sessions = Sessions::new(testbed.now().as_millis(), differences);
+        let sessions = Sessions::new(testbed.now().as_millis(), differences, quota);
         let states = vec![Model::new(config.limits.clone(), sessions)];
         let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
-        let mut driver = Driver { config, testbed, states, clients, unreleased, serial: 0, transcript };
+        let mut driver = Driver {
+            config,
+            quota,
+            testbed,
+            states,
+            clients,
+            unreleased,
+            serial: 0,
+            has_recent_ack: false,
+            transcript,
+        };
         let result = script.operations.iter().try_for_each(|operation| driver.perform(operation));
         let result = result.and_then(|()| driver.audit());
         if let (Err(Stop::TooManyStates), Some(lines)) = (&result, driver.transcript) {
@@ -113,8 +136,9 @@ impl<'a> Driver<'a> {
                 false,
             )?;
         }
-        self.connect(0, Connect::new(Version::V5, "auditor"), false)?;
-        let conn = *self.clients.keys().next_back().expect("the auditor is connected");
+        self.connect(0, Connect::new(Version::V5, "c9"), false)?;
+        // If a quota refuses the new client, another client reads the retained messages.
+        let Some(&conn) = self.clients.keys().next_back() else { return Ok(()) };
         self.request(conn, &[Request::subscribe_to_all()])
     }
 
@@ -165,8 +189,11 @@ impl<'a> Driver<'a> {
         let mut packets = Vec::new();
         for request in requests {
             let mut request = request.clone();
+            self.prepare_for_quota(conn, &mut request, &mut packets)?;
             match &mut request {
-                Request::Publish { packet, copies, .. } => {
+                Request::Publish { packet, copies, padding, .. } => {
+                    // A link of a federation has the same size limit, and adds properties to a packet.
+                    *padding = padding.filter(|_| policy(self.config.architecture).is_none());
                     if self.states[0].sessions.has_shared_subscription() {
                         *copies = 1;
                     }
@@ -196,6 +223,67 @@ impl<'a> Driver<'a> {
         self.flush(conn, &mut packets)
     }
 
+    /// Adapts `request` to the quota, and flushes the earlier `packets` if their outcome must be known
+    /// first.
+    fn prepare_for_quota(
+        &mut self,
+        conn: ConnId,
+        request: &mut Request,
+        packets: &mut Vec<Packet>,
+    ) -> Result<(), Stop> {
+        match self.quota {
+            Some(Quota::Receive(max)) => {
+                return self.respect_receive_maximum(conn, usize::from(max), request, packets);
+            }
+            Some(quota) if quota.limits_queues() => self.flush(conn, packets)?,
+            _ => {}
+        }
+        if let Request::Publish { packet, padding: Some(Padding::FillQuota { excess }), .. } = request
+            && let Some(free) = self.states[0].sessions.free_bytes(packet)
+        {
+            if !self.clients[&conn].is_v5() {
+                packet.properties = PublishProperties::default();
+            }
+            let tag_bytes = (self.serial + 1).to_string().len() as u64;
+            let overhead = quota::size(packet) - packet.payload.len() as u64 + tag_bytes;
+            if free + *excess > overhead {
+                packet.payload = vec![b'.'; (free + *excess - overhead) as usize].into();
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the client use the broker's whole Receive Maximum, and no more. [MQTT-3.3.4-7]
+    fn respect_receive_maximum(
+        &mut self,
+        conn: ConnId,
+        max: usize,
+        request: &mut Request,
+        packets: &mut Vec<Packet>,
+    ) -> Result<(), Stop> {
+        let free = |client: &Client, packets: &[Packet]| {
+            let unreleased = client.unreleased.as_ref().map(|publish| publish.id);
+            let pending = packets.iter().filter(|packet| match packet {
+                Packet::Publish(publish) => publish.id.is_some() && Some(publish.id) != unreleased,
+                other => matches!(other, Packet::PubRel(_)),
+            });
+            max.saturating_sub(pending.count() + usize::from(unreleased.is_some()))
+        };
+        match request {
+            // A resend on the same connection would count a second time.
+            Request::Resend => *request = Request::Ping,
+            Request::Publish { packet, copies, .. } if packet.qos != QoS::AtMostOnce => {
+                if free(&self.clients[&conn], packets) == 0 {
+                    self.flush(conn, packets)?;
+                }
+                // Bursts make the client reach the limit often.
+                *copies = free(&self.clients[&conn], packets);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
     fn flush(&mut self, conn: ConnId, packets: &mut Vec<Packet>) -> Result<(), Stop> {
         self.send(conn, &std::mem::take(packets))?;
         self.finish()
@@ -216,6 +304,7 @@ impl<'a> Driver<'a> {
             return Ok(());
         }
         packets.iter().for_each(|packet| self.log(conn, || format!("> {}", describe::packet(packet))));
+        self.has_recent_ack |= packets.iter().any(|it| matches!(it, Packet::PubAck(_) | Packet::PubRec(_)));
         self.testbed.send(conn, packets);
         self.update(|model, choices| packets.iter().for_each(|packet| model.handle(conn, packet, choices)))
     }
@@ -275,7 +364,9 @@ impl<'a> Driver<'a> {
             let replies = self.clients.iter_mut().map(|(conn, it)| (*conn, std::mem::take(&mut it.replies)));
             let replies: Vec<_> = replies.filter(|(_, packets)| !packets.is_empty()).collect();
             if replies.is_empty() {
-                return Ok(());
+                let must_wait =
+                    std::mem::take(&mut self.has_recent_ack) && self.quota.is_some_and(Quota::limits_queues);
+                return if must_wait { self.wait(PROGRESS_MS, 0) } else { Ok(()) };
             }
             replies.iter().try_for_each(|(conn, packets)| self.send(*conn, packets))?;
         }

@@ -3,6 +3,7 @@
 //! | module | role |
 //! |---|---|
 //! | `script` | generates and shrinks operations |
+//! | `quota` | the low limit that a script reaches |
 //! | `driver`, `client` | run the operations on the broker and the model |
 //! | `model`, `sessions`, `queue` | the model |
 //! | `choices` | enumerates the choices that MQTT leaves to the broker |
@@ -13,6 +14,7 @@ mod describe;
 mod driver;
 mod model;
 mod queue;
+mod quota;
 mod script;
 mod sessions;
 
@@ -39,18 +41,24 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Rep
     };
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
-    let tree = script::script().new_tree(&mut runner).expect("the strategy rejects no value");
+    let has_quota = seed % 2 == 1 && !matches!(architecture, Architecture::Federated(_));
+    let tree = script::script(has_quota).new_tree(&mut runner).expect("the strategy rejects no value");
     let mut script = tree.current();
     let fails = |script: &Script| run(script, None).is_some();
     if fails(&script) {
         script = remove_operations(if verbose { simplify(tree, fails) } else { script }, fails);
+        let mut unlimited = script.clone();
+        if unlimited.deployment.quota.take().is_some() && fails(&unlimited) {
+            script = remove_operations(unlimited, fails);
+        }
     } else if !verbose {
         return Report::default();
     }
     let mut lines = vec![format!("{:?}", script.deployment)];
     let mismatch = run(&script, Some(&mut lines));
     let steps: Vec<&str> = script.operations.iter().flat_map(step_names).collect();
-    let violation = mismatch.map(|mismatch| format!("{mismatch} (after: {})", steps.join(", ")));
+    let quota = script.deployment.quota.map(|quota| format!(", only with {quota}")).unwrap_or_default();
+    let violation = mismatch.map(|mismatch| format!("{mismatch}{quota} (after: {})", steps.join(", ")));
     Report { lines, violation }
 }
 

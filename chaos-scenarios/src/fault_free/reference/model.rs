@@ -7,10 +7,10 @@
 use super::choices::Choices;
 use super::describe;
 use super::queue::{Message, Receiver};
-use super::sessions::{Sessions, Subscription};
+use super::sessions::{Sessions, Subscription, shared_filter};
 use broker_core::codec::packet::{
-    Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, Publish, QoS, SubAck, Subscribe, UnsubAck,
-    Unsubscribe, Version,
+    Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, PayloadFormat, Publish, QoS, SubAck,
+    Subscribe, UnsubAck, Unsubscribe, Version,
 };
 use broker_core::codec::{ReasonCode, encoded_len};
 use broker_core::ids::ConnId;
@@ -26,6 +26,7 @@ pub(super) const ASSIGNED: ByteString = ByteString::from_static("(assigned)");
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Connection {
     connect: Rc<Connect>,
+    node: usize,
     /// The key of the session; `None` once the broker must close the connection.
     client_id: Option<ByteString>,
     receiver: Receiver,
@@ -53,6 +54,7 @@ impl Model {
         let receive_max = properties.receive_max.map_or(u16::MAX, NonZeroU16::get);
         let mut connection = Connection {
             connect: Rc::new(connect.clone()),
+            node,
             client_id: None,
             receiver: Receiver {
                 version: connect.version,
@@ -64,10 +66,14 @@ impl Model {
         };
         let overrides_keep_alive =
             limits.keep_alive_max_s > 0 && !(1..=limits.keep_alive_max_s).contains(&connect.keep_alive_s);
-        if is_v3 && overrides_keep_alive {
-            connection
-                .responses
-                .push(Packet::ConnAck(ConnAck::new(false, ReasonCode::ClientIdentifierNotValid)));
+        if let Some(reason) = self.refusal(node, connect, overrides_keep_alive) {
+            let reason = match reason {
+                ReasonCode::QuotaExceeded if is_v3 => Some(ReasonCode::ServerUnavailable),
+                // MQTT 3.1.1 has no return code for an invalid will.
+                ReasonCode::TopicNameInvalid if is_v3 => None,
+                reason => Some(reason),
+            };
+            connection.responses.extend(reason.map(|reason| Packet::ConnAck(ConnAck::new(false, reason))));
             self.connections.insert(conn, connection);
             return;
         }
@@ -103,6 +109,28 @@ impl Model {
         self.connections.insert(conn, connection);
     }
 
+    /// The reason to refuse a CONNECT. A refused CONNECT takes no session over.
+    fn refusal(&self, node: usize, connect: &Connect, overrides_keep_alive: bool) -> Option<ReasonCode> {
+        let (limits, client_id, will) = (&self.limits, &connect.client_id, connect.will.as_ref());
+        let connections = self.connections.values().filter(|other| other.node == node).count();
+        let lacks_identifier = client_id.is_empty() && !connect.clean_start;
+        if connections >= limits.connections_max as usize {
+            Some(ReasonCode::QuotaExceeded)
+        } else if client_id.len() > usize::from(limits.client_id_bytes_max)
+            || (connect.version == Version::V3 && (overrides_keep_alive || lacks_identifier))
+        {
+            Some(ReasonCode::ClientIdentifierNotValid)
+        } else if will.is_some_and(|will| self.exceeds_topic_limits(will.topic.as_str())) {
+            Some(ReasonCode::TopicNameInvalid)
+        } else if will.is_some_and(|will| has_invalid_payload(will.properties.payload_format, &will.payload))
+        {
+            Some(ReasonCode::PayloadFormatInvalid)
+        } else {
+            (self.sessions.count_except(client_id) >= limits.sessions_max as usize)
+                .then_some(ReasonCode::QuotaExceeded)
+        }
+    }
+
     /// Whether the session of a connection has a subscription to `filter`.
     pub(super) fn is_subscribed(&self, conn: ConnId, filter: &ByteString) -> bool {
         self.connections[&conn].client_id.as_ref().is_some_and(|id| self.sessions.is_subscribed(id, filter))
@@ -122,6 +150,9 @@ impl Model {
         let version = connection.receiver.version;
         if encoded_len(version, packet) > self.limits.packet_bytes_max as usize {
             return self.evict(conn, ReasonCode::PacketTooLarge, choices);
+        }
+        if is_protocol_error(packet) {
+            return self.evict(conn, ReasonCode::ProtocolError, choices);
         }
         let session = self.sessions.get(&client_id);
         let response = match packet {
@@ -165,16 +196,27 @@ impl Model {
                 topic.clone_from(&packet.topic);
             }
             packet.topic = topic.clone();
+            // Section 3.3.4: the alias has no mapping.
+            if packet.topic.is_empty() {
+                self.evict(conn, ReasonCode::ProtocolError, choices);
+                return None;
+            }
         }
         let unreleased_id = packet.id.filter(|_| packet.qos == QoS::ExactlyOnce);
-        let reason = if self.is_too_deep(&packet.topic) {
+        let reason = if self.exceeds_topic_limits(&packet.topic) {
             ReasonCode::TopicNameInvalid
+        } else if has_invalid_payload(packet.properties.payload_format, &packet.payload) {
+            ReasonCode::PayloadFormatInvalid
         } else if packet.topic.starts_with("$SYS/") {
             ReasonCode::NotAuthorized
-        } else if unreleased_id.is_some_and(|id| !self.sessions.get(client_id).unreleased.insert(id)) {
+        } else if unreleased_id.is_some_and(|id| self.sessions.get(client_id).unreleased.contains(&id)) {
             // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
             ReasonCode::NoMatchingSubscribers
+        } else if !self.sessions.may_retain(&packet, choices) {
+            // MQTT 3.1.1 has no negative acknowledgement, so its client does not learn of the drop.
+            ReasonCode::QuotaExceeded
         } else {
+            self.sessions.get(client_id).unreleased.extend(unreleased_id);
             let message =
                 Message { publisher: client_id.clone(), published_ms: self.sessions.now_ms, packet };
             match self.sessions.publish(&Rc::new(message), choices) {
@@ -191,7 +233,7 @@ impl Model {
         let reasons = subscribe.filters.iter().map(|request| {
             let subscriptions = &self.sessions.get(client_id).subscriptions;
             let others = subscriptions.len() - usize::from(subscriptions.contains_key(&request.filter));
-            if self.is_too_deep(&request.filter) {
+            if self.exceeds_topic_limits(&request.filter) {
                 return ReasonCode::TopicFilterInvalid;
             } else if others >= self.limits.subscriptions_max as usize {
                 return ReasonCode::QuotaExceeded;
@@ -320,8 +362,25 @@ impl Model {
         self.connections.get_mut(&conn).expect("scripts send only on open connections")
     }
 
-    fn is_too_deep(&self, topic: &str) -> bool {
+    fn exceeds_topic_limits(&self, topic: &str) -> bool {
         topic.split('/').count() > usize::from(self.limits.topic_levels_max)
+            || topic.len() > usize::from(self.limits.topic_bytes_max)
+    }
+}
+
+/// Whether a payload is declared as UTF-8 and is not. Section 3.3.2.3.2 lets the broker refuse it.
+pub(super) fn has_invalid_payload(format: Option<PayloadFormat>, payload: &[u8]) -> bool {
+    format == Some(PayloadFormat::Utf8) && std::str::from_utf8(payload).is_err()
+}
+
+/// [MQTT-3.1.0-2, MQTT-3.8.3-4]
+fn is_protocol_error(packet: &Packet) -> bool {
+    match packet {
+        Packet::Connect(_) => true,
+        Packet::Subscribe(subscribe) => {
+            subscribe.filters.iter().any(|it| it.options.no_local && shared_filter(&it.filter).is_some())
+        }
+        _ => false,
     }
 }
 

@@ -9,7 +9,7 @@
 //! ```
 
 use super::choices::Choices;
-use super::describe;
+use super::{describe, quota};
 use broker_core::codec::packet::{Ack, Packet, Publish, PublishProperties, QoS, Version};
 use broker_core::codec::{ReasonCode, encoded_len};
 use broker_core::ids::PacketId;
@@ -33,7 +33,7 @@ pub(super) struct Message {
 
 impl Message {
     /// The remaining lifetime at `now_ms`, which is negative after the expiry.
-    fn remaining_ms(&self, now_ms: u64) -> Option<i64> {
+    pub(super) fn remaining_ms(&self, now_ms: u64) -> Option<i64> {
         let interval_s = self.packet.properties.message_expiry_s?;
         Some(i64::from(interval_s) * 1_000 + self.published_ms as i64 - now_ms as i64)
     }
@@ -149,6 +149,14 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// The number and the total size of the QoS 1 and 2 messages that await PUBACK or PUBREC.
+    pub(super) fn backlog(&self) -> (usize, u64) {
+        let waiting = self.deliveries.iter().filter(|delivery| {
+            delivery.qos != QoS::AtMostOnce && matches!(delivery.stage, Stage::Queued | Stage::Sent)
+        });
+        (waiting.clone().count(), waiting.map(|delivery| quota::size(&delivery.message.packet)).sum())
+    }
+
     /// Handles the client's PUBACK, PUBREC or PUBCOMP.
     pub(super) fn acknowledge(&mut self, ack: &Ack, is_pubrec: bool) {
         if is_pubrec && !ack.reason.is_error() {

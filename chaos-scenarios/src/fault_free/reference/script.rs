@@ -3,6 +3,7 @@
 //! Every operation is valid in every state, because the driver resolves it against the current
 //! connections. So shrinking can delete any operation.
 
+use super::quota::{Quota, quota};
 use broker_core::TopicName;
 use broker_core::codec::packet::{
     Connect, ConnectProperties, PayloadFormat, Publish, PublishExtras, PublishProperties, QoS,
@@ -20,8 +21,10 @@ use std::num::{NonZeroU16, NonZeroU32};
 
 /// The quota of subscriptions in the scripts that reach it.
 pub(super) const LOW_SUBSCRIPTIONS_MAX: u32 = 3;
-/// The last client connects with an empty identifier.
-const CLIENT_IDS: [&str; 9] = ["c0", "c1", "c2", "c3", "c0", "c1", "c2", "c3", ""];
+/// One identifier is empty, and one exceeds the lowest `client_id_bytes_max` by a byte.
+const CLIENT_IDS: &[&str] = &[
+    "c0", "c1", "c2", "c3", "c0", "c1", "c2", "c3", "", "c0", "c1", "c2", "c3", "c0", "c1", "c2", "", "c10",
+];
 const TOPICS: &[&str] = &[
     "a/b",
     "a/b",
@@ -37,6 +40,8 @@ const TOPICS: &[&str] = &[
     "$x/b",
     "$SYS/b",
     "will/c0",
+    "a/b/c/d",
+    "a/ü bcd",
     "a/b/c/d/e",
 ];
 const FILTERS: &[&str] = &[
@@ -60,6 +65,8 @@ const FILTERS: &[&str] = &[
     "$x/b",
     "will/+",
     "will/c0",
+    "a/+/c/+",
+    "a/ü bcd",
     "a/b/c/d/e",
 ];
 const SHARED_FILTERS: &[&str] = &["$share/g/a/b", "$share/g/#", "$share/h/a/b", "$share/g/a/+", "$queue/a/b"];
@@ -78,6 +85,8 @@ pub(super) struct Deployment {
     pub(super) shards: u16,
     pub(super) snapshots: bool,
     pub(super) limits: Limits,
+    /// Lowers one of `limits`.
+    pub(super) quota: Option<Quota>,
 }
 
 /// `client` is an index into the open connections, modulo their number.
@@ -116,6 +125,7 @@ pub(super) enum Request {
         packet: Box<Publish>,
         copies: usize,
         withhold_release: bool,
+        padding: Option<Padding>,
     },
     /// Resends the unreleased QoS 2 message.
     Resend,
@@ -136,6 +146,15 @@ pub(super) enum Request {
     Ping,
 }
 
+/// Resizes a payload so that the message lies at the boundary of a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Padding {
+    /// The packet has exactly `packet_bytes_max` bytes.
+    LargestPacket,
+    /// The message exceeds the free bytes of the script's quota by `excess`.
+    FillQuota { excess: u64 },
+}
+
 impl Request {
     pub(super) fn subscribe_to_all() -> Self {
         let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
@@ -150,13 +169,25 @@ pub(super) enum Ending {
     Disconnect { with_will: bool, session_expiry_s: Option<u32> },
     AliasAboveMaximum,
     OversizedPacket,
+    UnmappedAlias,
+    SecondConnect,
+    SharedNoLocal,
 }
 
-pub(super) fn script() -> impl Strategy<Value = Script> {
+pub(super) fn script(has_quota: bool) -> impl Strategy<Value = Script> {
     // Half of the scripts have no shared subscriptions, whose choices limit the length of bursts.
     let operations = |shared| (vec(connect(), 0..4), vec(operation(shared), 0..90));
-    (deployment(), prop_oneof![operations(false), operations(true)])
-        .prop_map(|(deployment, (first, rest))| Script { deployment, operations: [first, rest].concat() })
+    (deployment(), quota(), prop_oneof![operations(false), operations(true)]).prop_map(
+        move |(mut deployment, quota, (first, rest))| {
+            let mut operations = [first, rest].concat();
+            if has_quota {
+                deployment.quota = Some(quota);
+                deployment.shards = if quota.is_per_shard() { 1 } else { deployment.shards };
+                operations.iter_mut().for_each(|operation| quota.adapt(operation));
+            }
+            Script { deployment, operations }
+        },
+    )
 }
 
 fn deployment() -> impl Strategy<Value = Deployment> {
@@ -166,22 +197,28 @@ fn deployment() -> impl Strategy<Value = Deployment> {
         select(&[(64_u16, 16_u16), (2, 2), (0, 0)][..]),
         select(&[u32::MAX, u32::MAX, 15][..]),
         select(&[0_u16, 0, 0, 7_200][..]),
+        select(&[(4_096_u16, 256_u16), (4_096, 256), (4_096, 2), (10, 2), (7, 256)][..]),
     );
     let limits =
-        limits.prop_map(|(inflight_max, subscriptions_max, aliases, expiry_s, keep_alive_s)| Limits {
-            packet_bytes_max: 30_000,
-            receive_max: 500,
-            topic_levels_max: 4,
-            inflight_max,
-            subscriptions_max,
-            topic_alias_max: aliases.0,
-            topic_alias_out_max: aliases.1,
-            session_expiry_max_s: expiry_s,
-            keep_alive_max_s: keep_alive_s,
-            ..Limits::default()
+        limits.prop_map(|(inflight_max, subscriptions_max, aliases, expiry_s, keep_alive_s, lengths)| {
+            Limits {
+                topic_bytes_max: lengths.0,
+                client_id_bytes_max: lengths.1,
+                packet_bytes_max: 30_000,
+                receive_max: 500,
+                topic_levels_max: 4,
+                inflight_max,
+                subscriptions_max,
+                topic_alias_max: aliases.0,
+                topic_alias_out_max: aliases.1,
+                session_expiry_max_s: expiry_s,
+                keep_alive_max_s: keep_alive_s,
+                ..Limits::default()
+            }
         });
-    (select(&[3_usize, 3, 4][..]), select(&[2_u16, 3, 5][..]), any::<bool>(), limits)
-        .prop_map(|(nodes, shards, snapshots, limits)| Deployment { nodes, shards, snapshots, limits })
+    (select(&[3_usize, 3, 4][..]), select(&[2_u16, 3, 5][..]), any::<bool>(), limits).prop_map(
+        |(nodes, shards, snapshots, limits)| Deployment { nodes, shards, snapshots, limits, quota: None },
+    )
 }
 
 fn operation(shared: bool) -> impl Strategy<Value = Operation> {
@@ -193,6 +230,7 @@ fn operation(shared: bool) -> impl Strategy<Value = Operation> {
         8 => disconnect,
         1 => Just(Ending::AliasAboveMaximum),
         1 => Just(Ending::OversizedPacket),
+        1 => select(&[Ending::UnmappedAlias, Ending::SecondConnect, Ending::SharedNoLocal][..]),
     ];
     prop_oneof![
         36 => (0..12_usize, requests).prop_map(|(client, requests)| Operation::Send { client, requests }),
@@ -222,7 +260,8 @@ fn connect() -> impl Strategy<Value = Operation> {
             ..ConnectProperties::default()
         }
     });
-    let header = (select(&CLIENT_IDS[..]), weighted(0.2), weighted(0.25), select(&[3_600, 0, u16::MAX][..]));
+    let header =
+        (select(CLIENT_IDS), weighted(0.2), weighted(0.25), select(&[3_600, 7_200, 7_201, 0, u16::MAX][..]));
     let will = option::weighted(0.4, (publish(), option::of(select(&[0_u32, 1, 3, 11, 20][..]))));
     (0..12_usize, header, properties, will, weighted(0.3)).prop_map(
         |(node, (client_id, is_v3, clean_start, keep_alive_s), mut properties, will, manual_acks)| {
@@ -231,7 +270,8 @@ fn connect() -> impl Strategy<Value = Operation> {
                 properties.packet_bytes_max = None;
             }
             let packet = Connect {
-                clean_start: clean_start || client_id.is_empty(),
+                // MQTT 3.1.1 refuses an empty identifier without a clean session.
+                clean_start: clean_start || (client_id.is_empty() && node % 3 > 0),
                 keep_alive_s,
                 will: will.map(|(message, delay_s)| will_of(client_id, message, delay_s)),
                 properties,
@@ -265,15 +305,20 @@ fn will_of(client_id: &str, message: Publish, delay_s: Option<u32>) -> Will {
 }
 
 fn session_expiry_s() -> impl Strategy<Value = u32> {
-    select(&[u32::MAX, 100_000, 600, 25, 12, 2, 0][..])
+    select(&[u32::MAX, 100_000, 600, 25, 15, 12, 2, 0][..])
 }
 
 fn request(shared: bool) -> impl Strategy<Value = Request> {
     let copies = prop_oneof![24 => Just(1_usize), 1 => 2..30_usize];
     let id = option::weighted(0.6, select(&[1_u32, 2, 3, 128, 70_000, 268_435_455][..]));
+    let padding = prop_oneof![
+        40 => Just(None),
+        20 => (0..2_u64).prop_map(|excess| Some(Padding::FillQuota { excess })),
+        1 => Just(Some(Padding::LargestPacket)),
+    ];
     prop_oneof![
-        24 => (publish(), copies, weighted(0.3)).prop_map(|(packet, copies, withhold_release)| {
-            Request::Publish { packet: Box::new(packet), copies, withhold_release }
+        24 => (publish(), copies, weighted(0.3), padding).prop_map(|(packet, copies, withhold_release, padding)| {
+            Request::Publish { packet: Box::new(packet), copies, withhold_release, padding }
         }),
         14 => (vec(subscription(shared), 1..4), id).prop_map(|(filters, id)| Request::Subscribe { filters, id }),
         4 => vec(filter(shared), 1..4).prop_map(|filters| Request::Unsubscribe { filters }),
@@ -309,13 +354,16 @@ fn publish() -> impl Strategy<Value = Publish> {
     // The large sizes need two and three bytes for the Remaining Length.
     let payload_bytes = prop_oneof![40 => 1..40_usize, 6 => Just(0), 3 => 100..140_usize, 1 => Just(16_400)];
     let properties = option::weighted(0.7, properties()).prop_map(Option::unwrap_or_default);
-    (select(TOPICS), qos(), weighted(0.35), weighted(0.1), payload_bytes, properties).prop_map(
-        |(topic, qos, retain, dup, payload_bytes, properties)| Publish {
+    // The byte 0xff is not valid in UTF-8.
+    let payload = (payload_bytes, weighted(0.1))
+        .prop_map(|(bytes, is_binary)| vec![if is_binary { 0xff } else { b'.' }; bytes]);
+    (select(TOPICS), qos(), weighted(0.35), weighted(0.1), payload, properties).prop_map(
+        |(topic, qos, retain, dup, payload, properties)| Publish {
             dup: dup && qos != QoS::AtMostOnce,
             qos,
             retain,
             properties,
-            ..Publish::new(topic, vec![b'.'; payload_bytes])
+            ..Publish::new(topic, payload)
         },
     )
 }

@@ -1,7 +1,8 @@
 //! The model of the broker's durable state: sessions, wills, retained messages and routing.
 
 use super::choices::Choices;
-use super::queue::{Delivery, Message, Queue, Stage};
+use super::queue::{Delivery, Message, Queue, Stage, TOLERANCE_MS};
+use super::quota::{self, Quota};
 use broker_core::codec::packet::{
     Connect, Publish, PublishExtras, PublishProperties, QoS, RetainHandling, SubscriptionOptions, Will,
 };
@@ -67,17 +68,64 @@ pub(super) struct Differences {
 pub(super) struct Sessions {
     pub(super) now_ms: u64,
     differences: Differences,
+    quota: Option<Quota>,
     by_client: BTreeMap<ByteString, Session>,
     retained: BTreeMap<ByteString, Rc<Message>>,
 }
 
 impl Sessions {
-    pub(super) fn new(now_ms: u64, differences: Differences) -> Self {
-        Sessions { now_ms, differences, by_client: BTreeMap::new(), retained: BTreeMap::new() }
+    pub(super) fn new(now_ms: u64, differences: Differences, quota: Option<Quota>) -> Self {
+        Sessions { now_ms, differences, quota, by_client: BTreeMap::new(), retained: BTreeMap::new() }
     }
 
     pub(super) fn get(&mut self, client_id: &ByteString) -> &mut Session {
         self.by_client.get_mut(client_id).expect("a connected client has a session")
+    }
+
+    /// The number of sessions of other clients.
+    pub(super) fn count_except(&self, client_id: &ByteString) -> usize {
+        self.by_client.len() - usize::from(self.by_client.contains_key(client_id))
+    }
+
+    /// The bytes that the quota leaves for `publish`: in the retained store, or in the fullest queue.
+    pub(super) fn free_bytes(&self, publish: &Publish) -> Option<u64> {
+        match self.quota? {
+            Quota::RetainedBytes(max) if publish.retain => {
+                max.checked_sub(self.retained_except(&publish.topic).1)
+            }
+            Quota::QueueBytes(max) => {
+                max.checked_sub(self.by_client.values().map(|session| session.queue.backlog().1).max()?)
+            }
+            _ => None,
+        }
+    }
+
+    /// The number and the total size of the retained messages of other topics.
+    fn retained_except(&self, topic: &str) -> (usize, u64) {
+        let others = self.retained.values().filter(|message| message.packet.topic != topic);
+        (others.clone().count(), others.map(|message| quota::size(&message.packet)).sum())
+    }
+
+    /// Whether the retained store has room for `publish`. A replacement reuses the room of its
+    /// predecessor, a deletion needs none, and an expired message frees its room.
+    pub(super) fn may_retain(&mut self, publish: &Publish, choices: &mut Choices) -> bool {
+        let needs_room = publish.retain && !publish.payload.is_empty();
+        let Some(quota) = self.quota.filter(|quota| needs_room && quota.limits_retained()) else {
+            return true;
+        };
+        let fits = |sessions: &Sessions| {
+            let (messages, bytes) = sessions.retained_except(&publish.topic);
+            !quota.is_exceeded_by(messages + 1, bytes + quota::size(publish))
+        };
+        if !fits(self) {
+            let (now_ms, tolerance_ms) = (self.now_ms, TOLERANCE_MS as i64);
+            self.retained.retain(|_, message| match message.remaining_ms(now_ms) {
+                Some(left_ms) if left_ms <= -tolerance_ms => false,
+                Some(left_ms) if left_ms < tolerance_ms => choices.pick(&[true, false]) == Some(&true),
+                _ => true,
+            });
+        }
+        fits(self)
     }
 
     /// All times at which a will may be published or a session expires.
@@ -140,10 +188,14 @@ impl Sessions {
         loop {
             let deadlines =
                 self.by_client.iter().filter_map(|(id, session)| Some((session.deadline_ms()?, id)));
-            let Some((at_ms, client_id)) = deadlines.min().filter(|(at_ms, _)| *at_ms <= end_ms) else {
+            let Some((at_ms, first)) = deadlines.clone().min().filter(|(at_ms, _)| *at_ms <= end_ms) else {
                 break;
             };
-            let client_id = client_id.clone();
+            // Simultaneous wills compete for the last room in any order.
+            let is_limited = self.quota.is_some_and(|quota| quota.limits_retained() || quota.limits_queues());
+            let rivals = deadlines.filter(|(due_ms, _)| is_limited && *due_ms == at_ms);
+            let rivals: Vec<&ByteString> = rivals.map(|(_, client_id)| client_id).collect();
+            let client_id = choices.pick(&rivals).copied().unwrap_or(first).clone();
             self.now_ms = at_ms;
             let session = self.get(&client_id);
             if session.expires_ms() == Some(at_ms) {
@@ -192,7 +244,9 @@ impl Sessions {
             ..PublishProperties::default()
         };
         let plain = Publish::new(will.topic.as_str(), will.payload.clone());
-        let packet = Publish { qos: will.qos, retain: will.retain, properties, ..plain };
+        let mut packet = Publish { qos: will.qos, retain: will.retain, properties, ..plain };
+        // A will that the retained store cannot take is still delivered.
+        packet.retain &= self.may_retain(&packet, choices);
         let message = Message { publisher: client_id.clone(), published_ms: self.now_ms, packet };
         self.publish(&Rc::new(message), choices);
     }
@@ -232,6 +286,7 @@ impl Sessions {
         let is_confined = self.differences.local_dollar_topics && topic.starts_with('$');
         let mut groups = BTreeSet::new();
         let mut is_wanted = false;
+        let queue_quota = self.quota.filter(|quota| quota.limits_queues());
         for (client_id, session) in
             self.by_client.iter_mut().filter(|(_, it)| !is_confined || it.scope == origin)
         {
@@ -247,7 +302,12 @@ impl Sessions {
                 }
             }
             if let Some(copy) = copy_for(message, &matching) {
-                is_wanted |= session.push(copy) && session.scope == origin;
+                let overflows = queue_quota.is_some_and(|quota| {
+                    let (messages, bytes) = session.queue.backlog();
+                    copy.qos != QoS::AtMostOnce
+                        && quota.is_exceeded_by(messages + 1, bytes + quota::size(&message.packet))
+                });
+                is_wanted |= (overflows || session.push(copy)) && session.scope == origin;
             }
         }
         for (group, scope) in &groups {
