@@ -107,8 +107,8 @@ impl Trial {
             Some(ViolatedInvariant { number, because, .. }) => {
                 // The state monitor appends the values of this run after a semicolon.
                 let is_internal = state::is_safety(*number) || state::is_liveness(*number);
-                let summary =
-                    because.what.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
+                let separator = if is_internal { "; " } else { checkers::CONTEXT_SEPARATOR };
+                let summary = because.what.split_once(separator).map(|(summary, _)| summary);
                 Cause { promise: Some(*number), reason: general(summary.unwrap_or(&because.what)) }
             }
             None => {
@@ -209,7 +209,10 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
         known.is_empty()
     });
-    let broken: Vec<ViolatedInvariant> = broken.collect();
+    let mut broken: Vec<ViolatedInvariant> = broken.collect();
+    for violated in &mut broken {
+        checkers::add_context(&model, &mut violated.because);
+    }
     let mut faults = BTreeMap::new();
     for window in &model.ground.windows {
         *faults.entry(window.kind.name()).or_default() += 1;

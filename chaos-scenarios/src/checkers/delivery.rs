@@ -15,9 +15,9 @@ use std::collections::BTreeSet;
 /// Exemptions:
 /// - Non-durable runs.
 /// - Messages that are not owed. `NoGap` covers sessions that end or unsubscribe.
-/// - Messages with a recorded reason or an expiry interval, and sessions that set a Maximum Packet
-///   Size or may have lacked the right to the topic: the broker may drop these. Checker 2 requires
-///   a true reason for each.
+/// - Messages that have a recorded reason or may have expired before the run ended, and sessions that
+///   set a Maximum Packet Size or may have lacked the right to the topic: the broker may drop these.
+///   Checker 2 requires a true reason for each. A message may expire 2 s plus the clock error early.
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
     name: "AckOwned",
@@ -95,8 +95,8 @@ pub(super) const RESUMED_ROUTABLE: Checker = Checker {
 /// - Those of checker 1.
 /// - QoS 0 unless the run was calm from 2 s before to 2 s after the publish, and both connections
 ///   stayed open for 2 s: QoS 0 is never resent. `NoGap` needs neither.
-/// - QoS 0 that was refused, sent twice, may expire, has a recorded reason, or whose publisher or
-///   subscriber may have lacked the right. Wills, which checker 29 judges.
+/// - QoS 0 that was refused, sent twice, may have expired before the run ended, has a recorded
+///   reason, or whose publisher or subscriber may have lacked the right. Wills, which checker 29 judges.
 /// - QoS 0 for shared subscriptions, which another member may get; for subscriptions that were
 ///   removed later; and a session's own messages if it has any No Local.
 /// - QoS 0 for subscribers that are half-open or were still receiving in the last second, and for
@@ -247,7 +247,7 @@ fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
 }
 
 /// How long a QoS 0 message may take where nothing is at fault.
-const CALM: Duration = Duration::from_secs(2);
+pub(super) const CALM: Duration = Duration::from_secs(2);
 
 /// The first QoS 0 message that did not reach a subscription although no fault was active.
 /// `concerned` picks the subscriptions.
@@ -343,12 +343,12 @@ fn is_deliverable(
 ) -> bool {
     let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(CALM.as_nanos() as u64));
     message.refused.is_none()
-        && message.expiry_s.is_none()
+        && !model.may_have_expired(message, model.ground.last_at)
         && model.ground.calm(started_at, sent_at + CALM)
         && model.may(publisher, Action::Publish, &message.topic) == Some(true)
 }
 
-fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
+pub(super) fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<'_>) -> bool {
     let small = may_drop_unseen(model, conn);
     let heard = !model.ground.half_open(conn.client, conn.opened_at, model.ground.last_at);
     let drained = !conn.hears_until_the_end(&model.ground);

@@ -12,7 +12,9 @@ use sim::history::{Packet, What};
 ///   subscriber's CONNECT, or at the delivery if the simulator's run was calm and the connection had
 ///   no backlog.
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
-///   connection of the client may have been sent.
+///   connection of the client may have been sent. Their interval must still not grow, nor shrink too much.
+/// - The interval may shrink by the time since the message was first sent (for a will: since its CONNECT),
+///   plus 2 s and the clock error of the whole run.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,
     name: "MessageExpiry",
@@ -62,7 +64,16 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
                         message.tag
                     )));
                 }
-                Some(_) => {}
+                Some(left_s) => {
+                    let at = model.at(delivery.place);
+                    if u64::from(expiry_s - left_s) > model.greatest_age(message, at).as_secs() {
+                        let age_s = at.saturating_since(model.at(message.first().place)).as_secs_f64();
+                        return Some(because(format!(
+                            "the Message Expiry Interval of {} shrank from {expiry_s} s to {left_s} s within {age_s:.1} s",
+                            message.tag
+                        )));
+                    }
+                }
             }
         }
         let Some(waited) = waited(model, lifetime, message, delivery, conn) else { continue };

@@ -1,10 +1,10 @@
 //! Clusters whose members run different versions (checkers 42 and 44).
 
-use super::{Checker, Verdict, Violation};
+use super::{CONTEXT_SEPARATOR, Checker, Verdict, Violation};
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
-use broker_core::ids::NodeId;
+use broker_core::ids::{NodeId, ShardId};
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ pub(super) const LEVEL_OF_ALL: Checker = Checker {
 pub(super) const UNDERSTOOD: Checker = Checker {
     number: 44,
     name: "Understood",
-    statement: "no member says to another one what that cannot read",
+    statement: "no member sends a frame that its receiver rejects as malformed or invalid",
     clause: "ours",
     check: |model| Verdict::first(not_understood(model)),
 };
@@ -121,11 +121,42 @@ fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
 fn not_understood(model: &Model<'_>) -> Option<Violation> {
     model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Broker { node, event: Event::PeerFrameRefused { peer } } => {
-            let what = format!("node {node} could not read what node {peer} said");
+            let context = rejection_context(model, *node, *peer, place);
+            let what =
+                format!("node {node} rejected a frame from node {peer} as malformed or invalid{context}");
             Some(Violation::at(model, place, what))
         }
         _ => None,
     })
+}
+
+/// The circumstances of a rejection, because the event names neither the frame nor the reason.
+fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
+    let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
+    let mut new_replicas: Vec<ShardId> = Vec::new();
+    for record in &model.history.records[..place] {
+        let What::Broker { node: reporter, event } = &record.what else { continue };
+        match event {
+            Event::Leading { shard, .. } => _ = leaders.insert(*shard, *reporter),
+            Event::ReplicaBegun { shard } if *reporter == node => new_replicas.push(*shard),
+            Event::StateTaken { shard, .. } | Event::ReplicaGivenUp { shard } if *reporter == node => {
+                new_replicas.retain(|other| other != shard);
+            }
+            _ => {}
+        }
+    }
+    let at = model.at(place);
+    let (own, theirs) = (model.ground.program(node, at), model.ground.program(peer, at));
+    let snapshot = new_replicas.iter().rev().find(|shard| leaders.get(*shard) == Some(&peer)).map(|shard| {
+        format!(
+            "node {node} is a new learner of shard {shard} and has not installed the snapshot that it needs from \
+             the leader, node {peer}"
+        )
+    });
+    let versions = (own != theirs)
+        .then(|| format!("node {node} supports feature level {own}, and node {peer} {theirs}"));
+    let facts: Vec<String> = snapshot.into_iter().chain(versions).collect();
+    if facts.is_empty() { String::new() } else { format!("{CONTEXT_SEPARATOR}{}", facts.join(", and ")) }
 }
 
 fn accounts<'a>(model: &Model<'a>) -> impl Iterator<Item = MemberReport<'a>> {

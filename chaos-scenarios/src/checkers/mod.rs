@@ -34,6 +34,8 @@ pub(crate) mod history_builder;
 #[doc(hidden)]
 pub use crate::compat::checkers::*;
 
+pub(crate) use messages::add_context;
+
 use crate::model::{Model, RecordIndex};
 use broker_core::ids::ConnId;
 use broker_core::time::Instant;
@@ -87,6 +89,9 @@ pub struct Violation {
 /// The number of the invariant in [`liveness`] that is counted apart. Its violation means that
 /// something is stuck, not that a client saw something false.
 pub const CONVERGES: u8 = 38;
+
+/// Separates the message of a violation from the events of its run that may explain it.
+pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 
 /// The checkers that report a missing or duplicated message. That is a symptom of many faults.
 pub(crate) const SYMPTOMS: [u8; 14] = [

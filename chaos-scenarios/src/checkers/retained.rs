@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 ///   for it. A write is complete once it is acknowledged, is delivered to any client, or precedes
 ///   an acknowledged publish on its connection and topic. Only the acknowledgement counts for other
 ///   brokers, federated architectures, resent writes and low retained quotas.
-/// - An old message for a session with Retain As Published on the topic, which may be a live copy,
-///   and copies after the first.
+/// - An old message for a session that has requested Retain As Published on the topic, because it may
+///   be a live copy. Copies after the first.
 /// - A missing message for a subscription that is shared, was removed later, is inherited by an
 ///   uncertain session, or has Retain Handling 1 after any earlier request for the filter: MQTT
 ///   does not require it.
@@ -173,7 +173,9 @@ fn reads<'w>(
     retained.filter(|delivery| delivery.copy == Copy::First).filter_map(move |delivery| {
         let (tag, name) = (delivery.tag?, TopicName::parse(delivery.publish.topic.clone()).ok()?);
         let requested = asking(subs, &name, delivery.place).map(|sub| sub.requested).min()?;
-        let may_be_live = subs.iter().any(|sub| sub.options.retain_as_published && sub.matches(&name));
+        let may_be_live = subs.iter().any(|sub| {
+            sub.options.retain_as_published && sub.requested < delivery.place && sub.matches(&name)
+        });
         let (topic, writes) = writes.get_key_value(name.as_str()).filter(|_| !may_be_live)?;
         let write = writes.iter().find(|write| write.tag == Some(tag))?;
         Some(Read { topic, tag, write, requested, delivered: delivery.place })

@@ -152,7 +152,7 @@ fn debt(
     if sub.is_shared() && !may_always_read && model.lives.iter().any(is_absent_member) {
         return None;
     }
-    let excusable = message.expiry_s.is_some() || is_restricted;
+    let excusable = model.may_have_expired(message, model.ground.last_at) || is_restricted;
     let arrived = if sub.is_shared() {
         receivers.iter().any(|other| model.subs_of(*other).iter().any(|theirs| theirs.filter == sub.filter))
     } else {

@@ -4,8 +4,12 @@
 use super::{Model, RecordIndex};
 use broker_core::TopicName;
 use broker_core::ids::ConnId;
+use broker_core::time::{Duration, Instant};
 use sim::history::{Ack, ClientNo, Packet, Publish, Qos, Tag, What};
 use std::collections::BTreeMap;
+
+/// The tolerance for noisy time, and for brokers that count an expiry in whole seconds.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 
 /// One message.
 #[derive(Debug)]
@@ -62,6 +66,19 @@ impl Published<'_> {
 }
 
 impl Model<'_> {
+    /// The greatest age that the broker may have measured for `message` by `at`. The age of a will
+    /// counts from its CONNECT.
+    pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
+        at.saturating_since(self.at(message.first().place)) + self.ground.clock_slack() + EXPIRY_MARGIN
+    }
+
+    /// Whether `message` may have expired by `at`.
+    pub(crate) fn may_have_expired(&self, message: &Published<'_>, at: Instant) -> bool {
+        message
+            .expiry_s
+            .is_some_and(|expiry_s| self.greatest_age(message, at).as_secs() >= u64::from(expiry_s))
+    }
+
     /// Whether all sendings of `message` belong to one life of its publisher's session. Only then
     /// could the broker tell a resend from a new message.
     pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {

@@ -70,6 +70,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
 ///   settled, because its session query may be in transit. In `des`, this requires that its node was
 ///   linked to a leader of the session's shard while the connection was open.
+/// - A keep-alive timeout of a client that kept sending, if another CONNECT of the client was pending
+///   during a fault: a connection is not read during its takeover.
 /// - A close that the client did not observe, or that follows its own DISCONNECT.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,

@@ -5,7 +5,7 @@ use super::conditions::Conditions;
 use super::period::Period;
 use crate::model::{Conn, LATE_DETACH, Model, RecordIndex, Write};
 use broker_core::time::{Duration, Instant};
-use sim::history::Closer;
+use sim::history::{Closer, Qos};
 use std::collections::BTreeSet;
 
 /// The granularity with which a node expires sessions and messages.
@@ -135,9 +135,34 @@ pub(super) fn retained_store_is_full(
     let others: Vec<&str> = others.map(|(other, _)| *other).collect();
     let bytes =
         || others.iter().chain([&topic]).map(|topic| cx.backlogs().retained_bytes(topic)).sum::<u64>();
+    let is_at_count = others.len() as u64 >= cx.limit(|limits| limits.retained_messages_max);
     has_reports(model)
-        || others.len() as u64 >= cx.limit(|limits| limits.retained_messages_max)
+        || (is_at_count && !replaces_retained(cx, topic, (from, until)))
         || bytes() > cx.limit(|limits| limits.retained_bytes_max)
+}
+
+/// Whether `topic` surely had a retained message between two records, so that a write cannot raise the
+/// count. A shard can be above the limit if its leaders have different limits.
+fn replaces_retained(
+    cx: &Conditions<'_, '_>,
+    topic: &str,
+    (from, until): (RecordIndex, RecordIndex),
+) -> bool {
+    let (model, limit) = (cx.model, cx.limit(|limits| limits.retained_messages_max));
+    let mut nodes = model.scenario.topology.nodes.iter();
+    let has_one_limit = nodes.all(|node| u64::from(node.limits.retained_messages_max) == limit);
+    if !has_one_limit || cx.is_federated() || model.ground.forgetful().is_some() {
+        return false;
+    }
+    let writes = model.writes.get(topic).map_or(&[][..], Vec::as_slice);
+    let is_permanent = |write: &Write| write.tag.is_some() && write.expiry_s.is_none();
+    // The acknowledgement of QoS 2 may be that of a duplicate.
+    let is_stored =
+        |write: &&Write| is_permanent(write) && write.qos == Qos::AtLeastOnce && write.surely_done(from);
+    writes.iter().rev().find(is_stored).is_some_and(|stored| {
+        let mut removals = writes.iter().filter(|write| !is_permanent(write) && write.first() < until);
+        removals.all(|removal| removal.sent.len() == 1 && removal.surely_done(stored.first()))
+    })
 }
 
 /// Whether nodes publish retained `$SYS` reports, which the history does not list.

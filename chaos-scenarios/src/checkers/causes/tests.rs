@@ -179,6 +179,17 @@ fn a_deleted_retained_message_does_not_count_against_the_limit() {
 }
 
 #[test]
+fn a_replacement_does_not_count_against_the_retained_limit() {
+    let mut run = single_node(Limits { retained_messages_max: 1, ..Limits::default() });
+    let client = run.durable("client");
+    run.retains(client, "t");
+    // Without its acknowledgement, this message may be stored too.
+    run.publishes_with(client, Publish { topic: "other".into(), retain: true, ..Publish::default() });
+    answer_publish(&mut run, client, true, 0x97);
+    assert!(!holds(&run, NACKS));
+}
+
+#[test]
 fn a_removed_subscription_does_not_count_against_the_limit() {
     for is_removed in [false, true] {
         let mut run = single_node(Limits { subscriptions_max: 1, ..Limits::default() });

@@ -1,10 +1,13 @@
 //! Wills (checkers 29 and 30).
 
+use crate::checkers::delivery::{CALM, reachable};
 use crate::checkers::{Checker, Violation, if_durable};
+use crate::model::availability::before;
 use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
+use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
-use sim::history::{Disconnect, Qos};
+use sim::history::{Disconnect, Qos, What};
 
 /// Exemptions:
 /// - Non-durable runs.
@@ -14,10 +17,12 @@ use sim::history::{Disconnect, Qos};
 /// - A will is due 1 s plus the clock error after its delay. If the run was not calm, that counts
 ///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
 ///   more after a node went down or in a cluster.
-/// - A missing will with QoS 0, an expiry or a recorded reason, or that was not due before the run
-///   ended.
+/// - A missing will that has a recorded reason, may have expired, or was not due before the run ended.
+/// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and the
+///   run calm from 2 s before the last answered request of the will's connection to 2 s after the will
+///   was due, and no disk ever filled up.
 /// - A missing will for a subscriber that is not at rest, set a Maximum Packet Size or may have
-///   lacked the right, or whose subscription is shared, has QoS 0 or No Local, came after the
+///   lacked the right, or whose subscription is shared, has No Local, came after the
 ///   will's CONNECT, or was ever given up.
 /// - A will up to 2 s late. Later too if the run was not calm, or the subscriber connected late,
 ///   was busy, half-open or delayed.
@@ -189,9 +194,11 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
             !sub.is_shared()
                 && sub.matches(&will.topic)
                 && !local
-                && surely.is_some_and(|qos| qos != Qos::AtMostOnce)
+                && surely.is_some_and(|qos| {
+                    qos.min(will.qos) != Qos::AtMostOnce || is_qos0_due(model, lifetime, will, conn, due_at)
+                })
         });
-        let Some(sub) = sub.filter(|_| will.qos != Qos::AtMostOnce && will.expiry_s.is_none()) else {
+        let Some(sub) = sub.filter(|_| !model.may_have_expired(will, model.ground.last_at)) else {
             continue;
         };
         if !may_receive(model, lifetime, will) || got(model, lifetime, will).is_some() {
@@ -210,6 +217,36 @@ fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Vi
         return Some(because.after([sent]).after(sub.granted().map(|(place, _)| place)));
     }
     None
+}
+
+/// Whether the session was connected and the run calm at all times at which the will of `conn` can have
+/// been published.
+fn is_qos0_due(
+    model: &Model<'_>,
+    lifetime: &SessionLifetime<'_>,
+    will: &Published<'_>,
+    conn: &Conn<'_>,
+    due_at: Instant,
+) -> bool {
+    let (from, until) = (before(conn.alive_at, CALM), due_at + CALM);
+    let is_listening = |reader: &Conn<'_>| {
+        reader.accepted().is_some_and(|accepted| model.at(accepted) <= from)
+            && reader.kept_until >= until
+            && reachable(model, will, reader)
+    };
+    // A takeover publishes the will while the old connection may still get answers.
+    let is_rival = |other: &Conn<'_>| {
+        other.id != conn.id
+            && other.opened_at <= conn.alive_at
+            && other.accepted().is_none_or(|accepted| accepted > conn.opened)
+    };
+    let same_client = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+    let is_full_disk = |what: &What| matches!(what, What::Broker { event: Event::NoRoom, .. });
+    model.ground.end.is_some()
+        && model.ground.calm(from, until)
+        && lifetime.conns.iter().any(|reader| is_listening(&model.conns[reader]))
+        && !same_client.into_iter().flatten().any(|other| is_rival(&model.conns[other]))
+        && !model.history.records.iter().any(|record| is_full_disk(&record.what))
 }
 
 /// Whether nothing lawful keeps the will from the session.

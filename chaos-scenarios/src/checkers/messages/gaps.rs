@@ -12,7 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - Non-durable runs, other brokers and federated architectures: they may lose or reorder messages.
-/// - A message with a recorded reason, which checker 2 judges, or that expires or was refused.
+/// - A message with a recorded reason, which checker 2 judges, that was refused, or that may have
+///   expired before the later message arrived.
 /// - A message whose publisher or subscriber may have lacked the right to it.
 /// - A session whose matching subscriptions are shared, inherited or changing, or that has No Local and
 ///   published the message: the session may have had no claim to it.
@@ -45,7 +46,7 @@ fn first_gap(model: &Model<'_>) -> Option<Violation> {
             let later = &model.published[&delivery.tag?];
             let (sub, qos) = claim(model, session, subs, missing, delivery.place)?;
             let is_due = is_accepted_before(model, missing, later)
-                && !is_excused(model, session, missing)
+                && !is_excused(model, session, missing, delivery.place)
                 && (qos > Qos::AtMostOnce || is_qos0_due(model, &stability, subs, missing, later, delivery));
             is_due.then(|| {
                 let what = format!(
@@ -118,8 +119,14 @@ fn share_one_connection(message: &Published<'_>, later: &Published<'_>) -> bool 
     message.sent.iter().chain(&later.sent).all(|sending| sending.conn == message.first().conn)
 }
 
-fn is_excused(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
-    message.expiry_s.is_some() || model.reasons(session.client_id, message.tag).next().is_some()
+fn is_excused(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    message: &Published<'_>,
+    until: RecordIndex,
+) -> bool {
+    model.may_have_expired(message, model.at(until))
+        || model.reasons(session.client_id, message.tag).next().is_some()
 }
 
 /// Whether the QoS 0 delivery of `message` had to take the same path as `delivery`, which brought `later`.

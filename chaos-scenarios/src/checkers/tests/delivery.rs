@@ -221,7 +221,7 @@ fn a_message_that_may_expire_needs_a_reason_and_a_true_one() {
     builder.acknowledged(alice, lost);
     builder.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
     builder.ends();
-    builder.holds(&[1]);
+    assert_eq!(builder.violation(1).message, Some(lost));
     assert_eq!(builder.violation(2).message, Some(lost));
 }
 

@@ -39,6 +39,13 @@ fn an_interval_that_does_not_shrink_is_found() {
 }
 
 #[test]
+fn an_interval_that_shrinks_too_fast_is_found() {
+    let (mut builder, bob, message) = bob_was_away(0);
+    takes_with(&mut builder, bob, message, Some(1));
+    assert_eq!(builder.violation(31).message, Some(message));
+}
+
+#[test]
 fn an_interval_that_grows_or_is_lost_is_found() {
     for left_s in [Some(6), None] {
         let (mut builder, bob, message) = bob_was_away(0);

@@ -122,7 +122,16 @@ fn a_member_that_is_not_understood_is_found() {
     let mut builder = founded();
     builder.holds(&[44]);
     builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
-    assert!(builder.violation(44).what.contains("what node 3 said"));
+    assert!(builder.violation(44).what.contains("rejected a frame from node 3"));
+}
+
+#[test]
+fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
+    let (mut builder, shard) = (founded(), broker_core::ids::ShardId(0));
+    builder.push(What::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
+    builder.push(What::Broker { node: HERE, event: Event::ReplicaBegun { shard } });
+    builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+    assert!(builder.violation(44).what.contains("new learner of shard 0 and has not installed the snapshot"));
 }
 
 #[test]

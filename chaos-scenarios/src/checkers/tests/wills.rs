@@ -1,4 +1,4 @@
-use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::time::Duration;
@@ -30,6 +30,30 @@ fn a_will_that_is_never_sent_is_found() {
     builder.leaves(alice, 4);
     builder.ends();
     assert_eq!(builder.violation(29).message, Some(will));
+}
+
+#[test]
+fn a_qos0_will_is_owed_only_to_a_connected_subscriber() {
+    for is_connected in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        builder.starts();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "w", QOS0);
+        builder.leaves(alice, 0);
+        builder.wait_ms(5_000);
+        let (_, will) = builder.will(alice, "w", 0);
+        builder.join_as(alice, Connect { will: Some(will), ..builder.connect_of(alice) }, true);
+        if !is_connected {
+            builder.leaves(bob, 0);
+        }
+        builder.leaves(alice, 4);
+        builder.wait_ms(10_000);
+        if !is_connected {
+            builder.join(bob);
+        }
+        builder.ends();
+        assert_eq!(builder.verdict(29).violation().is_some(), is_connected);
+    }
 }
 
 #[test]

@@ -19,8 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   a node or link has been impaired since the session began.
 /// - Wills that never arrive, other messages without an acknowledgement, and topics that a shared
 ///   subscription of the session matches.
-/// - A message that never arrives, if it may expire, has a recorded reason, or may be forbidden or too
-///   large, or if the session was not surely subscribed with QoS 1 or 2 and without No Local.
+/// - A message that never arrives, if it may have expired before the run ended, has a recorded reason, or
+///   may be forbidden or too large, or if the session was not surely subscribed with QoS 1 or 2 and without
+///   No Local.
 pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
     number: 70,
     name: "DeliveredInTime",
@@ -205,7 +206,7 @@ fn is_shared(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Publish
 
 /// Whether the session must receive a message that it never received.
 fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published<'_>) -> bool {
-    let (Some(acknowledged), None, None) = (message.acknowledged, message.refused, message.expiry_s) else {
+    let (Some(acknowledged), None) = (message.acknowledged, message.refused) else {
         return false;
     };
     let subs = model.subs_of(session.no);
@@ -222,6 +223,7 @@ fn is_owed(model: &Model<'_>, session: &SessionLifetime<'_>, message: &Published
     };
     let may_publish = |conn: &Conn<'_>| model.may(conn, Action::Publish, &message.topic) == Some(true);
     is_subscribed
+        && !model.may_have_expired(message, model.ground.last_at)
         && model.reasons(session.client_id, message.tag).next().is_none()
         && session.conns.iter().all(|conn| may_read(&model.conns[conn]))
         && message.sent.iter().all(|sending| may_publish(&model.conns[&sending.conn]))
