@@ -156,9 +156,11 @@ fn replaces_retained(
     }
     let writes = model.writes.get(topic).map_or(&[][..], Vec::as_slice);
     let is_permanent = |write: &Write| write.tag.is_some() && write.expiry_s.is_none();
-    // The acknowledgement of QoS 2 may be that of a duplicate.
-    let is_stored =
-        |write: &&Write| is_permanent(write) && write.qos == Qos::AtLeastOnce && write.surely_done(from);
+    // The acknowledgement of QoS 2 may be that of a duplicate, and MQTT 3.1.1 acknowledges a refusal.
+    let is_v5 = |write: &Write| write.sent.iter().all(|(_, conn)| model.conns[conn].is_v5());
+    let is_stored = |write: &&Write| {
+        is_permanent(write) && write.qos == Qos::AtLeastOnce && is_v5(write) && write.surely_done(from)
+    };
     writes.iter().rev().find(is_stored).is_some_and(|stored| {
         let mut removals = writes.iter().filter(|write| !is_permanent(write) && write.first() < until);
         removals.all(|removal| removal.sent.len() == 1 && removal.surely_done(stored.first()))
