@@ -69,7 +69,8 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
                     if u64::from(expiry_s - left_s) > model.greatest_age(message, at).as_secs() {
                         let age_s = at.saturating_since(model.at(message.first().place)).as_secs_f64();
                         return Some(because(format!(
-                            "the Message Expiry Interval of {} shrank from {expiry_s} s to {left_s} s within {age_s:.1} s",
+                            "the Message Expiry Interval of {} shrank from {expiry_s} s to {left_s} s \
+                             within {age_s:.1} s",
                             message.tag
                         )));
                     }

@@ -149,8 +149,8 @@ fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: Recor
     let (own, theirs) = (model.ground.program(node, at), model.ground.program(peer, at));
     let snapshot = new_replicas.iter().rev().find(|shard| leaders.get(*shard) == Some(&peer)).map(|shard| {
         format!(
-            "node {node} is a new learner of shard {shard} and has not installed the snapshot that it needs from \
-             the leader, node {peer}"
+            "node {node} is a new learner of shard {shard} and has not installed the snapshot that it \
+             needs from the leader, node {peer}"
         )
     });
     let versions = (own != theirs)

@@ -72,6 +72,7 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 ///   linked to a leader of the session's shard while the connection was open.
 /// - A keep-alive timeout of a client that kept sending, if another CONNECT of the client was pending
 ///   during a fault: a connection is not read during its takeover.
+/// - 0x95 if the client's Maximum Packet Size is below 64 bytes, because a response may not fit.
 /// - A close that the client did not observe, or that follows its own DISCONNECT.
 pub(super) const CLOSE_JUSTIFIED: Checker = Checker {
     number: 52,

@@ -316,8 +316,9 @@ fn request(shared: bool) -> impl Strategy<Value = Request> {
         20 => (0..2_u64).prop_map(|excess| Some(Padding::FillQuota { excess })),
         1 => Just(Some(Padding::LargestPacket)),
     ];
+    let message = (publish(), copies, weighted(0.3), padding);
     prop_oneof![
-        24 => (publish(), copies, weighted(0.3), padding).prop_map(|(packet, copies, withhold_release, padding)| {
+        24 => message.prop_map(|(packet, copies, withhold_release, padding)| {
             Request::Publish { packet: Box::new(packet), copies, withhold_release, padding }
         }),
         14 => (vec(subscription(shared), 1..4), id).prop_map(|(filters, id)| Request::Subscribe { filters, id }),
