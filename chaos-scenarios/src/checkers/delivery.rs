@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 /// - Messages that are not owed. `NoGap` covers sessions that end or unsubscribe.
 /// - Messages that have a recorded reason or may have expired before the run ended, and sessions that
 ///   set a Maximum Packet Size or may have lacked the right to the topic: the broker may drop these.
-///   Checker 2 requires a true reason for each. A message may expire 2 s plus the clock error early.
+///   Checker 2 requires a true reason for each. A message may expire 2 s plus twice the clock error early.
 pub(super) const ACK_OWNED: Checker = Checker {
     number: 1,
     name: "AckOwned",

@@ -14,7 +14,7 @@ use sim::history::{Packet, What};
 /// - Copies after the first, topics that a shared subscription matches, and messages that another
 ///   connection of the client may have been sent. Their interval must still not grow, nor shrink too much.
 /// - The interval may shrink by the time since the message was first sent (for a will: since its CONNECT),
-///   plus 2 s and the clock error of the whole run.
+///   plus 2 s and twice the clock error of the whole run.
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,
     name: "MessageExpiry",

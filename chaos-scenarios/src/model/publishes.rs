@@ -67,9 +67,10 @@ impl Published<'_> {
 
 impl Model<'_> {
     /// The greatest age that the broker may have measured for `message` by `at`. The age of a will
-    /// counts from its CONNECT.
+    /// counts from its CONNECT. The clock error counts twice, because the expiry is converted to the
+    /// shard's clock and back.
     pub(crate) fn greatest_age(&self, message: &Published<'_>, at: Instant) -> Duration {
-        at.saturating_since(self.at(message.first().place)) + self.ground.clock_slack() + EXPIRY_MARGIN
+        at.saturating_since(self.at(message.first().place)) + self.ground.clock_slack() * 2 + EXPIRY_MARGIN
     }
 
     /// Whether `message` may have expired by `at`.
