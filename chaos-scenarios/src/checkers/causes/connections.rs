@@ -232,7 +232,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
             match &record.what {
                 What::Broker { node, event } if *node == other.node => match event {
                     Event::LeaderKnown { shard, leader, .. } if *shard == session_shard => {
-                        known = Some(*leader)
+                        known = Some(*leader);
                     }
                     Event::Disconnected { conn, .. } if *conn == other.id => return true,
                     _ => {}
