@@ -6,6 +6,7 @@ use crate::model::availability::{Availability, Effect, Interval, Scope, before, 
 use crate::model::requests::{self, Request, RequestKind};
 use crate::model::{Conn, Model};
 use broker_core::TopicName;
+use broker_core::event::Event;
 use broker_core::ids::ShardId;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Packet, What};
@@ -17,6 +18,8 @@ use sim::history::{Packet, What};
 ///   of its connection's topics. Any other request needs all shards.
 /// - A CONNECT waits 1 s for the previous connection of its session, if that connection has unanswered
 ///   requests or any node or link is impaired. It waits four commits for each competing CONNECT.
+/// - A CONNECT waits until its node has applied the packets of a closed earlier connection, for at most
+///   three commits for each unanswered SUBSCRIBE or UNSUBSCRIBE: these are applied one at a time.
 /// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
 ///   Any other PUBLISH waits 0.25 s for a second set of voters while a node or link is impaired.
 /// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
@@ -54,12 +57,13 @@ fn late_request(model: &Model<'_>, availability: &Availability, conn: &Conn<'_>)
             continue;
         }
         let bound = bound + transfer_time(model, availability, conn, (before(from, bound), answered_at));
-        let rivals = if request.kind == RequestKind::Connect {
-            competing_connects(model, conn, answered_at)
+        let queueing = if request.kind == RequestKind::Connect {
+            budget.commit * 4 * competing_connects(model, conn, answered_at)
+                + predecessor_backlog(model, availability, conn, &request)
         } else {
-            0
+            Duration::ZERO
         };
-        let bound = bound + budget.commit * 4 * rivals;
+        let bound = bound + queueing;
         let due_at = due_at(model, availability, conn, &request, from, bound);
         if answered_at > due_at {
             let outcome =
@@ -118,6 +122,39 @@ fn competing_connects(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> u32
         other.opened_at <= until && conn.opened_at <= decided_at
     });
     pending.count() as u32
+}
+
+/// How long `connect` may wait while its node applies the pipelined SUBSCRIBE and UNSUBSCRIBE packets of
+/// earlier connections that the client has closed.
+fn predecessor_backlog(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    connect: &Request,
+) -> Duration {
+    let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
+    let others = namesakes.into_iter().flatten().map(|id| &model.conns[id]);
+    let closed = others.filter(|other| {
+        other.node == conn.node && other.closed.is_some_and(|(place, ..)| place < connect.sent)
+    });
+    let is_barrier = |request: &&Request| {
+        matches!(request.kind, RequestKind::Subscribe(_) | RequestKind::Unsubscribe(_))
+            && request.answered.is_none()
+    };
+    let wait = |other: &Conn<'_>| {
+        let barriers = requests::of(model, other).iter().filter(is_barrier).count() as u32;
+        if barriers == 0 {
+            return Duration::ZERO;
+        }
+        let end = model.history.records[other.opened..].iter().find(|record| match &record.what {
+            What::Broker { event: Event::Disconnected { conn: ended, .. }, .. } => *ended == other.id,
+            What::NodeDown { node, .. } => *node == other.node,
+            _ => false,
+        });
+        let ended_at = end.map_or(model.ground.last_at, |record| record.at);
+        ended_at.saturating_since(model.at(connect.sent)).min(availability.budget.commit * 3 * barriers)
+    };
+    closed.map(wait).max().unwrap_or(Duration::ZERO)
 }
 
 fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {

@@ -7,7 +7,7 @@ use crate::model::Model;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Closer, Connect, NodeDown, What};
+use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Unsubscribe, What};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -118,6 +118,25 @@ fn only_a_fault_on_the_path_of_a_request_excuses_its_delay() {
         run.wait_ms(wait_ms);
         run.acknowledged(alice, message);
         assert_eq!(violates(run, &requests::SERVED_IN_TIME), is_late, "{fault:?} {wait_ms}");
+    }
+}
+
+#[test]
+fn a_connect_waits_only_for_the_backlog_of_the_previous_connection() {
+    for (backlog, wait_ms, is_late) in [(100, 10, false), (100, 2_000, true), (2, 10, true)] {
+        let mut run = cluster();
+        let alice = run.durable("alice");
+        let conn = run.conn(alice);
+        for id in 1..=backlog {
+            run.sends(alice, Packet::Unsubscribe(Unsubscribe { id, filters: vec!["t".into()] }));
+        }
+        run.leaves(alice, 0);
+        run.call(alice, run.connect_of(alice));
+        run.wait_ms(1_800);
+        emit(&mut run, 1, Event::Disconnected { conn, client_id: None, code: 0, why: String::new() });
+        run.wait_ms(wait_ms);
+        run.got(alice, Packet::ConnAck(ConnAck { session_present: true, ..ConnAck::bare(0) }));
+        assert_eq!(violates(run, &requests::SERVED_IN_TIME), is_late, "{backlog} {wait_ms}");
     }
 }
 
