@@ -4,6 +4,7 @@ use super::difference::Difference;
 use super::group::{Commit, GroupHistory, describe, group_name};
 use super::image::{Image, ReplicaImage, describe_vote};
 use super::journal::position;
+use super::prefixes::{Cut, RecordKind};
 use super::reference::State;
 use super::replica::{Origin, ReplicaTracker};
 use super::snapshots::SnapshotCheck;
@@ -116,15 +117,7 @@ impl Cluster {
             else {
                 continue;
             };
-            let (term, vote) = raft.term_and_vote();
-            let same_log = || {
-                if image.exists {
-                    image.check_same_log(raft.last(), |index| raft.term_at(index))
-                } else {
-                    Ok(())
-                }
-            };
-            let result = image.check_successor(term, vote).and_then(|()| same_log());
+            let result = image.check_recovered(raft);
             result.map_err(|problem| violation(format!("in {} {problem}", group_name(replica.group))))?;
             let snapshot = if replica.applied > BOOTSTRAP { replica.applied } else { Index(0) };
             let tracker = ReplicaTracker::new(Origin::Restart(snapshot), replica.applied, raft.last());
@@ -151,6 +144,23 @@ impl Cluster {
         }
         self.members.entry(node).or_default().records.push(decoded);
         Ok(())
+    }
+
+    /// The cut before the last record of `node`.
+    pub(super) fn last_cut(&self, node: NodeId) -> Option<Cut> {
+        let [kept, lost] = self.members.get(&node)?.records.last_chunk()?;
+        Some((RecordKind::of(kept), RecordKind::of(lost)))
+    }
+
+    /// The state that the records of `node` up to `last` describe. `None` if later records are synced, or
+    /// if the records are inconsistent, which [`Cluster::on_synced`] reports.
+    pub(super) fn image_at(&self, node: NodeId, last: Lsn) -> Option<Image> {
+        let Member { records, durable, .. } = self.members.get(&node)?;
+        let mut image = durable.clone();
+        for record in records.get(image.records..position(last))? {
+            image.apply(record).ok()?;
+        }
+        Some(image)
     }
 
     /// Checks one replica after a turn.

@@ -2,11 +2,11 @@
 //! recovery, and is never compacted.
 
 use broker_core::ids::{Index, NodeId, ShardId, Term};
-use broker_core::internal::inspect::{MemberMetadata, MemberRecord};
+use broker_core::internal::inspect::{MemberMetadata, MemberRecord, RaftView};
 use std::collections::BTreeMap;
 
 /// The result of the first `records` WAL records of a member.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Image {
     pub(super) records: usize,
     pub(super) metadata: MemberMetadata,
@@ -14,7 +14,7 @@ pub(super) struct Image {
 }
 
 /// The Raft state of one replica.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ReplicaImage {
     pub(super) term: Term,
     pub(super) vote: Option<NodeId>,
@@ -89,6 +89,13 @@ impl ReplicaImage {
         let [expected, found] =
             [(self.term, self.vote), (term, vote)].map(|(term, vote)| describe_vote(term, vote));
         Err(format!("forgets a term or a vote; expected {expected}, found {found}"))
+    }
+
+    /// Checks that a replica that has just started has this term, vote and log.
+    pub(super) fn check_recovered(&self, raft: RaftView<'_>) -> Result<(), String> {
+        let (term, vote) = raft.term_and_vote();
+        self.check_successor(term, vote)?;
+        if self.exists { self.check_same_log(raft.last(), |index| raft.term_at(index)) } else { Ok(()) }
     }
 
     /// Checks that a log which ends at `last` equals this one. `term_at` may return `None` for

@@ -65,6 +65,19 @@ impl Journal {
         (bytes / 2 > snapshot_log_bytes.max(2 * snapshot_bytes)).then_some(upto)
     }
 
+    /// The data that recovery would return if the WAL ended at record `last`. `None` if the stored snapshot
+    /// is unknown or covers later records.
+    pub(super) fn prefix(&self, last: Lsn) -> Option<Recovered> {
+        let snapshot = match self.stored {
+            Lsn(0) => None,
+            upto => Some(Snapshot { upto, chunks: self.snapshots.get(&upto)?.clone() }),
+        };
+        let bodies = self.bodies.get(position(self.stored)..position(last))?;
+        let numbered = (self.stored.0 + 1..).zip(bodies);
+        let records = numbered.map(|(lsn, body)| Record { lsn: Lsn(lsn), body: body.clone() }).collect();
+        Some(Recovered { snapshot, records })
+    }
+
     /// Continues from the data that a new process has recovered and synced.
     pub(super) fn restart(&mut self, recovered: &Recovered) {
         self.durable = last_of(recovered);

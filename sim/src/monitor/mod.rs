@@ -3,7 +3,7 @@
 //! The monitor keeps its own copy of each node's WAL (`journal`, `image`) and of each group's committed
 //! log (`group`). A replay of that log (`reference`) is the expected state of every replica (`replica`)
 //! and of every snapshot (`snapshots`). `cluster` and `standalone` run these checks after each turn, and
-//! `progress` looks for stuck work after the heal.
+//! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
@@ -13,6 +13,7 @@ mod difference;
 mod group;
 mod image;
 mod journal;
+mod prefixes;
 mod progress;
 mod reference;
 mod replica;
@@ -29,10 +30,11 @@ use broker_core::ids::{Lsn, NodeId, Term};
 use broker_core::internal::inspect::{ReplicaView, StateView};
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
-use broker_core::wal::{Recovered, Snapshot, WalError};
-use broker_core::{Broker, Output};
+use broker_core::wal::{Record, Recovered, Snapshot, WalError};
+use broker_core::{Broker, Output, Setup};
 use cluster::Cluster;
 use journal::Journal;
+use prefixes::Sampler;
 use progress::{Outstanding, Progress};
 use sans_io_sim::disk::Disk;
 use standalone::Standalone;
@@ -61,6 +63,10 @@ pub(crate) struct Monitor {
     standalones: BTreeMap<NodeId, Standalone>,
     next_cross_shard_check: Instant,
     progress: Progress,
+    /// The setup of each member's latest process.
+    setups: BTreeMap<NodeId, Setup>,
+    /// Seeded by the first process.
+    sampler: Option<Sampler>,
 }
 
 impl Monitor {
@@ -73,6 +79,8 @@ impl Monitor {
             standalones: BTreeMap::new(),
             next_cross_shard_check: Instant::ZERO,
             progress: Progress::default(),
+            setups: BTreeMap::new(),
+            sampler: None,
         }
     }
 
@@ -117,7 +125,7 @@ impl Monitor {
     pub(crate) fn on_start(
         &mut self,
         context: &mut SimContext,
-        spec: &NodeSpec,
+        setup: Setup,
         recovered: &Recovered,
         broker: &dyn Broker,
     ) {
@@ -127,19 +135,22 @@ impl Monitor {
                 monitor.is_active = false;
                 return Ok(());
             };
-            let journal = monitor.journals.entry(spec.node).or_default();
+            let node = setup.node;
+            let journal = monitor.journals.entry(node).or_default();
             journal.restart(recovered);
             let replicas = replicas_of(core);
             let Some(directory) = broker.directory() else {
-                let new = || Standalone::new(spec.node, spec.durability);
-                let standalone = monitor.standalones.entry(spec.node).or_insert_with(new);
+                let new = || Standalone::new(node, setup.durability);
+                let standalone = monitor.standalones.entry(node).or_insert_with(new);
                 return replicas
                     .into_iter()
                     .try_for_each(|replica| standalone.on_start(recovered, journal, replica));
             };
             let cluster =
                 monitor.cluster.get_or_insert_with(|| Cluster::new(Placement::new(directory.shape().0)));
-            cluster.on_start(spec.node, journal.last(), core.boot_epoch(), directory, &replicas)
+            monitor.sampler.get_or_insert_with(|| Sampler::new(setup.seed));
+            monitor.setups.insert(node, setup);
+            cluster.on_start(node, journal.last(), core.boot_epoch(), directory, &replicas)
         });
     }
 
@@ -156,22 +167,22 @@ impl Monitor {
         let now = context.core_now();
         self.check(context, |monitor| {
             let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
-            let journal = monitor.journals.entry(node).or_default();
-            journal.durable = durable;
+            monitor.journals.entry(node).or_default().durable = durable;
             if let Some(cluster) = &mut monitor.cluster {
                 cluster.on_synced(node, durable)?;
             }
             for output in outputs {
                 match output {
-                    Output::Persist { records, .. } => records.iter().try_for_each(|record| {
-                        journal.push(record);
-                        monitor.cluster.as_mut().map_or(Ok(()), |cluster| cluster.on_record(node, record))
-                    })?,
-                    Output::Snapshot(snapshot) => journal.push_snapshot(snapshot),
+                    Output::Persist { records, .. } => {
+                        records.iter().try_for_each(|record| monitor.on_record(node, record))?;
+                    }
+                    Output::Snapshot(snapshot) => {
+                        monitor.journals.entry(node).or_default().push_snapshot(snapshot)
+                    }
                     _ => {}
                 }
             }
-            let mut result = Ok(());
+            let (journal, mut result) = (&monitor.journals[&node], Ok(()));
             internals.visit_replicas(&mut |replica| {
                 if result.is_ok() {
                     result = match (&mut monitor.cluster, monitor.standalones.get_mut(&node)) {
@@ -246,6 +257,30 @@ impl Monitor {
     /// Compares all replicas at the end of the run.
     pub(crate) fn finish(&mut self, context: &mut SimContext, running: &[RunningNode<'_>]) {
         self.check(context, |monitor| monitor.compare_all(running));
+    }
+
+    /// Notes a record that `node` is about to write, and may try a restart that has lost this record.
+    fn on_record(&mut self, node: NodeId, record: &Record) -> Checked {
+        let journal = self.journals.entry(node).or_default();
+        let last = journal.last();
+        journal.push(record);
+        let (Some(cluster), Some(sampler)) = (&mut self.cluster, &mut self.sampler) else { return Ok(()) };
+        cluster.on_record(node, record)?;
+        let Some((kept, lost)) = cluster.last_cut(node).filter(|cut| sampler.is_due(*cut)) else {
+            return Ok(());
+        };
+        let (Some(setup), Some(recovered), Some(image)) =
+            (self.setups.get(&node), journal.prefix(last), cluster.image_at(node, last))
+        else {
+            return Ok(());
+        };
+        prefixes::try_start(setup.clone(), recovered, &image).map_err(|problem| {
+            let message = format!(
+                "if a power loss kept WAL record {last} ({kept:?}) and dropped the next one ({lost:?}), node \
+                 {node} would {problem}"
+            );
+            StateViolation::new(StateInvariant::RecoveryComplete, message)
+        })
     }
 
     fn compare_all(&mut self, running: &[RunningNode<'_>]) -> Checked {

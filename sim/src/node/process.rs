@@ -82,6 +82,7 @@ impl Process {
             wall: cx.wall_now(),
             cluster: cx.scenario.cluster_setup(spec),
         };
+        let monitored_setup = setup.clone();
         let (now, records) = (cx.local_now(), recovered.records.len() as u64);
         let broker = guarded(|| match cx.scenario.architecture {
             Architecture::Federated(federation) => opener.open_federated(federation, setup, recovered, now),
@@ -91,7 +92,7 @@ impl Process {
         broker.set_auth_methods(&[AUTH_METHOD]);
         let wal = found.repair().map_err(recovery_error)?;
         cx.host.rng = rng;
-        cx.monitor.on_start(cx.context, spec, &monitored, &*broker);
+        cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
         cx.monitor.on_synced(cx.context, spec, &cx.host.disk, wal.durable_lsn(), None);
         let report = wal.report();
         cx.context.record(What::LogRead {

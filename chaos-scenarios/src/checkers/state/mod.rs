@@ -91,6 +91,8 @@ pub(super) const DURABLE_COMMIT: Checker = Checker {
 /// Exemptions:
 /// - Syncs between trial recoveries. A copy of the disk loses power and is recovered at the 1st, 2nd,
 ///   4th, 8th ... occasion: a stored snapshot, or a sync that leaves unsynced data.
+/// - Most prefixes of a member's WAL. A second core starts on up to eight prefixes in each run, mostly
+///   next to an installed snapshot or a removed replica.
 pub(super) const RECOVERY_COMPLETE: Checker = Checker {
     number: FIRST + 7,
     name: "RecoveryComplete",

@@ -1,0 +1,171 @@
+//! Starts a second core on prefixes of a member's WAL.
+//!
+//! A power loss can end the WAL after any unsynced record, also between two records of one operation.
+//! An injected power loss seldom tears a write at exactly that point, so the monitor tries such prefixes
+//! itself. It samples them by the kinds of the records on both sides of the cut.
+
+use super::group::group_name;
+use super::image::Image;
+use super::{core_of, replicas_of};
+use crate::markers::CoreHooks;
+use crate::{Opener, Production};
+use broker_core::internal::inspect::{MemberRecord, MetadataChange};
+use broker_core::internal::markers::install;
+use broker_core::time::Instant;
+use broker_core::wal::Recovered;
+use broker_core::{Input, Output, Setup};
+use sans_io_sim::panics;
+use sans_io_sim::rng::Rng;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The most trial starts in one run.
+const TRIALS_MAX: u32 = 8;
+
+/// The kind of a WAL record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum RecordKind {
+    HardState,
+    Entries,
+    SnapshotPiece,
+    /// A replica begins empty, or with the initial state of its group.
+    NewReplica,
+    InstalledSnapshot,
+    RemovedReplica,
+    Directory,
+    Metadata,
+}
+
+/// The kinds of the last record that survives and of the first record that is lost.
+pub(super) type Cut = (RecordKind, RecordKind);
+
+impl RecordKind {
+    pub(super) fn of(record: &MemberRecord) -> Self {
+        match record {
+            MemberRecord::Update { entries, .. } if entries.is_empty() => RecordKind::HardState,
+            MemberRecord::Update { .. } => RecordKind::Entries,
+            MemberRecord::Piece { .. } => RecordKind::SnapshotPiece,
+            MemberRecord::Base { base, .. } if base.index.0 <= 1 => RecordKind::NewReplica,
+            MemberRecord::Base { .. } => RecordKind::InstalledSnapshot,
+            MemberRecord::Removed { .. } => RecordKind::RemovedReplica,
+            MemberRecord::Metadata(MetadataChange::Directory(_)) => RecordKind::Directory,
+            MemberRecord::Metadata(_) => RecordKind::Metadata,
+        }
+    }
+
+    /// The inverse of the probability that the first cut next to such a record is tried. It is high for
+    /// the kinds that every run has.
+    fn one_in(self) -> u64 {
+        match self {
+            RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,
+            RecordKind::SnapshotPiece | RecordKind::NewReplica | RecordKind::Directory => 32,
+            RecordKind::HardState | RecordKind::Entries | RecordKind::Metadata => 64,
+        }
+    }
+}
+
+/// Chooses the prefixes to try. The probability of a cut falls with each of its occurrences.
+#[derive(Debug)]
+pub(super) struct Sampler {
+    rng: Rng,
+    occurrences: BTreeMap<Cut, u64>,
+    trials: u32,
+}
+
+impl Sampler {
+    pub(super) fn new(seed: u64) -> Self {
+        Sampler { rng: Rng::from_seed(seed).fork("WAL prefixes"), occurrences: BTreeMap::new(), trials: 0 }
+    }
+
+    /// Counts an occurrence of `cut`, and draws whether to try it.
+    pub(super) fn is_due(&mut self, cut: Cut) -> bool {
+        let occurrences = self.occurrences.entry(cut).or_default();
+        *occurrences += 1;
+        let one_in = *occurrences * cut.0.one_in().min(cut.1.one_in());
+        let is_due = self.trials < TRIALS_MAX && self.rng.chance(1, one_in);
+        self.trials += u32::from(is_due);
+        is_due
+    }
+}
+
+/// Checks that a core starts from `recovered`, has the Raft state of `image`, and survives its first
+/// turns. The error is the predicate of a sentence.
+pub(super) fn try_start(setup: Setup, recovered: Recovered, image: &Image) -> Result<(), String> {
+    // The markers and buggify points of the run must not see this core.
+    let _hooks = install(Rc::new(CoreHooks::default()));
+    let start = || {
+        let (now, wall) = (Instant::ZERO, setup.wall);
+        let mut broker =
+            Production.open(setup, recovered, now).map_err(|error| format!("refuse to start; {error}"))?;
+        for replica in core_of(&*broker).map(replicas_of).unwrap_or_default() {
+            let (Some(raft), Some(image)) = (replica.raft, image.replicas.get(&replica.group)) else {
+                continue;
+            };
+            image.check_recovered(raft).map_err(|problem| {
+                format!("start with a replica of {} that {problem}", group_name(replica.group))
+            })?;
+        }
+        let mut outputs = Vec::new();
+        for _ in 0..2 {
+            for output in outputs.drain(..) {
+                if let Output::Persist { write, .. } = output {
+                    broker.handle(now, Input::Persisted { write });
+                }
+            }
+            broker.set_wall(now, wall);
+            broker.drain(&mut outputs);
+        }
+        Ok(())
+    };
+    panics::guarded(start).unwrap_or_else(|panic| Err(format!("panic at its next start; {panic}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::RecordKind::{Entries, HardState, InstalledSnapshot};
+    use super::{Image, Sampler, TRIALS_MAX, try_start};
+    use crate::scenario::Scenario;
+    use broker_core::Setup;
+    use broker_core::ids::{Lsn, ShardId, Term};
+    use broker_core::time::WallTime;
+    use broker_core::wal::{Record, Recovered};
+    use bytes::Bytes;
+
+    fn setup() -> Setup {
+        let scenario = Scenario::cluster("prefixes", 1, 3, 2, 3);
+        let spec = &scenario.topology.nodes[0];
+        Setup {
+            node: spec.node,
+            seed: 1,
+            limits: spec.limits.clone(),
+            durability: spec.durability,
+            snapshot_log_bytes: spec.snapshot_log_bytes,
+            report_every: None,
+            wall: WallTime::from_millis(spec.wall_ms),
+            cluster: scenario.cluster_setup(spec),
+        }
+    }
+
+    #[test]
+    fn a_rare_cut_is_tried_although_frequent_cuts_precede_it() {
+        let is_tried = |seed: &u64| {
+            let mut sampler = Sampler::new(*seed);
+            let frequent = (0..5_000).filter(|_| sampler.is_due((Entries, HardState))).count();
+            assert!(frequent < TRIALS_MAX as usize, "seed {seed}");
+            sampler.is_due((InstalledSnapshot, HardState))
+        };
+        assert!((0..100).filter(is_tried).count() > 30);
+    }
+
+    #[test]
+    fn a_trial_reports_a_refusal_and_a_forgotten_term() {
+        let mut image = Image::default();
+        assert_eq!(try_start(setup(), Recovered::default(), &image), Ok(()));
+        let records = vec![Record { lsn: Lsn(1), body: Bytes::from_static(&[0xff; 4]) }];
+        let problem = try_start(setup(), Recovered { snapshot: None, records }, &image).unwrap_err();
+        assert!(problem.starts_with("refuse to start"), "{problem}");
+        image.replicas.entry(ShardId(0)).or_default().term = Term(9);
+        let problem = try_start(setup(), Recovered::default(), &image).unwrap_err();
+        assert!(problem.contains("forgets a term"), "{problem}");
+    }
+}
