@@ -11,6 +11,7 @@ mod builder;
 mod faults;
 mod handovers;
 mod lifetimes;
+mod link_outages;
 mod settings;
 mod subscribers;
 mod traffic;
@@ -64,6 +65,7 @@ const TRAITS: &[Trait] = &[
     ("enhanced authentication", 14, faults::enhanced_authentication),
     ("full sockets", 10, faults::full_sockets),
     ("faults at requests", 5, faults::faults_at_requests),
+    ("single link outages", 13, link_outages::single_link_outages),
     ("handovers over slow links", 2, handovers::handovers_over_slow_links),
     ("restored copy", 20, faults::restored_copy),
     ("low replication limits", 3, settings::low_replication_limits),

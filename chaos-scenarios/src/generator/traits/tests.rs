@@ -2,7 +2,7 @@
 
 use super::{Rng, TRAITS, drawn};
 use crate::generator::{cluster_scenario, scenario};
-use sim::scenario::{Action, FaultKind, When};
+use sim::scenario::{Action, Fault, FaultKind, When};
 use std::collections::BTreeSet;
 
 #[test]
@@ -56,4 +56,27 @@ fn only_slow_links_disturb_the_moving_subscribers() {
         }
     }
     assert!(count > 100, "only {count} slow links meet a move");
+}
+
+#[test]
+fn link_outages_have_every_length_and_overlap_no_other_fault() {
+    let mut seconds = BTreeSet::new();
+    for scenario in (0..800).map(cluster_scenario) {
+        for client in scenario.clients.iter().filter(|client| client.client_id.starts_with("steady")) {
+            let workload = client.workload.as_ref().expect("the steady publisher has a workload");
+            let during = |fault: &&Fault| fault.from < workload.until && workload.from < fault.until;
+            for fault in scenario.faults.iter().filter(during) {
+                match fault.kind {
+                    FaultKind::PeerBlock { .. } => {
+                        seconds.insert(fault.until.saturating_since(fault.from).as_secs());
+                    }
+                    FaultKind::PeerReset { .. } => {}
+                    ref kind => panic!("seed {}: {} overlaps a link outage", scenario.seed, kind.name()),
+                }
+            }
+        }
+    }
+    for range in [0..1, 1..2, 2..3, 3..6, 6..8, 8..10, 10..15] {
+        assert!(seconds.range(range.clone()).count() > 0, "no outage lasts {range:?} s, only {seconds:?}");
+    }
 }
