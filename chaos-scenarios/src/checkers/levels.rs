@@ -5,6 +5,7 @@ use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::Instant;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 /// - A member that was not listed both before and after the level rose, and the first level that a
 ///   node reports.
 /// - A lower level on a node whose disk was ever wiped or damaged, or after it went down other than
-///   by an orderly stop or by a kill after the write.
+///   by an orderly stop or by a kill after the write. A full disk delays the write.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
@@ -71,13 +72,29 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
         let mut downs = downs.filter(|down| (before.place..account.place).contains(&down.place));
         let may_fall = downs.any(|down| match down.why {
             NodeDown::Stopped => false,
-            NodeDown::Killed => down.at <= model.ground.written_at(node, model.at(before.place)),
+            NodeDown::Killed => writable_since(model, node, down.place).is_none_or(|since| {
+                down.at <= model.ground.written_at(node, since.max(model.at(before.place)))
+            }),
             // Unsynced writes may be lost or were never made.
             _ => true,
         });
         let what = format!("node {node} used level {level}, and level {} before", before.level);
         (!may_fall).then(|| Violation::at(model, account.place, what).after([before.place]))
     })
+}
+
+/// Since when `node` has had disk space, as of the record `place`. `None` if its disk is full.
+fn writable_since(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option<Instant> {
+    for record in model.history.records[..place].iter().rev() {
+        match &record.what {
+            What::Broker { node: of, event: Event::NoRoom } if *of == node => return None,
+            What::Broker { node: of, event: Event::RoomAgain } | What::NodeUp { node: of } if *of == node => {
+                return Some(record.at);
+            }
+            _ => {}
+        }
+    }
+    Some(Instant::ZERO)
 }
 
 fn has_lost_its_disk(model: &Model<'_>, node: NodeId) -> bool {

@@ -82,6 +82,23 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
 }
 
 #[test]
+fn a_full_disk_delays_the_write_of_a_level_until_space_returns() {
+    for space_returns in [false, true] {
+        let mut builder = founded();
+        builder.push(What::Broker { node: HERE, event: Event::NoRoom });
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+        if space_returns {
+            builder.push(What::Broker { node: HERE, event: Event::RoomAgain });
+        }
+        builder.wait_ms(100);
+        builder.goes_down(NodeDown::Killed, &[]);
+        builder.starts();
+        knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
+        assert_eq!(builder.verdict(42).violation().is_some(), space_returns);
+    }
+}
+
+#[test]
 fn a_member_that_is_left_behind_is_found() {
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
