@@ -3,9 +3,7 @@
 //! A script has at most one such quota. Most quotas apply to each shard, so its deployment has a single
 //! shard. Federated nodes also count the sessions and messages of their peers, and get no quota.
 
-use super::script::{Ending, Operation, Request};
-use super::sessions::shared_filter;
-use broker_core::codec::packet::{Connect, Publish, Version};
+use broker_core::codec::packet::Publish;
 use broker_core::limits::Limits;
 use proptest::prelude::{Strategy, prop_oneof};
 use std::fmt;
@@ -68,65 +66,6 @@ impl Quota {
             Quota::RetainedBytes(max) | Quota::QueueBytes(max) => bytes > max,
             Quota::Sessions(_) | Quota::Connections(_) | Quota::Receive(_) => false,
         }
-    }
-
-    /// Makes `operation` more likely to reach the quota: most publishes become retained, or most clients
-    /// withhold their acknowledgements.
-    pub(super) fn adapt(self, operation: &mut Operation) {
-        match operation {
-            Operation::Send { requests, .. } if self.limits_retained() => {
-                for request in requests {
-                    if let Request::Publish { packet, .. } = request {
-                        packet.retain = !packet.retain;
-                    }
-                }
-            }
-            Operation::Connect { manual_acks, .. } if self.limits_queues() => *manual_acks = !*manual_acks,
-            _ => {}
-        }
-        self.restrict(operation);
-    }
-
-    /// Removes the features under which the length of a queue is unspecified: clean sessions share the
-    /// queue of their gateway, expired and oversized messages are dropped lazily, retained messages are
-    /// queued in any order, and any member of a group may get a message.
-    fn restrict(self, operation: &mut Operation) {
-        if !self.limits_queues() {
-            return;
-        }
-        match operation {
-            Operation::Connect { packet, .. } => make_durable(packet),
-            Operation::Send { requests, .. } => {
-                for request in requests {
-                    match request {
-                        Request::Publish { packet, .. } => {
-                            (packet.retain, packet.properties.message_expiry_s) = (false, None);
-                        }
-                        Request::Subscribe { filters, .. } => {
-                            filters.retain(|request| shared_filter(&request.filter).is_none());
-                            if filters.is_empty() {
-                                *request = Request::subscribe_to_all();
-                            }
-                        }
-                        _ => {}
-                    }
-                }
-            }
-            Operation::End { how: Ending::Disconnect { session_expiry_s, .. }, .. } => {
-                *session_expiry_s = session_expiry_s.filter(|expiry_s| *expiry_s > 0);
-            }
-            Operation::End { .. } | Operation::Wait { .. } | Operation::Restart { .. } => {}
-        }
-    }
-}
-
-fn make_durable(connect: &mut Connect) {
-    connect.clean_start &= connect.version == Version::V5;
-    connect.properties.session_expiry_s =
-        connect.properties.session_expiry_s.filter(|expiry_s| *expiry_s > 0).or(Some(600));
-    connect.properties.packet_bytes_max = None;
-    if let Some(will) = &mut connect.will {
-        (will.retain, will.properties.message_expiry_s) = (false, None);
     }
 }
 

@@ -4,6 +4,7 @@
 //! connections. So shrinking can delete any operation.
 
 use super::quota::{Quota, quota};
+use super::sessions::shared_filter;
 use broker_core::TopicName;
 use broker_core::codec::packet::{
     Connect, ConnectProperties, PayloadFormat, Publish, PublishExtras, PublishProperties, QoS,
@@ -188,6 +189,67 @@ pub(super) fn script(has_quota: bool) -> impl Strategy<Value = Script> {
             Script { deployment, operations }
         },
     )
+}
+
+impl Quota {
+    /// Makes `operation` more likely to reach the quota: most publishes become retained, or most clients
+    /// withhold their acknowledgements.
+    fn adapt(self, operation: &mut Operation) {
+        match operation {
+            Operation::Send { requests, .. } if self.limits_retained() => {
+                for request in requests {
+                    if let Request::Publish { packet, .. } = request {
+                        packet.retain = !packet.retain;
+                    }
+                }
+            }
+            Operation::Connect { manual_acks, .. } if self.limits_queues() => *manual_acks = !*manual_acks,
+            _ => {}
+        }
+        self.restrict(operation);
+    }
+
+    /// Removes the features under which the length of a queue is unspecified: clean sessions share the
+    /// queue of their gateway, expired and oversized messages are dropped lazily, retained messages are
+    /// queued in any order, and any member of a group may get a message.
+    fn restrict(self, operation: &mut Operation) {
+        if !self.limits_queues() {
+            return;
+        }
+        match operation {
+            Operation::Connect { packet, .. } => make_durable(packet),
+            Operation::Send { requests, .. } => {
+                for request in requests {
+                    match request {
+                        Request::Publish { packet, .. } => {
+                            (packet.retain, packet.properties.message_expiry_s) = (false, None);
+                        }
+                        Request::Subscribe { filters, .. } => {
+                            filters.retain(|request| shared_filter(&request.filter).is_none());
+                            if filters.is_empty() {
+                                *request = Request::subscribe_to_all();
+                            }
+                        }
+                        _ => {}
+                    }
+                }
+            }
+            Operation::End { how: Ending::Disconnect { session_expiry_s, .. }, .. } => {
+                *session_expiry_s = session_expiry_s.filter(|expiry_s| *expiry_s > 0);
+            }
+            Operation::End { .. } | Operation::Wait { .. } | Operation::Restart { .. } => {}
+        }
+    }
+}
+
+fn make_durable(connect: &mut Connect) {
+    connect.clean_start &= connect.version == Version::V5;
+    connect.properties.session_expiry_s =
+        connect.properties.session_expiry_s.filter(|expiry_s| *expiry_s > 0).or(Some(600));
+    connect.properties.packet_bytes_max = None;
+    if let Some(will) = &mut connect.will {
+        (will.retain, will.properties.message_expiry_s) = (false, None);
+    }
 }
 
 fn deployment() -> impl Strategy<Value = Deployment> {
