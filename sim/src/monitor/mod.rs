@@ -177,7 +177,7 @@ impl Monitor {
                         records.iter().try_for_each(|record| monitor.on_record(node, record))?;
                     }
                     Output::Snapshot(snapshot) => {
-                        monitor.journals.entry(node).or_default().push_snapshot(snapshot)
+                        monitor.journals.entry(node).or_default().push_snapshot(snapshot);
                     }
                     _ => {}
                 }
