@@ -83,7 +83,8 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
     })
 }
 
-/// Since when `node` has had disk space, as of the record `place`. `None` if its disk is full.
+/// The time at which `node` last regained disk space or started, before the record `place`. `None` if the
+/// disk is full.
 fn writable_since(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Option<Instant> {
     for record in model.history.records[..place].iter().rev() {
         match &record.what {

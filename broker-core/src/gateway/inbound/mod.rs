@@ -228,7 +228,7 @@ impl Gateway {
             })
     }
 
-    /// Takes back a publish of a durable session, and submits it again once the connection's earlier
+    /// Defers a publish of a durable session, and resubmits it once the connection's earlier
     /// packets are answered.
     pub(crate) fn hold_publish(
         &mut self,
