@@ -5,6 +5,7 @@
 //! nemesis. See `docs/internals/search.md`.
 
 mod action;
+mod message_loss;
 mod policy;
 mod recovery;
 mod site;
@@ -17,6 +18,7 @@ use action::{Action, Length, Targets};
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::markers::Marker;
 use broker_core::time::{Duration, Instant};
+use message_loss::MessageLoss;
 use policy::Policy;
 use sans_io_sim::Rng;
 use site::{CREDIT_MAX, Shares};
@@ -39,6 +41,7 @@ const ELECTION_TIME_MAX: Duration = Duration::from_millis(2_500);
 
 pub(crate) struct Nemesis {
     policy: Policy,
+    message_loss: MessageLoss,
     rng: Rng,
     /// No fault starts from this time on.
     until: Instant,
@@ -71,6 +74,7 @@ impl Nemesis {
         policy::add_conditions(scenario, &policy, until, &mut rng);
         Nemesis {
             policy,
+            message_loss: MessageLoss::new(scenario),
             rng,
             until,
             shares: Shares::default(),
@@ -128,6 +132,14 @@ impl Nemesis {
         }
         self.outages.retain(|until| *until > now);
         let scale = CREDIT_MAX * self.shares.sites().max(30);
+        if self.message_loss.is_due(now, point.site, credit, scale) {
+            let targets = self.targets(scenario, point, point.node);
+            for (delay, kind, duration) in self.message_loss.plan(now, point.site, &targets) {
+                self.add(scenario, now + AT_ONCE + delay, duration, kind);
+            }
+            self.injected_at = now;
+            return;
+        }
         if self.is_due(now, point.site, credit, occurrences, scale) {
             let (action, length) = self.policy.action(&mut self.rng);
             let is_chained = self.is_chained(now);
