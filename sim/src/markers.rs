@@ -52,6 +52,8 @@ pub(crate) struct CoreHooks {
     latest: RefCell<Vec<Marker>>,
     reach: RefCell<Reach>,
     enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
+    /// The first audit that has failed since [`CoreHooks::take_failed_audit`], as a sentence.
+    failed_audit: RefCell<Option<String>>,
 }
 
 impl CoreHooks {
@@ -63,6 +65,10 @@ impl CoreHooks {
 
     pub(crate) fn take_latest(&self) -> Vec<Marker> {
         self.latest.take()
+    }
+
+    pub(crate) fn take_failed_audit(&self) -> Option<String> {
+        self.failed_audit.take()
     }
 
     pub(crate) fn take_reach(&self) -> Reach {
@@ -105,5 +111,10 @@ impl Hooks for CoreHooks {
         });
         self.reach.borrow_mut().buggified[point as usize] += u32::from(is_taken);
         is_taken
+    }
+
+    fn fail_audit(&self, problem: String) {
+        let subject = self.node.get().map_or_else(|| "a node".to_owned(), |node| format!("node {node}"));
+        self.failed_audit.borrow_mut().get_or_insert_with(|| format!("{subject} {problem}"));
     }
 }

@@ -287,6 +287,9 @@ impl<'a> BrokerSystem<'a> {
         let mut outputs = std::mem::take(&mut self.outputs);
         self.hooks.enter(self.id(node));
         let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
+        if let Some(message) = self.hooks.take_failed_audit() {
+            self.monitor.on_failed_audit(&mut world.context, message);
+        }
         self.observe_step(world, node, &outputs);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;

@@ -5,7 +5,7 @@ use crate::base::time::WallTime;
 use crate::gateway::Gateway;
 use crate::membership::Directory;
 use crate::raft::RaftView;
-use crate::shard::{GatewayId, ShardState};
+use crate::shard::{Attachment, GatewayId, ShardState};
 use crate::topic::TopicFilter;
 
 /// The internals of a node. No method changes the node, and a production driver calls none.
@@ -22,6 +22,20 @@ pub trait Inspect {
     fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
         let _ = shard;
         None
+    }
+
+    /// The number of requests that the node's gateway has made to `shard` under its current ID. `None`
+    /// while a request is unanswered, and for a standalone node.
+    fn answered_requests(&self, shard: ShardId) -> Option<u64> {
+        let _ = shard;
+        None
+    }
+
+    /// The connections of the node's gateway whose sessions have their home in `shard`. Empty for a
+    /// standalone node.
+    fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
+        let _ = shard;
+        Vec::new()
     }
 }
 

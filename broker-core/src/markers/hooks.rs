@@ -11,6 +11,12 @@ pub trait Hooks {
 
     /// Whether the core takes the rare path at `point` this time.
     fn buggify(&self, point: BuggifyPoint) -> bool;
+
+    /// An audit of the core's volatile state has failed. `problem` is the predicate of a sentence about the
+    /// node.
+    fn fail_audit(&self, problem: String) {
+        drop(problem);
+    }
 }
 
 thread_local! {
@@ -40,12 +46,22 @@ pub(crate) fn is_buggified(point: BuggifyPoint) -> bool {
     HOOKS.with_borrow(|hooks| hooks.as_ref().is_some_and(|hooks| hooks.buggify(point)))
 }
 
+pub(crate) fn audit(check: impl FnOnce() -> Result<(), String>) {
+    HOOKS.with_borrow(|hooks| {
+        if let Some(hooks) = hooks
+            && let Err(problem) = check()
+        {
+            hooks.fail_audit(problem);
+        }
+    });
+}
+
 #[cfg(test)]
 mod tests {
     use super::{BuggifyPoint, Hooks, Marker, Rc, RefCell, install};
 
     #[derive(Default)]
-    struct Recorder(RefCell<Vec<Marker>>);
+    struct Recorder(RefCell<Vec<Marker>>, RefCell<Vec<String>>);
 
     impl Hooks for Recorder {
         fn reach(&self, marker: Marker) {
@@ -55,6 +71,21 @@ mod tests {
         fn buggify(&self, point: BuggifyPoint) -> bool {
             point == BuggifyPoint::EarlySnapshot
         }
+
+        fn fail_audit(&self, problem: String) {
+            self.1.borrow_mut().push(problem);
+        }
+    }
+
+    #[test]
+    fn audits_report_their_errors_only_while_hooks_are_installed() {
+        let recorder = Rc::new(Recorder::default());
+        let installed = install(recorder.clone());
+        audit!(Ok(()));
+        audit!(Err("first".to_owned()));
+        drop(installed);
+        audit!(Err("second".to_owned()));
+        assert_eq!(*recorder.1.borrow(), ["first"]);
     }
 
     #[test]

@@ -5,9 +5,11 @@
 //!   `marker!(Name, if condition)` does so only if the condition holds. A marker changes nothing.
 //! - `buggify!(Name)` is true if the simulator wants the core to take a path that is legal but rare.
 //!   The broker must be correct for every sequence of results.
+//! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
+//!   the simulator. The check must change nothing.
 //!
-//! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, a marker
-//! generates no code and `buggify!` is the constant `false`. With it, both are inert on every thread
+//! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
+//! audits generate no code and `buggify!` is the constant `false`. With it, all are inert on every thread
 //! that has no hooks installed. See `docs/internals/search.md`.
 
 #[cfg(feature = "simulation")]
@@ -45,6 +47,21 @@ macro_rules! buggify {
     };
 }
 
+#[cfg(feature = "simulation")]
+macro_rules! audit {
+    ($check:expr) => {
+        $crate::markers::audit(|| $check)
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! audit {
+    ($check:expr) => {{
+        // The closure is never called. It keeps the check in use.
+        let _ = || -> Result<(), String> { $check };
+    }};
+}
+
 // Declared after the macros, which the tests of `hooks` use.
 #[cfg(feature = "simulation")]
 mod hooks;
@@ -54,6 +71,6 @@ mod names;
 #[cfg(feature = "simulation")]
 pub use hooks::{Hooks, Installed, install};
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{is_buggified, reach};
+pub(crate) use hooks::{audit, is_buggified, reach};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};

@@ -238,5 +238,11 @@ named_enum! {
         EarlyHubProgress = "early-hub-progress",
         /// A chunk of a migrating session ends early.
         SmallMigrationChunks = "small-migration-chunks",
+        /// A leader refuses a proposal of its own, such as an expiry or a configuration change.
+        RefuseInternalProposal = "refuse-internal-proposal",
+        /// A leader pushes queue items again, as it does after a repeated request for the queue.
+        ResendPushedItems = "resend-pushed-items",
+        /// A snapshot in the WAL follows a piece of another one, as it does after a torn write.
+        OrphanedSnapshotPiece = "orphaned-snapshot-piece",
     }
 }

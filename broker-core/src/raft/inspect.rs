@@ -1,15 +1,20 @@
 //! Read-only access to a replica's Raft state and messages, for debugging and the simulator.
 
-use super::convert::{members_of, node_of};
+use super::convert::{members_of, node_of, raft_id};
 use super::group::RaftGroup;
+use super::setup::ELECTION_TICKS;
 use super::snapshot_transfer::SnapshotReceiver;
 use super::wire::Wire;
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::configuration::Configuration;
+use raft::INVALID_ID;
+use raft::eraftpb::MessageType;
 use std::fmt;
 
 /// The variant index of [`Wire::Append`], which postcard writes first.
 const APPEND: u8 = 0;
+/// The variant index of [`Wire::Campaign`].
+const CAMPAIGN: u8 = 4;
 
 /// The Raft state of one replica.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +70,41 @@ impl<'a> RaftView<'a> {
     }
 }
 
+impl RaftGroup {
+    /// Whether this replica leads in `term`, and has applied every entry that it has accepted.
+    pub(crate) fn has_applied_all_proposals(&self, term: Term) -> bool {
+        self.is_leader()
+            && self.term() == term
+            && !self.has_buffered_proposals()
+            && self.applied() == self.last()
+    }
+
+    /// Checks that this replica answers the `message` that it has just accepted, if that is a vote request
+    /// and the replica has no live leader. Its own role does not matter: the candidate may know a later
+    /// configuration, whose quorum needs this vote.
+    pub(crate) fn audit_vote(&self, from: NodeId, message: &[u8]) -> Result<(), String> {
+        let [_version, CAMPAIGN, ..] = message else { return Ok(()) };
+        let Ok(Wire::Campaign { term, .. }) = Wire::decode(message) else { return Ok(()) };
+        let raft = &self.raw.raft;
+        let has_leader = raft.leader_id != INVALID_ID && raft.election_elapsed < ELECTION_TICKS;
+        let is_answered = raft.msgs.iter().any(|response| {
+            use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
+            response.to == raft_id(from)
+                && matches!(response.get_msg_type(), MsgRequestPreVoteResponse | MsgRequestVoteResponse)
+        });
+        if is_answered || has_leader || term < self.term() || self.is_joining() || self.is_quarantined {
+            return Ok(());
+        }
+        Err(format!(
+            "ignores a vote request in group {} although it has no live leader; node {from} campaigns in term \
+             {term}, and the replica is in term {} with the members {:?}",
+            self.setup.group,
+            self.term(),
+            self.members()
+        ))
+    }
+}
+
 impl fmt::Debug for RaftGroup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RaftGroup")
@@ -111,7 +151,7 @@ pub(crate) fn claim_of(message: &[u8]) -> Option<(Term, RaftClaim)> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Index, RaftClaim, Term, Wire, claim_of};
+    use super::{CAMPAIGN, Index, RaftClaim, Term, Wire, claim_of};
     use crate::raft::wire::LogPosition;
 
     #[test]
@@ -122,5 +162,8 @@ mod tests {
         let vote = |pre| Wire::Vote { pre, term, granted: true, committed: position }.encode();
         assert_eq!(claim_of(&vote(false)), Some((term, RaftClaim::Vote)));
         assert_eq!(claim_of(&vote(true)), None);
+        let campaign =
+            Wire::Campaign { pre: true, term, last: position, committed: position, transfer: false };
+        assert_eq!(campaign.encode()[1], CAMPAIGN);
     }
 }

@@ -30,7 +30,7 @@ impl RaftGroup {
     /// leader, if the previous change is not applied yet, or if too much data is uncommitted.
     pub(super) fn reconfigure(&mut self, change: &Reconfigure) {
         let steady = self.is_leader() && !self.raw.raft.has_pending_conf();
-        if steady {
+        if steady && !buggify!(RefuseInternalProposal) {
             self.submit();
             marker!(ConfigurationProposed);
             // Errors are ignored, because the caller retries until the change takes effect.

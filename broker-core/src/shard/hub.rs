@@ -66,6 +66,12 @@ impl HubQueue {
         self.filters.iter().map(|(filter, _)| filter)
     }
 
+    /// The number of subscribers of each filter.
+    #[doc(hidden)]
+    pub fn subscriber_counts(&self) -> impl Iterator<Item = (&TopicFilter, u32)> {
+        self.filters.iter().map(|(filter, count)| (filter, *count))
+    }
+
     /// Adds a subscriber to `filter`. True if it is the first.
     pub(super) fn subscribe(&mut self, filter: &TopicFilter) -> bool {
         let count = self.filters.get_or_insert_with(filter, || 0);

@@ -28,7 +28,7 @@ pub enum StateInvariant {
     ReplicasAgree,
     /// A snapshot restores to the state at its index.
     SnapshotRestores,
-    /// The indexes, counters and copies within the replicated state agree.
+    /// The indexes, counters and copies within the replicated state agree, and volatile state matches it.
     StateConsistent,
     /// A term has one leader, which has all committed entries, and a node votes once in it.
     ElectionSafety,

@@ -4,12 +4,14 @@
 //! log (`group`). A replay of that log (`reference`) is the expected state of every replica (`replica`)
 //! and of every snapshot (`snapshots`). `cluster` and `standalone` run these checks after each turn, and
 //! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
+//! `gateways` compares the subscriptions of a gateway with the shards.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
 
 mod cluster;
 mod difference;
+mod gateways;
 mod group;
 mod image;
 mod journal;
@@ -201,6 +203,7 @@ impl Monitor {
             if now >= monitor.next_cross_shard_check {
                 monitor.next_cross_shard_check = now + CROSS_SHARD_INTERVAL;
                 cluster.check_across_shards()?;
+                core_of(broker).map_or(Ok(()), |core| gateways::check_subscriptions(cluster, node, core))?;
             }
             Ok(())
         });
@@ -225,6 +228,11 @@ impl Monitor {
             }
             journal.try_recovery(spec.node, spec.segment_bytes, disk)
         });
+    }
+
+    /// Reports an audit of volatile state that has failed in a core.
+    pub(crate) fn on_failed_audit(&mut self, context: &mut SimContext, message: String) {
+        self.check(context, |_| Err(StateViolation::new(StateInvariant::StateConsistent, message)));
     }
 
     /// Notes that a process has ended, or that a link has come up or gone down.
@@ -274,7 +282,7 @@ impl Monitor {
         else {
             return Ok(());
         };
-        prefixes::try_start(setup.clone(), recovered, &image).map_err(|problem| {
+        prefixes::try_start(setup.clone(), recovered, &image, &mut cluster.groups).map_err(|problem| {
             let message = format!(
                 "if a power loss kept WAL record {last} ({kept:?}) and dropped the next one ({lost:?}), node \
                  {node} would {problem}"

@@ -4,12 +4,14 @@
 //! An injected power loss seldom tears a write at exactly that point, so the monitor tries such prefixes
 //! itself. It samples them by the kinds of the records on both sides of the cut.
 
-use super::group::group_name;
+use super::difference::Difference;
+use super::group::{GroupHistory, group_name};
 use super::image::Image;
 use super::{core_of, replicas_of};
 use crate::markers::CoreHooks;
 use crate::{Opener, Production};
-use broker_core::internal::inspect::{MemberRecord, MetadataChange};
+use broker_core::ids::{Index, ShardId};
+use broker_core::internal::inspect::{MemberRecord, MetadataChange, RaftView, ReplicaView};
 use broker_core::internal::markers::install;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
@@ -89,8 +91,14 @@ impl Sampler {
 }
 
 /// Checks that a core starts from `recovered`, has the Raft state of `image`, and survives its first
-/// turns. The error is the predicate of a sentence.
-pub(super) fn try_start(setup: Setup, recovered: Recovered, image: &Image) -> Result<(), String> {
+/// turns. Its replicas must then equal a replay of the logs in `groups`. The error is the predicate of a
+/// sentence.
+pub(super) fn try_start(
+    setup: Setup,
+    recovered: Recovered,
+    image: &Image,
+    groups: &mut BTreeMap<ShardId, GroupHistory>,
+) -> Result<(), String> {
     // The markers and buggify points of the run must not see this core.
     let _hooks = install(Rc::new(CoreHooks::default()));
     let start = || {
@@ -115,15 +123,34 @@ pub(super) fn try_start(setup: Setup, recovered: Recovered, image: &Image) -> Re
             broker.set_wall(now, wall);
             broker.drain(&mut outputs);
         }
-        Ok(())
+        let replicas = core_of(&*broker).map(replicas_of).unwrap_or_default();
+        replicas.into_iter().try_for_each(|replica| check_state(replica, groups))
     };
     panics::guarded(start).unwrap_or_else(|panic| Err(format!("panic at its next start; {panic}")))
+}
+
+/// Compares a replica of a trial start with a replay of its group's log, as far as the log is known.
+fn check_state(replica: ReplicaView<'_>, groups: &mut BTreeMap<ShardId, GroupHistory>) -> Result<(), String> {
+    let Some(GroupHistory { reference, .. }) = groups.get_mut(&replica.group) else { return Ok(()) };
+    let index = replica.applied;
+    if replica.raft.is_none_or(RaftView::is_applying) || index <= Index(1) || index > reference.last() {
+        return Ok(());
+    }
+    let difference = reference
+        .compare(index, replica.state)
+        .map_err(|violation| format!("start from an inconsistent log; {}", violation.message))?;
+    difference.map_or(Ok(()), |Difference { field, values }| {
+        let name = &reference.name;
+        Err(format!(
+            "restore a state of {name} that differs from the log in `{field}`; at index {index}, {values}"
+        ))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::RecordKind::{Entries, HardState, InstalledSnapshot};
-    use super::{Image, Sampler, TRIALS_MAX, try_start};
+    use super::{BTreeMap, Image, Sampler, TRIALS_MAX, try_start};
     use crate::scenario::Scenario;
     use broker_core::Setup;
     use broker_core::ids::{Lsn, ShardId, Term};
@@ -160,12 +187,13 @@ mod tests {
     #[test]
     fn a_trial_reports_a_refusal_and_a_forgotten_term() {
         let mut image = Image::default();
-        assert_eq!(try_start(setup(), Recovered::default(), &image), Ok(()));
+        assert_eq!(try_start(setup(), Recovered::default(), &image, &mut BTreeMap::new()), Ok(()));
         let records = vec![Record { lsn: Lsn(1), body: Bytes::from_static(&[0xff; 4]) }];
-        let problem = try_start(setup(), Recovered { snapshot: None, records }, &image).unwrap_err();
+        let problem = try_start(setup(), Recovered { snapshot: None, records }, &image, &mut BTreeMap::new())
+            .unwrap_err();
         assert!(problem.starts_with("refuse to start"), "{problem}");
         image.replicas.entry(ShardId(0)).or_default().term = Term(9);
-        let problem = try_start(setup(), Recovered::default(), &image).unwrap_err();
+        let problem = try_start(setup(), Recovered::default(), &image, &mut BTreeMap::new()).unwrap_err();
         assert!(problem.contains("forgets a term"), "{problem}");
     }
 }

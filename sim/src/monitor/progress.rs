@@ -88,6 +88,14 @@ impl Outstanding {
             (id == gateway).then_some((node, filters))
         };
         self.add_sessions(state, term, |gateway| current(gateway).map(|(node, _)| node));
+        for (id, internals) in nodes.iter().filter_map(|(id, node)| Some((id, node.internals()?))) {
+            for session in internals.attachments_at(shard) {
+                let record = state.session(session.incarnation);
+                if record.is_none_or(|record| record.attachment() != session || record.gateway.is_none()) {
+                    self.add(*id, &format!("a connection that shard {shard} has detached ({session:?})"));
+                }
+            }
+        }
         for gateway in state.gateways() {
             let GatewayId { node, life, generation } = gateway;
             let Some((_, wanted)) = current(gateway) else {

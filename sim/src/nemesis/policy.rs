@@ -71,24 +71,29 @@ impl Policy {
 pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: Instant, rng: &mut Rng) {
     let until_ms = until.as_millis();
     let nodes: Vec<_> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    // A lasting delay suspends the deadlines of the checkers. All such conditions therefore share the same
+    // runs, and the other runs keep their deadlines.
+    let has_delays = policy.unsynced_rate > 0;
     if rng.chance(2, 3) {
         let share = rng.between(2, 5);
         for &point in BuggifyPoint::ALL {
             let share = if is_seldom_passed(point) { 2 } else { share };
-            if let Some((min, max)) = period(point, scenario).filter(|_| rng.chance(1, share)) {
+            let is_drawn =
+                if delays_requests(point) { has_delays && rng.chance(3, 4) } else { rng.chance(1, share) };
+            if let Some((min, max)) = period(point, scenario).filter(|_| is_drawn) {
                 let one_in = log_uniform(min, max, rng) as u32;
                 scenario.fault(0, until_ms, FaultKind::Buggify { point, node: None, one_in });
             }
         }
     }
-    if policy.unsynced_rate > 0 {
+    if has_delays {
         for &node in &nodes {
             if rng.chance(1, 2) {
                 scenario.fault(0, until_ms, FaultKind::SlowSync { node, extra_ms: log_uniform(4, 64, rng) });
             }
         }
     }
-    if scenario.nodes_have_links() && rng.chance(1, 4) {
+    if has_delays && scenario.nodes_have_links() && rng.chance(5, 8) {
         let from = *rng.pick(&nodes);
         for &to in nodes.iter().filter(|to| **to != from) {
             if rng.chance(2, 3) {
@@ -124,7 +129,10 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         BuggifyPoint::ResendRequests | BuggifyPoint::DeferredSync | BuggifyPoint::RefuseUnloggedPublish => {
             (scenario.has_leaders(), (4, 32))
         }
-        BuggifyPoint::AbortSnapshotTransfer => (scenario.has_leaders(), (2, 8)),
+        BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::ResendPushedItems => {
+            (scenario.has_leaders(), (2, 8))
+        }
+        BuggifyPoint::RefuseInternalProposal => (scenario.has_leaders(), (2, 4)),
         BuggifyPoint::EarlyCompaction
         | BuggifyPoint::EarlyOutboxRetransmit
         | BuggifyPoint::SmallOutboxWindow
@@ -134,9 +142,18 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         | BuggifyPoint::EarlyUnloggedRetry
         | BuggifyPoint::SkipUnloggedBackoff
         | BuggifyPoint::DeclineDelegation
+        | BuggifyPoint::OrphanedSnapshotPiece
         | BuggifyPoint::EarlyHubProgress => (scenario.has_leaders(), (1, 4)),
     };
     exists.then_some(range)
+}
+
+/// Whether the point delays requests without a bound.
+fn delays_requests(point: BuggifyPoint) -> bool {
+    matches!(
+        point,
+        BuggifyPoint::RefuseProposal | BuggifyPoint::RefuseInternalProposal | BuggifyPoint::SmallOutboxWindow
+    )
 }
 
 /// Whether most workloads never pass the point, so that it must be enabled in more runs.
@@ -147,6 +164,7 @@ fn is_seldom_passed(point: BuggifyPoint) -> bool {
             | BuggifyPoint::DeclineDelegation
             | BuggifyPoint::EarlyHubProgress
             | BuggifyPoint::EarlyUnloggedRetry
+            | BuggifyPoint::OrphanedSnapshotPiece
             | BuggifyPoint::RefuseUnloggedPublish
             | BuggifyPoint::SkipUnloggedBackoff
             | BuggifyPoint::SmallMigrationChunks

@@ -8,7 +8,7 @@ use crate::base::ids::{ShardId, Term};
 use crate::gateway::Gateway;
 use crate::membership::{Directory, META};
 use crate::raft::{self, RaftClaim, RaftGroup, RaftView};
-use crate::shard::GatewayId;
+use crate::shard::{Attachment, GatewayId};
 use crate::topic::TopicFilter;
 
 /// The variant index of `Frame::Raft`, which postcard writes first.
@@ -48,6 +48,14 @@ impl Inspect for Ownership {
 
     fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
         self.shard_client.gateway_at(shard)
+    }
+
+    fn answered_requests(&self, shard: ShardId) -> Option<u64> {
+        self.shard_client.answered_requests(shard)
+    }
+
+    fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
+        self.shard_client.attachments_at(shard)
     }
 }
 

@@ -323,7 +323,7 @@ impl Ownership {
         shard.map_or(self.meta_leader.1, |(_, term)| *term)
     }
 
-    fn group(&self, group: ShardId) -> Option<&RaftGroup> {
+    pub(super) fn group(&self, group: ShardId) -> Option<&RaftGroup> {
         if group == META {
             return self.meta.as_ref().map(|meta| &meta.group);
         }

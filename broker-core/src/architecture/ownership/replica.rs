@@ -389,6 +389,7 @@ impl ShardReplica {
         }
         let time = self.time(gateway.now(), gateway.wall());
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
+            audit!(leader.audit(&self.state, &self.group));
             leader.on_timer(&self.state, &mut self.group, level, time, gateway.now());
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)

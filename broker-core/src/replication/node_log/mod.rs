@@ -332,6 +332,9 @@ impl NodeLog {
     pub(crate) fn append_snapshot(&mut self, group: ShardId, base: &SnapshotMeta, chunks: &[Bytes]) -> Lsn {
         self.groups.insert(group);
         self.removed_replicas.remove(&group);
+        if base.index > Index(1) && buggify!(OrphanedSnapshotPiece) {
+            self.push(&Body::SnapshotPiece { group, piece: Bytes::from_static(b"orphan") });
+        }
         for piece in chunks {
             self.push(&Body::SnapshotPiece { group, piece: piece.clone() });
         }

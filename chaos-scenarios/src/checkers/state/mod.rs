@@ -42,7 +42,7 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
-    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, and each shard's copy of a session matches its home shard",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, and no node loses track of a proposal, a push, a subscription or a vote request",
     clause: "ours",
     check: |model| finding(model, StateInvariant::StateConsistent),
 };

@@ -248,7 +248,12 @@ impl Reader<'_, '_> {
             }
             // Only these points delay requests without a bound.
             FaultKind::Buggify { point, .. }
-                if !matches!(point, BuggifyPoint::RefuseProposal | BuggifyPoint::SmallOutboxWindow) => {}
+                if !matches!(
+                    point,
+                    BuggifyPoint::RefuseProposal
+                        | BuggifyPoint::RefuseInternalProposal
+                        | BuggifyPoint::SmallOutboxWindow
+                ) => {}
             _ if kind.client().is_some() => {}
             // Any other fault makes its node slow, or else all nodes.
             _ => {

@@ -280,6 +280,9 @@ impl MetaReplica {
     }
 
     fn propose(&mut self, op: MetaOp, asked: Option<(NodeId, u64)>) -> bool {
+        if asked.is_none() && op != MetaOp::Lead && buggify!(RefuseInternalProposal) {
+            return false;
+        }
         let asked = asked.or_else(|| self.identity.tag(&op));
         self.group.propose(MetaEntry { op, asked }.encode()).is_ok()
     }

@@ -2,6 +2,7 @@
 //! outbox to other shards, and tracking gateway leases.
 
 mod answer;
+mod audit;
 mod backpressure;
 mod outbox;
 mod pending_answers;

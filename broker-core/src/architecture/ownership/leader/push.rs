@@ -12,7 +12,7 @@ use crate::shard::{Attachment, GatewayId, ShardState};
 const PUSH_ITEMS: usize = 64;
 /// Flow control window of a hub queue (a gateway's queue for all its clean sessions): the maximum
 /// number of items sent beyond the last position that the gateway has reported as delivered.
-const HUB_WINDOW: u64 = 1_024;
+pub(super) const HUB_WINDOW: u64 = 1_024;
 
 /// The cursor of a session queue that is being pushed to a gateway.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl ShardLeader {
         }
         let (shard, session, to) = (self.shard, feed.session, feed.to);
         let mut next = match feed.next {
-            Some(next) => next,
+            Some(next) => push_start(next, participant.queue.base()),
             None => {
                 let (base, sent) = (participant.queue.base(), participant.queue.sent());
                 out.push(OutgoingFrame { to, frame: Frame::FeedStart { shard, session, base, sent } });
@@ -150,6 +150,7 @@ impl ShardLeader {
             self.hub_feeds.remove(&gateway);
             return;
         };
+        feed.next = push_start(feed.next, hub.base());
         let end = Position(hub.base().0 + HUB_WINDOW).min(hub.tail());
         let (shard, to) = (self.shard, feed.to);
         while feed.next < end {
@@ -179,6 +180,12 @@ impl ShardLeader {
             });
         }
     }
+}
+
+/// The position at which a push starts, given the `next` unsent position and the queue's `base`. Any
+/// earlier position is legal, because a gateway skips the items that it has.
+fn push_start(next: Position, base: Position) -> Position {
+    if next > base && buggify!(ResendPushedItems) { Position(next.0 - 1) } else { next }
 }
 
 /// Whether a push frame with `items` items of `bytes` in total takes another item.

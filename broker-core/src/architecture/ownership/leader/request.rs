@@ -48,6 +48,9 @@ impl ShardLeader {
 
     pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &Entry, now: Instant) -> bool {
         self.last_entry_at = now;
+        if entry.stamp.is_none() && buggify!(RefuseInternalProposal) {
+            return false;
+        }
         !buggify!(RefuseProposal) && propose(group, entry)
     }
 }

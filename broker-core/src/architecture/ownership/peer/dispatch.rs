@@ -92,7 +92,9 @@ impl Ownership {
                     _ => self.replicas.get_mut(shard).map_or(Ok(()), |replica| replica.step(from, &message)),
                 };
                 match taken {
-                    Ok(()) => {}
+                    Ok(()) => {
+                        audit!(self.group(shard).map_or(Ok(()), |group| group.audit_vote(from, &message)))
+                    }
                     Err(StepError::Diverged { index }) => {
                         self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
                         gateway.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });

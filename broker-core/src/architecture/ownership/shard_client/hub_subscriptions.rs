@@ -114,6 +114,7 @@ impl ShardClient {
         out: &mut Vec<OutgoingFrame>,
     ) {
         let stream = self.stream(shard);
+        audit!(stream.audit_hub_position(shard, from));
         stream.tags_end.insert((from, tag));
         if stream.hub_next.is_none() {
             stream.hub_next = Some(Position(0));

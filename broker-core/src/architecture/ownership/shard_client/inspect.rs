@@ -1,10 +1,24 @@
 //! Lists the outstanding work of the shard client, for the simulator's state monitor.
 
 use super::ShardClient;
-use crate::base::ids::ShardId;
+use super::stream::RequestStream;
+use crate::base::ids::{Position, ShardId};
 use crate::gateway::Gateway;
-use crate::shard::GatewayId;
+use crate::shard::{Attachment, GatewayId};
 use crate::topic::TopicFilter;
+
+impl RequestStream {
+    /// Checks that the gateway learns the hub queue position `from`, at which a subscription starts, before
+    /// it consumes that position. Otherwise the subscriber has missed messages.
+    pub(super) fn audit_hub_position(&self, shard: ShardId, from: Position) -> Result<(), String> {
+        self.hub_next.filter(|next| *next > from).map_or(Ok(()), |next| {
+            Err(format!(
+                "consumes the hub queue of shard {shard} before a subscription is answered; the subscription starts \
+                 at position {from}, but the gateway is at position {next}"
+            ))
+        })
+    }
+}
 
 impl ShardClient {
     /// See [`Inspect::outstanding_work`](crate::architecture::inspect::Inspect::outstanding_work).
@@ -46,5 +60,31 @@ impl ShardClient {
         let filters = self.clients.values().flat_map(|client| &client.hub_filters);
         let local = filters.filter(|filter| self.placement.filter_shards(filter).contains(shard));
         Some((self.streams.get(usize::from(shard.0))?.gateway, local.collect()))
+    }
+
+    /// See [`Inspect::answered_requests`](crate::architecture::inspect::Inspect::answered_requests).
+    pub(in crate::architecture::ownership) fn answered_requests(&self, shard: ShardId) -> Option<u64> {
+        let requests = &self.streams.get(usize::from(shard.0))?.requests;
+        requests.tickets().next().is_none().then(|| requests.answered() - 1)
+    }
+
+    /// See [`Inspect::attachments_at`](crate::architecture::inspect::Inspect::attachments_at).
+    pub(in crate::architecture::ownership) fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
+        let sessions = self.clients.values().map(|client| client.session);
+        sessions.filter(|session| session.incarnation.shard() == shard).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GatewayId, Position, RequestStream, ShardId};
+
+    #[test]
+    fn a_subscription_must_not_start_at_a_consumed_position() {
+        let mut stream = RequestStream::new(GatewayId::default());
+        assert_eq!(stream.audit_hub_position(ShardId(0), Position(0)), Ok(()));
+        stream.hub_next = Some(Position(5));
+        assert_eq!(stream.audit_hub_position(ShardId(0), Position(5)), Ok(()));
+        assert!(stream.audit_hub_position(ShardId(0), Position(4)).is_err());
     }
 }
