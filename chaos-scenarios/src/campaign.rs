@@ -50,7 +50,8 @@ pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Ve
 /// Like [`tasks`], with the families of several nodes.
 pub fn tasks_of_cluster(from: u64, seeds: u64) -> Vec<Task> {
     let seeds = from..from.saturating_add(seeds);
-    let fresh = seeds.map(|seed| Task { story: families::cluster::turn(seed), seed, regression: false });
+    let fresh =
+        seeds.map(|seed| Task { story: families::cluster::campaign_turn(seed), seed, regression: false });
     known(ScenarioFamily::is_of_cluster).into_iter().chain(fresh).collect()
 }
 

@@ -109,3 +109,30 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
     let family = &others[usize::try_from(round).expect("below a length")];
     if seed.is_multiple_of(2) { swarm } else { family }
 }
+
+/// Like [`turn`], but the guided swarm takes the second to fourth turn of each named family. A named family
+/// seldom finds a bug that its first run has missed, so this shortens the time to the first failure.
+pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
+    let round = seed / 2 / (all().len() as u64 - 2);
+    if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{all, campaign_turn};
+
+    #[test]
+    fn every_family_runs_once_before_the_guided_swarm_takes_over() {
+        let round = 2 * (all().len() as u64 - 2);
+        for family in all() {
+            assert!((0..round).any(|seed| campaign_turn(seed).name == family.name), "{}", family.name);
+            assert!(
+                (4 * round..5 * round).any(|seed| campaign_turn(seed).name == family.name),
+                "{}",
+                family.name
+            );
+        }
+        let guided = (round..4 * round).filter(|seed| campaign_turn(*seed).is_guided()).count() as u64;
+        assert!(guided > 2 * round, "{guided} of {} seeds are guided", 3 * round);
+    }
+}
