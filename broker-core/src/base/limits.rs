@@ -59,6 +59,13 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The maximum size of a packet from a federated peer. A forwarded PUBLISH can be larger than the
+    /// client's: its topic replaces an alias, MQTT 5.0 adds a property length of one byte, and the
+    /// remaining length grows by at most three bytes.
+    pub(crate) fn peer_packet_bytes_max(&self) -> u32 {
+        self.packet_bytes_max.saturating_add(u32::from(self.topic_bytes_max) + 4)
+    }
+
     /// Whether a topic name or filter is within the limits on length and number of levels.
     pub fn allow_topic(&self, topic: &str) -> bool {
         topic.len() <= usize::from(self.topic_bytes_max)

@@ -85,7 +85,11 @@ impl Conn {
             peer: peer.into(),
             auth: LazyBox::default(),
             is_peer,
-            framer: Framer::new(limits.packet_bytes_max),
+            framer: Framer::new(if is_peer {
+                limits.peer_packet_bytes_max()
+            } else {
+                limits.packet_bytes_max
+            }),
             send_buffer: SendBuffer::default(),
             version: None,
             dialect: Dialect::default(),

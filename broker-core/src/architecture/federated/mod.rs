@@ -116,7 +116,7 @@ impl Federated {
             links: peers.into_iter().map(|peer| (peer, PeerLink::new())).collect(),
             last_conn: ConnId(FIRST_CONN),
             receive_max: limits.receive_max,
-            packet_bytes_max: limits.packet_bytes_max,
+            packet_bytes_max: limits.peer_packet_bytes_max(),
             is_stopping: false,
             local_filters: None,
             spanning_tree: is_tree.then(|| TreeForwarding::new(own, boot_epoch)),

@@ -191,9 +191,7 @@ impl<'a> Driver<'a> {
             let mut request = request.clone();
             self.prepare_for_quota(conn, &mut request, &mut packets)?;
             match &mut request {
-                Request::Publish { packet, copies, padding, .. } => {
-                    // A link of a federation has the same size limit, and adds properties to a packet.
-                    *padding = padding.filter(|_| policy(self.config.architecture).is_none());
+                Request::Publish { packet, copies, .. } => {
                     if self.states[0].sessions.has_shared_subscription() {
                         *copies = 1;
                     }
