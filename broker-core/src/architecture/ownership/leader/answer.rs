@@ -2,6 +2,7 @@
 //! to other nodes.
 
 use super::outbox::is_confirmed;
+use super::qos0::name_publisher;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::Term;
@@ -26,6 +27,7 @@ impl ShardLeader {
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
+        let first_frame = out.len();
         if matches!(entry.op, Op::Lead(_)) && term == self.term {
             self.begin(state, gateway.now(), context, out);
             gateway.event(Event::Leading { shard: self.shard, term: self.term.0 });
@@ -68,6 +70,9 @@ impl ShardLeader {
         }
         for effect in effects.drain(..) {
             self.dispatch_effect(effect, state, gateway, out);
+        }
+        if let Some(publish) = entry.op.publish() {
+            name_publisher(publish, state, out, first_frame);
         }
     }
 

@@ -4,11 +4,12 @@ use super::super::clock::convert_expiry;
 use super::ShardLeader;
 use super::push::QueuePush;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame, Qos0Sequence, VolatileTarget};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Instant, WallTime};
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::{Attachment, Effect, GatewayId, ShardState};
+use crate::shard::{Attachment, Effect, GatewayId, Publish, ShardState};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -94,11 +95,39 @@ impl ShardLeader {
         }
         for (to, (live, targets)) in nodes {
             let (shard, message) = (self.shard, message.clone());
-            out.push(OutgoingFrame {
-                to,
-                frame: Frame::VolatilePush { shard, place, wall: time, message, live, targets },
-            });
+            let frame = Frame::VolatilePush { shard, place, wall: time, message, live, targets };
+            out.push(OutgoingFrame { to, frame: with_publisher(frame, session, state) });
         }
+    }
+}
+
+/// Adds the publisher's connection to a `VolatilePush`, if the shard's feature level has that format.
+fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Frame {
+    match frame {
+        Frame::VolatilePush { shard, place, wall, message, live, targets }
+            if state.level() >= FeatureLevel::THIRD =>
+        {
+            Frame::VolatilePushFrom { publisher, shard, place, wall, message, live, targets }
+        }
+        frame => frame,
+    }
+}
+
+/// Adds the connection of `publish` to its QoS 0 frames in `out`, from index `first` on. The same
+/// entry may also have published the wills of other clients.
+pub(super) fn name_publisher(
+    publish: &Publish,
+    state: &ShardState,
+    out: &mut Vec<OutgoingFrame>,
+    first: usize,
+) {
+    let is_own = |frame: &Frame| matches!(frame, Frame::VolatilePush { message, .. } if message.publisher == publish.message.publisher);
+    if !out[first..].iter().any(|one| is_own(&one.frame)) {
+        return;
+    }
+    for OutgoingFrame { to, frame } in out.split_off(first) {
+        let frame = if is_own(&frame) { with_publisher(frame, publish.session, state) } else { frame };
+        out.push(OutgoingFrame { to, frame });
     }
 }
 

@@ -132,6 +132,14 @@ impl Ownership {
                     }
                 }
             }
+            Frame::VolatilePushFrom { publisher, shard, place, wall: theirs, message, live, targets } => {
+                if self.leader_of(shard).0 == Some(from)
+                    && self.shard_client.admit_qos0(shard, publisher, &message, wall)
+                {
+                    let frame = Frame::VolatilePush { shard, place, wall: theirs, message, live, targets };
+                    self.on_frame(from, frame, gateway);
+                }
+            }
             Frame::Passed { shard, gateway: addressee, mut answers, provided } => {
                 let (accepts_leader, votes) = match provided {
                     None => (true, true),

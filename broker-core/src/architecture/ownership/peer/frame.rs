@@ -216,6 +216,17 @@ pub(in crate::architecture::ownership) enum Frame {
     Disk(DiskStatus),
     /// The sender's links, and the groups that it leads.
     Status(Status),
+    /// A `VolatilePush` that names the publisher's connection. A new leader does not know which
+    /// connections have published through its predecessors, so the receiver fences them too.
+    VolatilePushFrom {
+        publisher: Attachment,
+        shard: ShardId,
+        place: Qos0Sequence,
+        wall: WallTime,
+        message: Rc<Message>,
+        live: bool,
+        targets: Vec<VolatileTarget>,
+    },
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -347,7 +358,9 @@ impl Frame {
             | Frame::Vouch { .. }
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
-            Frame::Identity(_) | Frame::Disk(_) | Frame::Status(_) => FeatureLevel::THIRD,
+            Frame::Identity(_) | Frame::Disk(_) | Frame::Status(_) | Frame::VolatilePushFrom { .. } => {
+                FeatureLevel::THIRD
+            }
             _ => FeatureLevel::FIRST,
         }
     }

@@ -53,6 +53,9 @@ impl Frame {
             Frame::VolatilePush { shard, targets, .. } | Frame::Returned { shard, targets, .. } => {
                 is_shard(*shard) && are_targets(targets)
             }
+            Frame::VolatilePushFrom { publisher, shard, targets, .. } => {
+                is_session(publisher) && is_shard(*shard) && are_targets(targets)
+            }
             Frame::Holds { shard, sessions } => is_shard(*shard) && sessions.iter().all(is_session),
             Frame::Renewed { shard, last, .. } => is_shard(*shard) && *last < u64::MAX,
             Frame::Forward { from, to, sequence, .. } => {

@@ -22,13 +22,14 @@ use super::peer::frame::{OutgoingFrame, VolatileTarget};
 use super::unlogged_publish::UnloggedDedup;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
-use crate::base::time::Instant;
+use crate::base::time::{Instant, WallTime};
 use crate::gateway::hub::DeliveryPath;
 use crate::gateway::{Gateway, Intent};
 use crate::membership::Placement;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
-use crate::shard::{Attachment, DeliveryStep, Detach, GatewayId, Op, ShardSet};
+use crate::shard::deadlines::TOMBSTONE_TTL;
+use crate::shard::{Attachment, DeliveryStep, Detach, GatewayId, Op, PublisherFencing, ShardSet};
 use crate::topic::TopicFilter;
 pub(super) use admission::Admission;
 use bytestring::ByteString;
@@ -55,6 +56,8 @@ pub(super) struct ShardClient {
     next_tag: u64,
     /// The unlogged publishes that were delivered to clients of this gateway.
     pub(super) unlogged_dedup: UnloggedDedup,
+    /// For each shard, the latest connection of each publisher whose QoS 0 messages have arrived here.
+    qos0_publishers: BTreeMap<ShardId, PublisherFencing>,
     /// New connections that wait for the shard to report their session's most recent attachment,
     /// which is the precondition of their attach request.
     arriving: BTreeMap<(ByteString, ConnId), PendingAttach>,
@@ -85,6 +88,7 @@ impl ShardClient {
             gathers: Gathers::default(),
             next_tag: 0,
             unlogged_dedup: UnloggedDedup::default(),
+            qos0_publishers: BTreeMap::new(),
             arriving: BTreeMap::new(),
             yields: Yields::default(),
             is_boot_epoch_durable: false,
@@ -97,6 +101,23 @@ impl ShardClient {
         self.requesting.insert(shard);
         self.unlogged_pending.insert(shard);
         &mut self.streams[usize::from(shard.0)]
+    }
+
+    /// Records the arrival of a QoS 0 message from the connection `publisher`. Returns false if a
+    /// message from a later connection of that client has arrived from the shard. \[MQTT-4.6.0-6\]
+    pub(super) fn admit_qos0(
+        &mut self,
+        shard: ShardId,
+        publisher: Attachment,
+        message: &Message,
+        now: WallTime,
+    ) -> bool {
+        self.qos0_publishers.entry(shard).or_default().admit(
+            &message.publisher,
+            publisher,
+            now,
+            TOMBSTONE_TTL,
+        )
     }
 
     /// Whether there is nothing to send.

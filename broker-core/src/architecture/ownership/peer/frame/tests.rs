@@ -1,6 +1,6 @@
 use super::{
     AnswerCondition, Attachment, Bytes, Claim, DiskStatus, FeatureLevel, FeatureLevels, Frame, GatewayId,
-    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Rc, ShardId, UnloggedCandidate,
+    Introduction, Message, NodeId, Op, Owner, Position, Pushed, Qos0Sequence, Rc, ShardId, UnloggedCandidate,
     UnloggedMessage, UnloggedPublishId, Verdict,
 };
 use crate::architecture::ownership::peer::status::Status;
@@ -48,6 +48,15 @@ fn frame_encodings_are_stable() {
     let provided = Some(AnswerCondition { term: 2, votes: true });
     let publishes = vec![UnloggedCandidate { session, message: message.clone() }];
     let voters = Configuration::of(&[NodeId(1), NodeId(2), NodeId(3)]);
+    let push = Frame::VolatilePushFrom {
+        publisher: session,
+        shard: SHARD,
+        place: Qos0Sequence { term: 2, number: 300 },
+        wall,
+        message: message.clone(),
+        live: true,
+        targets: Vec::new(),
+    };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
@@ -91,6 +100,7 @@ fn frame_encodings_are_stable() {
             "Status",
             Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
         ),
+        ("VolatilePushFrom", push),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     check_golden_nested::<Pushed>("Pushed", &[]);
