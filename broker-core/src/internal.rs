@@ -28,6 +28,10 @@ pub mod markers {
     pub use crate::markers::{BuggifyPoint, Hooks, Installed, Marker, install};
 }
 
+pub mod probe {
+    pub use crate::probe::{FrameView, ItemView, Probe};
+}
+
 pub mod raft {
     pub use crate::raft::*;
 }

@@ -107,6 +107,7 @@ pub mod wal;
 mod api;
 mod architecture;
 mod gateway;
+mod probe;
 mod raft;
 
 #[doc(hidden)]

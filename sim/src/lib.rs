@@ -48,10 +48,10 @@ mod trace;
 mod world_config;
 
 #[doc(hidden)]
-pub use markers::Reach;
+pub use markers::{ProbeRecord, Reach};
 pub use opener::{Opener, Production};
 #[doc(hidden)]
-pub use run::{ObservedRun, run_guided, run_observed};
+pub use run::{ObservedRun, run_guided, run_observed, run_probed};
 pub use run::{Outcome, RunOptions, Stats, run};
 pub use sans_io_sim::panics;
 pub use sans_io_sim::world::TraceHash;

@@ -1,8 +1,14 @@
 //! The simulator's side of the core's markers and buggify points.
 
+mod probes;
+
+pub(crate) use probes::ProbeLog;
+pub use probes::ProbeRecord;
+
 use crate::scenario::FaultKind;
 use broker_core::ids::NodeId;
 use broker_core::internal::markers::{BuggifyPoint, Hooks, Marker};
+use broker_core::internal::probe::Probe;
 use broker_core::time::Instant;
 use sans_io_sim::Rng;
 use sans_io_sim::fault::FaultId;
@@ -54,6 +60,8 @@ pub(crate) struct CoreHooks {
     enabled: RefCell<BTreeMap<FaultId, EnabledPoint>>,
     /// The first audit that has failed since [`CoreHooks::take_failed_audit`], as a sentence.
     failed_audit: RefCell<Option<String>>,
+    /// Present while a failed run is repeated for its diagnosis.
+    pub(crate) probes: RefCell<Option<ProbeLog>>,
 }
 
 impl CoreHooks {
@@ -61,6 +69,13 @@ impl CoreHooks {
     pub(crate) fn enter(&self, node: NodeId) {
         self.node.set(Some(node));
         self.latest.borrow_mut().clear();
+    }
+
+    /// Sets the time of the following probes.
+    pub(crate) fn set_time(&self, now: Instant) {
+        if let Some(log) = &mut *self.probes.borrow_mut() {
+            log.now = now;
+        }
     }
 
     pub(crate) fn take_latest(&self) -> Vec<Marker> {
@@ -111,6 +126,16 @@ impl Hooks for CoreHooks {
         });
         self.reach.borrow_mut().buggified[point as usize] += u32::from(is_taken);
         is_taken
+    }
+
+    fn is_recording(&self) -> bool {
+        self.probes.borrow().is_some()
+    }
+
+    fn record(&self, probe: Probe) {
+        if let (Some(log), Some(node)) = (&mut *self.probes.borrow_mut(), self.node.get()) {
+            log.push(node, probe);
+        }
     }
 
     fn fail_audit(&self, problem: String) {

@@ -1,7 +1,7 @@
 //! Running a scenario.
 
 use crate::history::{FaultId, History, NodeDown, Packet, Record, What};
-use crate::markers::Reach;
+use crate::markers::{CoreHooks, ProbeLog, ProbeRecord, Reach};
 use crate::nemesis::Nemesis;
 use crate::opener::Opener;
 use crate::scenario::{Fault, Scenario};
@@ -15,6 +15,7 @@ use broker_core::time::Instant;
 use sans_io_sim::world::{Ending, Entry, HistoryEvent, Run, TraceHash, World};
 use sans_io_sim::{Node, StopReason};
 use std::collections::BTreeMap;
+use std::rc::Rc;
 
 /// The options of a run.
 #[derive(Clone, Copy, Debug)]
@@ -136,7 +137,7 @@ fn to_record(scenario: &Scenario, entry: Entry<What>) -> Option<Record> {
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
 pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Outcome {
-    simulate(scenario, opener, options, None).0
+    simulate(scenario, opener, options, None, Rc::default()).0
 }
 
 /// A run, with the scenario that replays it and the markers that it reached.
@@ -153,7 +154,7 @@ pub struct ObservedRun {
 
 /// Like [`run`], and counts the markers.
 pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
-    let (outcome, reach, _) = simulate(&scenario, opener, options, None);
+    let (outcome, reach, _) = simulate(&scenario, opener, options, None, Rc::default());
     ObservedRun { scenario, outcome, reach }
 }
 
@@ -161,9 +162,21 @@ pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions
 /// only on the scenario and the cores.
 pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
     let nemesis = Nemesis::new(&mut scenario);
-    let (outcome, reach, injected) = simulate(&scenario, opener, options, Some(nemesis));
+    let (outcome, reach, injected) = simulate(&scenario, opener, options, Some(nemesis), Rc::default());
     scenario.faults.extend(injected);
     ObservedRun { scenario, outcome, reach }
+}
+
+/// Like [`run`], and records the probes of all cores. The probes do not change the run.
+pub fn run_probed(
+    scenario: &Scenario,
+    opener: &dyn Opener,
+    options: RunOptions,
+) -> (Outcome, Vec<ProbeRecord>) {
+    let hooks = Rc::new(CoreHooks::default());
+    hooks.probes.replace(Some(ProbeLog::new()));
+    let (outcome, ..) = simulate(scenario, opener, options, None, hooks.clone());
+    (outcome, hooks.probes.take().map(|log| log.records).unwrap_or_default())
 }
 
 /// Returns the outcome, the reach and the faults that the nemesis has injected.
@@ -172,6 +185,7 @@ fn simulate(
     opener: &dyn Opener,
     options: RunOptions,
     nemesis: Option<Nemesis>,
+    hooks: Rc<CoreHooks>,
 ) -> (Outcome, Reach, Vec<Fault>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
@@ -179,7 +193,7 @@ fn simulate(
     (config.keep_trace, config.trace_events_max) = (options.events, options.events_max);
     let mut world = World::new(config);
     let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
-    system.nemesis = nemesis;
+    (system.nemesis, system.hooks) = (nemesis, hooks);
     let _installed = install(system.hooks.clone());
     let crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),

@@ -62,6 +62,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn start(&mut self, world: &mut World<Self>, node: Node) -> Result<(), Exit> {
         let program = FeatureLevel::new(world.version(node).try_into().expect("versions are feature levels"));
         self.hooks.enter(self.id(node));
+        self.hooks.set_time(world.context.core_now());
         let id = self.id(node);
         if let Some(copy) = self.restores.get(&id) {
             copy.restore(&world.host_mut(node).0.disk).map_err(|error| Exit::Error(error.to_string()))?;
@@ -286,6 +287,7 @@ impl<'a> BrokerSystem<'a> {
     fn step(&mut self, world: &mut World<Self>, node: Node, event: NodeEvent) -> Result<(), Exit> {
         let mut outputs = std::mem::take(&mut self.outputs);
         self.hooks.enter(self.id(node));
+        self.hooks.set_time(world.context.core_now());
         let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
         if let Some(message) = self.hooks.take_failed_audit() {
             self.monitor.on_failed_audit(&mut world.context, message);

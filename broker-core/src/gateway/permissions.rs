@@ -7,6 +7,7 @@ use crate::api::Connected;
 use crate::auth::{Decision, Permissions};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
+use crate::probe::Probe;
 use crate::shard::{Attachment, Owner, ReadRules};
 use std::sync::Arc;
 
@@ -51,6 +52,7 @@ impl Gateway {
             self.close(id, ReasonCode::NotAuthorized, "the client's authorization to connect was revoked");
             return;
         };
+        probe!(Probe::PermissionsChanged { conn: id, permissions: permissions.clone() });
         if let Some(decision) = self.successors.decision_mut(id) {
             *decision = Decision::Allowed(permissions.clone());
         }

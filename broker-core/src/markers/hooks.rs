@@ -1,6 +1,7 @@
 //! Connects the markers and buggify points of a thread to a simulator.
 
 use super::names::{BuggifyPoint, Marker};
+use crate::probe::Probe;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -16,6 +17,16 @@ pub trait Hooks {
     /// node.
     fn fail_audit(&self, problem: String) {
         drop(problem);
+    }
+
+    /// Whether the core reports its steps to [`Hooks::record`].
+    fn is_recording(&self) -> bool {
+        false
+    }
+
+    /// The core has taken the step `probe`.
+    fn record(&self, probe: Probe) {
+        drop(probe);
     }
 }
 
@@ -44,6 +55,16 @@ pub(crate) fn reach(marker: Marker) {
 
 pub(crate) fn is_buggified(point: BuggifyPoint) -> bool {
     HOOKS.with_borrow(|hooks| hooks.as_ref().is_some_and(|hooks| hooks.buggify(point)))
+}
+
+pub(crate) fn probe(step: impl FnOnce() -> Option<Probe>) {
+    HOOKS.with_borrow(|hooks| {
+        if let Some(hooks) = hooks.as_ref().filter(|hooks| hooks.is_recording())
+            && let Some(probe) = step()
+        {
+            hooks.record(probe);
+        }
+    });
 }
 
 pub(crate) fn audit(check: impl FnOnce() -> Result<(), String>) {

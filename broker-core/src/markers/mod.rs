@@ -7,6 +7,8 @@
 //!   The broker must be correct for every sequence of results.
 //! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
 //!   the simulator. The check must change nothing.
+//! - `probe!(step)` reports a [`Probe`](crate::probe::Probe), or an `Option` of one, while the simulator
+//!   diagnoses a failed run. The argument is not evaluated otherwise.
 //!
 //! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
 //! audits generate no code and `buggify!` is the constant `false`. With it, all are inert on every thread
@@ -62,6 +64,21 @@ macro_rules! audit {
     }};
 }
 
+#[cfg(feature = "simulation")]
+macro_rules! probe {
+    ($step:expr) => {
+        $crate::markers::probe(|| $step.into())
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! probe {
+    ($step:expr) => {{
+        // The closure is never called. It keeps the step's variables in use.
+        let _ = || -> Option<$crate::probe::Probe> { $step.into() };
+    }};
+}
+
 // Declared after the macros, which the tests of `hooks` use.
 #[cfg(feature = "simulation")]
 mod hooks;
@@ -71,6 +88,6 @@ mod names;
 #[cfg(feature = "simulation")]
 pub use hooks::{Hooks, Installed, install};
 #[cfg(feature = "simulation")]
-pub(crate) use hooks::{audit, is_buggified, reach};
+pub(crate) use hooks::{audit, is_buggified, probe, reach};
 #[cfg(feature = "simulation")]
 pub use names::{BuggifyPoint, Marker};

@@ -18,6 +18,7 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::membership::{Assignment, Placement};
+use crate::probe::Probe;
 use crate::raft::Reader;
 use crate::raft::{Commit, RaftGroup, Role, StepError, TICK};
 use crate::replication::local;
@@ -283,6 +284,7 @@ impl ShardReplica {
                     if let Some(proposed_at) = arrived_at.filter(|_| self.led_term == Some(term)) {
                         gateway.note_replicated(proposed_at);
                     }
+                    probe!(Probe::Applied { shard: self.shard, index, term, data: data.clone() });
                     self.apply(term, &data, gateway, context, out);
                     self.clock.entry(arrived_at, self.state.time(), gateway.now());
                 }
@@ -305,7 +307,13 @@ impl ShardReplica {
         }
         if self.leader.as_ref().is_some_and(ShardLeader::needs_first_entry) {
             let at = self.time(gateway.now(), gateway.wall());
-            let proposed = propose(&mut self.group, &Entry { at, stamp: None, op: Op::Lead(self.limits) });
+            let entry = Entry { at, stamp: None, op: Op::Lead(self.limits) };
+            let proposed = propose(&mut self.group, &entry);
+            probe!(Probe::Proposed {
+                shard: self.shard,
+                entry: Box::new(entry.clone()),
+                is_accepted: proposed
+            });
             self.leader.as_mut().expect("the leader state was just created").note_proposed(proposed);
         }
     }

@@ -30,6 +30,7 @@ use crate::gateway::Gateway;
 use crate::gateway::connection::{Attaching, Conn, ConnState};
 use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
+use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::entry::Expected;
 use crate::shard::{Attach, Detach, Owner, SentUpto};
@@ -354,6 +355,13 @@ impl Gateway {
             return;
         }
         let connected = attaching.to_connected(attached, &self.limits, &self.shared);
+        probe!(Probe::Connected {
+            conn: id,
+            client_id: connected.client_id.clone(),
+            session: connected.session,
+            durable: connected.durable,
+            permissions: connected.permissions.clone()
+        });
         let event = Event::Connected {
             conn: id,
             client_id: connected.client_id.clone(),

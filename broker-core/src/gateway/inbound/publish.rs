@@ -13,6 +13,7 @@ use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
 use crate::gateway::stats::sys_topics::is_reserved;
 use crate::message::{self, Message};
+use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::topic::TopicName;
 use crate::view::Direction;
@@ -77,6 +78,7 @@ impl Client<'_> {
         {
             // A duplicate: send PUBREC again, in order with the other responses. [MQTT-4.3.3-10]
             let receipt = Receipt::new(id, ResponseKind::PubRec(packet));
+            probe!(Probe::PublishRepeated { conn: id, id: packet, payload: publish.payload.clone() });
             self.answer(receipt, ReasonCode::Success);
             return Ok(());
         }
@@ -96,6 +98,7 @@ impl Client<'_> {
             connected.awaiting_pubrel.insert(packet);
         }
         let message = Rc::new(build_message(publish, topic, connected.client_id.clone(), wall));
+        probe!(Probe::PublishAccepted { conn: id, message: message.clone(), wall });
         let is_peer = self.conn.is_peer;
         let receipt = acknowledged.map(|(packet, qos)| match is_peer {
             true => Receipt::new(id, response_kind(packet, qos)),

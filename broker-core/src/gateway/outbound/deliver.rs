@@ -15,6 +15,7 @@ use crate::gateway::connection::ConnState;
 use crate::gateway::intent::Intent;
 use crate::gateway::topic_alias::TopicEncoding;
 use crate::message::Message;
+use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::state::read::Pending;
 use crate::shard::{DeliveryStep, Participant, ShardSet, ShardState};
@@ -381,6 +382,13 @@ impl Client<'_> {
         }
         head.with_topic_encoding(encoding).encode(version, self.conn.send_buffer.packet());
         self.conn.send_buffer.payload(&message.payload);
+        probe!(Probe::Written {
+            conn: self.id,
+            message: message.clone().into(),
+            id,
+            is_resend: maybe_sent,
+            wall: self.shared.wall
+        });
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
         self.shared.tracer.on_publish(self.conn, Direction::Out, message, (options.qos, options.retain), id);

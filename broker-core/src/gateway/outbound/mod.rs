@@ -26,6 +26,7 @@ use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connected_client::ConnectedClient;
 use crate::gateway::hub::{DeliveryPath, Route};
 use crate::message::{Message, is_node, is_second_hop};
+use crate::probe::Probe;
 use crate::shard::session::Subscription;
 use crate::shard::{Attachment, ShardState};
 use crate::topic::TopicFilter;
@@ -140,6 +141,10 @@ impl Gateway {
     ) -> bool {
         let routes = self.fan_out.routes(&self.conns, message, (shard, path));
         let matched = routes.len() > 0;
+        probe!(Probe::Matched {
+            message: message.clone(),
+            conns: routes.as_slice().iter().map(|route| route.conn).collect()
+        });
         let mut live = if is_owned { LiveMessage::owned(message) } else { LiveMessage::borrowed(message) };
         for Route { conn: id, qos, retain, subscription_ids } in routes {
             let Some(conn) = self.conns.get_mut(id) else { continue };
@@ -233,7 +238,9 @@ impl Gateway {
         };
         let cursor = connected.cursors.get_mut(shard);
         if let Some(cache) = cursor.and_then(|cursor| cursor.cache.as_mut()) {
+            let count = items.len() as u64;
             cache.push(first, end, items);
+            probe!(Probe::QueueCached { shard, session, first, count, next: cache.next() });
             client.schedule_delivery();
         }
     }

@@ -3,6 +3,7 @@
 use super::super::clock::convert_expiry;
 use super::ShardLeader;
 use crate::base::time::{Instant, WallTime};
+use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::replication::local;
 use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
@@ -48,10 +49,11 @@ impl ShardLeader {
 
     pub(super) fn propose(&mut self, group: &mut RaftGroup, entry: &Entry, now: Instant) -> bool {
         self.last_entry_at = now;
-        if entry.stamp.is_none() && buggify!(RefuseInternalProposal) {
-            return false;
-        }
-        !buggify!(RefuseProposal) && propose(group, entry)
+        let is_refused =
+            (entry.stamp.is_none() && buggify!(RefuseInternalProposal)) || buggify!(RefuseProposal);
+        let is_accepted = !is_refused && propose(group, entry);
+        probe!(Probe::Proposed { shard: self.shard, entry: Box::new(entry.clone()), is_accepted });
+        is_accepted
     }
 }
 

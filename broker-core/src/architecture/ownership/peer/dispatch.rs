@@ -1,6 +1,7 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
+use super::frame_view::{rejected_frame, rejected_raft_message};
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::validate::is_valid_directory;
@@ -11,6 +12,7 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::hub::DeliveryPath;
 use crate::membership::{Directory, META};
+use crate::probe::Probe;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::UnloggedPublishId;
 use bytes::Bytes;
@@ -33,7 +35,10 @@ impl Ownership {
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}
             Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),
-            _ => gateway.event(Event::PeerFrameRefused { peer }),
+            frame => {
+                probe!(rejected_frame(peer, frame.as_ref().ok()));
+                gateway.event(Event::PeerFrameRefused { peer });
+            }
         }
     }
 
@@ -63,6 +68,11 @@ impl Ownership {
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
         for OutgoingFrame { to, frame } in &*frames {
+            probe!(frame.view().map(|frame| Probe::FrameSent {
+                to: *to,
+                is_link_up: *to == self.node || self.up.contains(to),
+                frame
+            }));
             if *to == self.node {
                 has_loopback = true;
             } else if self.up.contains(to) {
@@ -81,6 +91,7 @@ impl Ownership {
         frame: Frame,
         gateway: &mut Gateway,
     ) {
+        probe!(frame.view().map(|frame| Probe::FrameReceived { from, frame }));
         let mut out = self.take_frame_buffer();
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
@@ -99,7 +110,10 @@ impl Ownership {
                         self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
                         gateway.event(Event::ReplicaDiverged { shard, leader: from, index: index.0 });
                     }
-                    Err(_) => gateway.event(Event::PeerFrameRefused { peer: from }),
+                    Err(error) => {
+                        probe!(rejected_raft_message(from, shard, &message, error));
+                        gateway.event(Event::PeerFrameRefused { peer: from });
+                    }
                 }
             }
             Frame::Leads { shard, term } => self.on_leads(from, shard, term, gateway, &mut out),

@@ -323,7 +323,7 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
 }
 
 /// The name of an enum variant, without its fields.
-fn variant(value: &impl fmt::Debug) -> String {
+pub(super) fn variant(value: &impl fmt::Debug) -> String {
     let text = format!("{value:?}");
     text.chars().take_while(|letter| letter.is_alphanumeric()).collect()
 }

@@ -2,6 +2,7 @@
 
 pub(super) mod dispatch;
 pub(super) mod frame;
+mod frame_view;
 pub(super) mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod piggyback;

@@ -6,6 +6,7 @@ use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::gateway::Gateway;
+use crate::probe::Probe;
 use crate::shard::GatewayId;
 use std::collections::BTreeSet;
 
@@ -105,6 +106,7 @@ impl ShardClient {
                 OnAnswer::Detach { receipt: None, .. } => {}
             }
         }
+        probe!(Probe::LeaseLost { shard, closed: lost.iter().copied().collect() });
         for conn in lost {
             gateway.close_unavailable(conn, "this node's lease with a shard has expired");
         }

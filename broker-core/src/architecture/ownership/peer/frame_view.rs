@@ -1,0 +1,160 @@
+//! Converts frames into [`Probe`]s.
+
+use super::frame::Frame;
+use crate::base::ids::{NodeId, Position, ShardId};
+use crate::gateway::outbound::queue_cache::Pushed;
+use crate::message::Message;
+use crate::probe::{FrameView, ItemView, Probe};
+use crate::raft::{self, StepError};
+use crate::shard::UnloggedPublishId;
+use std::rc::Rc;
+
+/// The probe for a Raft message that a replica of `group` has rejected.
+pub(super) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8], error: StepError) -> Probe {
+    let kind = raft::describe_message(message).map(|kind| format!(" ({kind})")).unwrap_or_default();
+    let frame = format!("a Raft message of group {group}{kind}");
+    Probe::FrameRejected { from, frame, reason: error.to_string() }
+}
+
+/// The probe for a frame that has failed validation, or that cannot be decoded.
+pub(super) fn rejected_frame(from: NodeId, frame: Option<&Frame>) -> Probe {
+    let (frame, reason) = match frame {
+        Some(frame) => (
+            format!("a {} frame", super::frame::variant(frame)),
+            "a shard, a counter, a gateway ID or the directory in it is invalid",
+        ),
+        None => ("a frame".to_owned(), "it cannot be decoded at the receiver's feature level"),
+    };
+    Probe::FrameRejected { from, frame, reason: reason.to_owned() }
+}
+
+impl Frame {
+    /// `None` for frames that concern no client, such as Raft messages.
+    pub(super) fn view(&self) -> Option<Box<FrameView>> {
+        let of = |kind, shard: &ShardId| FrameView { kind, shard: Some(*shard), ..FrameView::default() };
+        let item = |message: &Rc<Message>, position, unlogged_id| ItemView {
+            message: message.clone(),
+            position,
+            unlogged_id,
+        };
+        let mut view = match self {
+            Frame::Request { shard, sequence, op, .. } => FrameView {
+                number: Some(*sequence),
+                op: Some(op.clone()),
+                items: op.publish().iter().map(|publish| item(&publish.message, None, None)).collect(),
+                ..of("Request", shard)
+            },
+            Frame::Answer { shard, sequence, verdict, .. } => {
+                FrameView { number: Some(*sequence), verdict: Some(verdict.clone()), ..of("Answer", shard) }
+            }
+            Frame::Feed { shard, next, .. } => {
+                FrameView { number: next.map(|next| next.0), ..of("Feed", shard) }
+            }
+            Frame::FeedStart { shard, base, .. } => {
+                FrameView { number: Some(base.0), ..of("FeedStart", shard) }
+            }
+            Frame::Push { shard, first, end, items, .. } => {
+                let items = items.iter().zip(first.0..).filter_map(|(pushed, position)| match pushed {
+                    Pushed::Message { message, .. } => Some(item(message, Some(Position(position)), None)),
+                    Pushed::Release | Pushed::Done => None,
+                });
+                FrameView { number: Some(end.0), items: items.collect(), ..of("Push", shard) }
+            }
+            Frame::HubFeed { shard, next, .. } => FrameView { number: Some(next.0), ..of("HubFeed", shard) },
+            Frame::HubPush { shard, first, items, .. } => {
+                let items = items.iter().zip(first.0..).filter_map(|(pushed, position)| {
+                    Some(item(pushed.message.as_ref()?, Some(Position(position)), None))
+                });
+                FrameView { items: items.collect(), ..of("HubPush", shard) }
+            }
+            Frame::HubPushAgain { shard, position, message, unlogged_id, .. } => FrameView {
+                items: vec![item(message, Some(*position), Some(*unlogged_id))],
+                ..of("HubPushAgain", shard)
+            },
+            Frame::Volatile { shard, message, .. } => {
+                FrameView { items: vec![item(message, None, None)], ..of("Volatile", shard) }
+            }
+            Frame::VolatilePush { shard, message, .. } => {
+                FrameView { items: vec![item(message, None, None)], ..of("VolatilePush", shard) }
+            }
+            Frame::VolatilePushFrom { shard, message, .. } => {
+                FrameView { items: vec![item(message, None, None)], ..of("VolatilePushFrom", shard) }
+            }
+            Frame::Returned { shard, message, .. } => {
+                FrameView { items: vec![item(message, None, None)], ..of("Returned", shard) }
+            }
+            Frame::Pass { shard, gateway, first, publishes, .. } => {
+                let items = publishes.iter().zip(*first..).map(|(publish, number)| {
+                    item(&publish.message, None, Some(UnloggedPublishId { gateway: *gateway, number }))
+                });
+                FrameView { items: items.collect(), ..of("Pass", shard) }
+            }
+            Frame::Passed { shard, answers, .. } => {
+                FrameView { results: answers.clone(), ..of("Passed", shard) }
+            }
+            Frame::PassPush { shard, from, messages, .. } => {
+                let items = messages.iter().map(|pushed| {
+                    let publisher = from.get(usize::from(pushed.from));
+                    let id = publisher
+                        .map(|(gateway, _)| UnloggedPublishId { gateway: *gateway, number: pushed.number });
+                    item(&pushed.message, None, id)
+                });
+                FrameView { items: items.collect(), watermarks: from.clone(), ..of("PassPush", shard) }
+            }
+            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. } => {
+                FrameView { client_id: Some(client_id.clone()), ..of("AskSession", shard) }
+            }
+            Frame::SessionIs { shard, client_id, .. } | Frame::SessionIsTo { shard, client_id, .. } => {
+                FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
+            }
+            Frame::Leads { shard, term } => FrameView { number: Some(*term), ..of("Leads", shard) },
+            Frame::Holds { shard, .. } => of("Holds", shard),
+            Frame::Renew { shard, .. } => of("Renew", shard),
+            Frame::Renewed { shard, .. } => of("Renewed", shard),
+            Frame::Evicted { session } => of("Evicted", &session.incarnation.shard()),
+            Frame::Yield { session } => of("Yield", &session.incarnation.shard()),
+            Frame::Yielded { session } => of("Yielded", &session.incarnation.shard()),
+            _ => return None,
+        };
+        self.add_common_fields(&mut view);
+        Some(Box::new(view))
+    }
+
+    fn add_common_fields(&self, view: &mut FrameView) {
+        if let Frame::Request { gateway, .. }
+        | Frame::Answer { gateway, .. }
+        | Frame::HubFeed { gateway, .. }
+        | Frame::HubPush { gateway, .. }
+        | Frame::HubPushAgain { gateway, .. }
+        | Frame::Pass { gateway, .. }
+        | Frame::Passed { gateway, .. }
+        | Frame::Renew { gateway, .. }
+        | Frame::Renewed { gateway, .. } = self
+        {
+            view.gateway = Some(*gateway);
+        }
+        if let Frame::Feed { session, .. }
+        | Frame::FeedStart { session, .. }
+        | Frame::Push { session, .. }
+        | Frame::Volatile { session, .. }
+        | Frame::Evicted { session }
+        | Frame::Yield { session }
+        | Frame::Yielded { session } = self
+        {
+            view.session = Some(*session);
+        }
+        if let Frame::Request { wall, .. }
+        | Frame::Push { wall, .. }
+        | Frame::HubPush { wall, .. }
+        | Frame::HubPushAgain { wall, .. }
+        | Frame::Volatile { wall, .. }
+        | Frame::VolatilePush { wall, .. }
+        | Frame::VolatilePushFrom { wall, .. }
+        | Frame::Returned { wall, .. }
+        | Frame::Pass { wall, .. }
+        | Frame::PassPush { wall, .. } = self
+        {
+            view.wall = Some(*wall);
+        }
+    }
+}
