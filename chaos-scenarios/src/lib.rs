@@ -27,6 +27,8 @@ pub mod compare;
 mod compat;
 pub mod coverage;
 pub mod deployment;
+#[doc(hidden)]
+pub mod diagnosis;
 pub mod diagram;
 pub mod engines;
 pub mod failover;

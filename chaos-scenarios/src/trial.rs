@@ -5,13 +5,14 @@ pub use crate::compat::trial::*;
 
 use crate::checkers::{self, CONVERGES, Verdict, Violation, state};
 use crate::coverage::Coverage;
+use crate::diagnosis::{self, Diagnosis};
 use crate::families::ScenarioFamily;
 use crate::model::Model;
 use crate::situations;
 use broker_core::time::Instant;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
-use sim::{ObservedRun, Outcome, Production, RunOptions, TraceHash};
+use sim::{ObservedRun, Opener, Outcome, Production, RunOptions, TraceHash};
 use std::collections::BTreeMap;
 
 /// The result of a run. Two runs of the same family and seed have the same result.
@@ -107,9 +108,9 @@ impl Trial {
             Some(ViolatedInvariant { number, because, .. }) => {
                 // The state monitor appends the values of this run after a semicolon.
                 let is_internal = state::is_safety(*number) || state::is_liveness(*number);
-                let separator = if is_internal { "; " } else { checkers::CONTEXT_SEPARATOR };
-                let summary = because.what.split_once(separator).map(|(summary, _)| summary);
-                Cause { promise: Some(*number), reason: general(summary.unwrap_or(&because.what)) }
+                let statement = because.statement();
+                let summary = statement.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
+                Cause { promise: Some(*number), reason: general(summary.unwrap_or(statement)) }
             }
             None => {
                 // Two panics are the same if they come from the same source location.
@@ -146,6 +147,25 @@ impl Trial {
         self.ranked().into_iter().next()?
     }
 
+    /// Repeats a failed run of `scenario` on a simulated cluster to find the stage that failed. The cause
+    /// is appended to the message of [`Trial::finding`], and replaces the context of all violations.
+    /// Without a diagnosis, nothing changes.
+    #[doc(hidden)]
+    pub fn diagnose(&mut self, scenario: &Scenario, opener: &dyn Opener) -> Option<Diagnosis> {
+        // A violation in the internal state already names its cause.
+        let first = self.finding().map(|violated| violated.number).filter(|it| !state::is_safety(*it))?;
+        let ranked = self.ranked().into_iter().flatten();
+        let violations: Vec<_> = ranked.map(|violated| (violated.name, &violated.because)).collect();
+        let diagnosis = diagnosis::diagnose(scenario, opener, self.trace, &violations)?;
+        for ViolatedInvariant { number, because, .. } in &mut self.broken {
+            because.what.truncate(because.statement().len());
+            if *number == first {
+                because.what.extend([checkers::CAUSE_SEPARATOR, &diagnosis.cause]);
+            }
+        }
+        Some(diagnosis)
+    }
+
     /// When the root cause could be seen. For a crash that is the end of the run.
     pub fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
@@ -172,13 +192,15 @@ impl Trial {
 
 /// Runs `story` with `seed` and judges the run.
 pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
-    judge_observed(story, &story.run(seed, story.mistake))
+    judge_observed(story, &story.run(seed, story.mistake), &story.mistake)
 }
 
 /// Like [`judge`], and adds the markers and buggify points that the run reached to its situations.
-pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun) -> Trial {
+/// A failed run is repeated on the cores of `opener` for its diagnosis.
+pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun, opener: &dyn Opener) -> Trial {
     let mut trial = judge(family, &run.scenario, &run.outcome);
     trial.situations.extend(situations::markers::reached(run));
+    trial.diagnose(&run.scenario, opener);
     trial
 }
 

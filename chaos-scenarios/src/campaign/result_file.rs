@@ -61,9 +61,29 @@ impl ResultFile {
     /// # Errors
     /// If a value has no JSON form.
     pub fn render(summary: &Summary, provenance: Option<&Provenance>) -> serde_json::Result<String> {
+        #[derive(Serialize)]
+        struct Diagnosed<'a> {
+            story: &'a str,
+            seed: u64,
+            cause: &'a str,
+        }
+
+        #[derive(Serialize)]
+        struct Body<'a> {
+            #[serde(flatten)]
+            summary: &'a Summary,
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            diagnoses: Vec<Diagnosed<'a>>,
+        }
+
+        let diagnoses = summary.failures.iter().filter_map(|trial| {
+            let cause = trial.finding()?.because.diagnosed_cause()?;
+            Some(Diagnosed { story: trial.story, seed: trial.seed, cause })
+        });
+        let body = Body { summary, diagnoses: diagnoses.collect() };
         match provenance {
-            Some(provenance) => render(summary, provenance),
-            None => serde_json::to_string_pretty(summary),
+            Some(provenance) => render(&body, provenance),
+            None => serde_json::to_string_pretty(&body),
         }
     }
 }

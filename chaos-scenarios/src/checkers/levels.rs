@@ -148,7 +148,8 @@ fn not_understood(model: &Model<'_>) -> Option<Violation> {
     })
 }
 
-/// The circumstances of a rejection, because the event names neither the frame nor the reason.
+/// The circumstances of a rejection, because the event names neither the frame nor the reason. In the
+/// simulator, the diagnosis replaces them with both.
 fn rejection_context(model: &Model<'_>, node: NodeId, peer: NodeId, place: RecordIndex) -> String {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();
     let mut new_replicas: Vec<ShardId> = Vec::new();

@@ -93,6 +93,9 @@ pub const CONVERGES: u8 = 38;
 /// Separates the message of a violation from the events of its run that may explain it.
 pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
 
+/// Separates the message of a violation from the cause that the diagnosis has found.
+pub(crate) const CAUSE_SEPARATOR: &str = "; cause: ";
+
 /// The checkers that report a missing or duplicated message. That is a symptom of many faults.
 pub(crate) const SYMPTOMS: [u8; 14] = [
     delivery::ACK_OWNED.number,
@@ -193,6 +196,17 @@ pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
 }
 
 impl Violation {
+    /// The message without its context and its cause.
+    pub(crate) fn statement(&self) -> &str {
+        let end = [CONTEXT_SEPARATOR, CAUSE_SEPARATOR].into_iter().filter_map(|it| self.what.find(it)).min();
+        &self.what[..end.unwrap_or(self.what.len())]
+    }
+
+    /// The cause that the diagnosis has appended to the message.
+    pub(crate) fn diagnosed_cause(&self) -> Option<&str> {
+        self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
+    }
+
     /// A finding that the record at `place` shows.
     fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
         let record = model.record(place);

@@ -4,6 +4,7 @@
 mod causes;
 mod timeline;
 
+use crate::diagnosis::Diagnosis;
 use crate::model::Model;
 use crate::trial::{Ending, Trial};
 use broker_core::time::Instant;
@@ -36,6 +37,12 @@ impl Report<'_> {
     /// The report as text: the verdict, the plan, the reason, the records that led to the failure,
     /// and the command that replays the run.
     pub fn text(&self) -> String {
+        self.text_with(None)
+    }
+
+    /// Like [`Report::text`], with the cause and the steps of a diagnosis after the records.
+    #[doc(hidden)]
+    pub fn text_with(&self, diagnosis: Option<&Diagnosis>) -> String {
         let Report { scenario, outcome, trial, .. } = self;
         let mut text = format!("story {}, seed {}: {}\n", trial.story, trial.seed, self.verdict());
         // Writing to a string cannot fail.
@@ -56,6 +63,12 @@ impl Report<'_> {
         if trial.ending() != Ending::Holds {
             text.push('\n');
             text.push_str(&self.account());
+        }
+        if let Some(cause) = trial.finding().and_then(|finding| finding.because.diagnosed_cause()) {
+            let _ = writeln!(text, "\ncause: {cause}");
+        }
+        for (at, step) in diagnosis.iter().flat_map(|diagnosis| &diagnosis.steps) {
+            let _ = writeln!(text, "      {}  {step}", seconds(*at));
         }
         if let Some(crash) = trial.crash.as_ref().filter(|_| trial.finding().is_some()) {
             let _ = writeln!(text, "\nthe broker crashed afterwards: {crash}");
@@ -126,7 +139,10 @@ impl Report<'_> {
 
     /// The reason for the failure, in a sentence.
     fn because(&self) -> String {
-        let broken = self.trial.finding().map(|broken| broken.because.what.clone());
+        let broken = self.trial.finding().map(|broken| match broken.because.diagnosed_cause() {
+            Some(_) => broken.because.statement().to_owned(),
+            None => broken.because.what.clone(),
+        });
         broken.or_else(|| self.trial.crash.clone()).unwrap_or_default()
     }
 }

@@ -26,7 +26,8 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     let (case, first, again) = run_twice(options, engine, case)?;
     let strict = options.get_flag("strict");
     let family = if strict { &case.story.without_excuses() } else { case.story };
-    let judged = trial::judge(family, &case.scenario, &first);
+    let mut judged = trial::judge(family, &case.scenario, &first);
+    let diagnosis = (engine == Engine::Des).then(|| judged.diagnose(&case.scenario, &case.mistake)).flatten();
     let (replay, commit) = (command(options, engine, &case), commit());
     let report = Report {
         scenario: &case.scenario,
@@ -45,7 +46,7 @@ pub(crate) fn replay(options: &ArgMatches) -> Result<u8, String> {
     } else if options.get_flag("history") {
         print(&report::history(&first))?;
     }
-    print(&report.text())?;
+    print(&report.text_with(diagnosis.as_ref()))?;
     let status = match again {
         Some((trace, lines)) if trace != first.trace => {
             let difference = subprocess::first_difference(&lines_of(first.events.as_deref()), &lines);

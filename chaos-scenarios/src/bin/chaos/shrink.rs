@@ -70,6 +70,7 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
     if trial.cause().as_ref() != Some(&shrunk.cause) {
         (outcome, trial) = perform(RunOptions::default().events_max);
     }
+    let diagnosis = trial.diagnose(&case.scenario, &case.mistake);
     let (replay, commit) = (format!("chaos replay {}", shell_argument(&file)), commit());
     let report = Report {
         scenario: &case.scenario,
@@ -79,7 +80,7 @@ fn write(shrunk: &Shrunk, reduced: &str, folder: &Path) -> Result<(String, Endin
         replay: &replay,
         commit: commit.as_deref(),
     };
-    let text = report.text();
+    let text = report.text_with(diagnosis.as_ref());
     write_file(&folder.join("report.txt"), &text)?;
     write_file(&folder.join("timeline.html"), &report.page())?;
     Ok((text, trial.ending()))

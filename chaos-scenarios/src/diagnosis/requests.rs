@@ -1,0 +1,227 @@
+//! Explains unanswered requests and rejected frames.
+
+use super::describe::{Time, operation, variant};
+use super::evidence::{Applied, Evidence, Hop};
+use crate::checkers::Violation;
+use broker_core::ids::ShardId;
+use broker_core::internal::probe::Probe;
+use broker_core::internal::shard::{GatewayId, Op, Producer, ShardState, Verdict};
+use broker_core::time::Instant;
+use std::collections::BTreeSet;
+
+/// The first frame that a node has rejected.
+pub(super) fn rejected(evidence: &Evidence<'_>) -> Option<String> {
+    evidence.probes.iter().find_map(|record| match &record.probe {
+        Probe::FrameRejected { from, frame, reason } => {
+            Some(format!("node {from} sent {frame}, which node {} rejected, because {reason}", record.node))
+        }
+        _ => None,
+    })
+}
+
+/// Explains the oldest request of the violation's connection, or of any gateway, that has no answer.
+pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Option<String> {
+    let conn = violation.conn.and_then(|conn| evidence.model.conns.get(&conn));
+    let session = conn.and_then(|conn| evidence.connection(conn.id)).map(|connection| connection.session);
+    let client_id = conn.and_then(|conn| conn.client_id());
+    let answers = evidence.received.iter().filter(|hop| hop.frame.verdict.as_ref().is_some_and(is_final));
+    let answered: BTreeSet<_> = answers.filter_map(key).collect();
+    let is_own = |op: &Op| match op {
+        Op::Attach(attach) | Op::AttachAs { attach, .. } => Some(&*attach.client_id) == client_id,
+        Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish.session) == session,
+        Op::Release { session: of, .. }
+        | Op::Subscribe { session: of, .. }
+        | Op::Unsubscribe { session: of, .. }
+        | Op::Touch { session: of, .. }
+        | Op::AskTaken { session: of, .. } => Some(*of) == session,
+        // A hub subscription does not name its connection.
+        Op::Hear { .. } => true,
+        _ => false,
+    };
+    let since = conn.map_or(Instant::ZERO, |conn| conn.opened_at);
+    let mut sent =
+        evidence.sent.iter().filter(|hop| hop.at >= since && conn.is_none_or(|conn| conn.node == hop.node));
+    let request = sent.clone().find(|hop| {
+        hop.frame.op.as_ref().is_some_and(|op| conn.is_none() || is_own(op))
+            && key(hop).is_some_and(|key| !answered.contains(&key) && is_current(evidence, key.0, key.1))
+    });
+    if let Some(request) = request {
+        return of_frame(evidence, request);
+    }
+    let conn = conn?;
+    let is_query = |hop: &Hop<'_>| hop.frame.client_id.as_deref() == client_id && client_id.is_some();
+    if let Some(query) = sent
+        .clone()
+        .rfind(|hop| hop.frame.kind == "AskSession" && is_query(hop))
+        .filter(|_| session.is_none())
+    {
+        let mut later = evidence.received.iter().filter(|hop| hop.order > query.order && is_query(hop));
+        if !later.any(|hop| hop.frame.kind == "SessionIs" && hop.node == conn.node) {
+            return Some(format!(
+                "the gateway on node {} has no answer to its session query (AskSession), which precedes the attach; it \
+                 last sent the query to node {} at {}{}",
+                conn.node,
+                query.peer,
+                Time(query.at),
+                current_leader(evidence, query.frame.shard?)
+            ));
+        }
+    }
+    let unlogged = sent.find_map(|hop| {
+        let item = hop.frame.items.iter().find(|item| hop.frame.kind == "Pass" && Some(&*item.message.publisher) == client_id && !is_settled(evidence, hop, item.unlogged_id.map(|id| id.number)))?;
+        Some(format!(
+            "the gateway on node {} sent unlogged publish {} to node {} at {}, got no positive result, and did not retry \
+             it through the log",
+            hop.node,
+            item.unlogged_id?.number,
+            hop.peer,
+            Time(hop.at)
+        ))
+    });
+    unlogged.or_else(|| {
+        let pending = evidence.placement.all().filter_map(|shard| {
+            let known = evidence.received.iter().rfind(|hop| hop.node == conn.node && hop.is("Leads", shard)).map(|hop| hop.peer);
+            let leader = evidence.log(shard).next_back()?.proposed?.0;
+            (known != Some(leader)).then(|| format!("; it has not learned that node {leader} leads shard {shard}"))
+        });
+        Some(format!(
+            "the gateway on node {} has an answer to every request that it sent for connection {}, so the gateway \
+             itself holds back the request or the response{}",
+            conn.node,
+            conn.id,
+            pending.take(1).collect::<String>()
+        ))
+    })
+}
+
+/// Whether an unlogged publish in the frame `pass` has a positive result, or was retried through the log.
+fn is_settled(evidence: &Evidence<'_>, pass: &Hop<'_>, number: Option<u64>) -> bool {
+    let is_same =
+        |hop: &&Hop<'_>| (hop.frame.shard, hop.frame.gateway) == (pass.frame.shard, pass.frame.gateway);
+    let mut results = evidence.received.iter().filter(is_same).flat_map(|hop| &hop.frame.results);
+    let is_retry = |hop: &Hop<'_>| matches!(&hop.frame.op, Some(Op::PublishAgain { passage, .. }) if Some(passage.number) == number);
+    results.any(|(other, result)| Some(*other) == number && result.is_some())
+        || evidence.sent.iter().filter(is_same).any(is_retry)
+}
+
+/// Whether the gateway acts on an answer with this verdict.
+fn is_final(verdict: &Verdict) -> bool {
+    !matches!(verdict, Verdict::OutOfTurn { .. } | Verdict::AnsweredBefore)
+}
+
+fn key(hop: &Hop<'_>) -> Option<(ShardId, GatewayId, u64)> {
+    Some((hop.frame.shard?, hop.frame.gateway?, hop.frame.number?))
+}
+
+/// Whether the node still uses this gateway ID with the shard.
+fn is_current(evidence: &Evidence<'_>, shard: ShardId, gateway: GatewayId) -> bool {
+    let is_own = |hop: &&Hop<'_>| matches!(hop.frame.kind, "Request" | "Renew") && hop.node == gateway.node;
+    let mut latest = evidence.sent.iter().rev().filter(is_own);
+    let last = latest.clone().next().and_then(|hop| hop.frame.gateway);
+    last.is_some_and(|last| last.life == gateway.life)
+        && latest.find(|hop| hop.frame.shard == Some(shard)).and_then(|hop| hop.frame.gateway)
+            == Some(gateway)
+}
+
+fn current_leader(evidence: &Evidence<'_>, shard: ShardId) -> String {
+    let lead = evidence.log(shard).rfind(|applied| matches!(applied.entry.op, Op::Lead(_)));
+    let leader = lead.and_then(|lead| {
+        Some(format!("; node {} has led the shard since {}", lead.proposed?.0, Time(lead.at)))
+    });
+    leader.unwrap_or_default()
+}
+
+/// The stage that the request in the frame `request` has reached. `None` for another kind of frame.
+pub(super) fn of_frame(evidence: &Evidence<'_>, request: &Hop<'_>) -> Option<String> {
+    let (op, (shard, gateway, sequence)) = (request.frame.op.as_ref()?, key(request)?);
+    let head = format!("request {sequence} of gateway {gateway} to shard {shard} ({})", operation(op));
+    let executed = evidence
+        .log(shard)
+        .find(|applied| applied.is_executed && applied.request() == Some((gateway, sequence)));
+    let stage = match executed {
+        Some(applied) => format!(
+            "was applied as entry {} at {}, but {}",
+            applied.index,
+            Time(applied.at),
+            undelivered(evidence, applied)?
+        ),
+        None => format!("was never applied: {}", unapplied(evidence, (shard, gateway, sequence))?),
+    };
+    Some(format!("{head} {stage}"))
+}
+
+fn unapplied(evidence: &Evidence<'_>, request: (ShardId, GatewayId, u64)) -> Option<String> {
+    let (shard, gateway, sequence) = request;
+    let is_copy = |hop: &&Hop<'_>| hop.frame.op.is_some() && key(hop) == Some(request);
+    let last = evidence.sent.iter().rfind(is_copy)?;
+    let proposal = evidence.probes[last.order..].iter().find_map(|record| match &record.probe {
+        Probe::Proposed { shard: to, entry, is_accepted } if *to == shard => entry
+            .stamp
+            .filter(|stamp| stamp.producer == Producer::Gateway(gateway) && stamp.sequence == sequence)
+            .map(|_| *is_accepted),
+        _ => None,
+    });
+    let skipped = evidence
+        .log(shard)
+        .rfind(|applied| applied.order > last.order && applied.request() == Some((gateway, sequence)));
+    let has_arrived = evidence.received.iter().filter(is_copy).any(|hop| hop.order > last.order);
+    let fate = match (skipped, proposal) {
+        (Some(applied), _) => format!("the shard skipped it with {:?}", applied.verdict),
+        (None, Some(true)) => "that leader proposed it, but the entry did not commit".to_owned(),
+        (None, Some(false)) => "that leader's proposal was refused".to_owned(),
+        (None, None) if has_arrived => "that node did not propose it".to_owned(),
+        (None, None) => "the frame did not arrive".to_owned(),
+    };
+    let applied = evidence.state_before(shard, usize::MAX).last_sequence(Producer::Gateway(gateway));
+    Some(format!(
+        "the gateway last sent it to node {} at {}, {fate}, and the gateway did not resend it; the shard has applied \
+         the stream up to request {applied}{}",
+        last.peer,
+        Time(last.at),
+        current_leader(evidence, shard)
+    ))
+}
+
+/// Explains why the answer to an executed request has not reached its gateway.
+fn undelivered(evidence: &Evidence<'_>, applied: &Applied) -> Option<String> {
+    let (shard, (gateway, sequence)) = (applied.shard, applied.request()?);
+    let is_cached =
+        |state: &ShardState| state.cached_response(Producer::Gateway(gateway), sequence).is_some();
+    let eviction = evidence.end_of(shard, applied.order, is_cached);
+    if let Some((eviction, stamp)) = eviction.and_then(|it| it.entry.stamp.map(|stamp| (it, stamp)))
+        && stamp.producer == Producer::Gateway(gateway)
+    {
+        return Some(format!(
+            "its answer never reached the gateway, and the shard's deduplication cache evicted the response at entry {} \
+             (request {}), when the gateway had confirmed only the answers below request {}; the response can no longer \
+             be sent",
+            eviction.index, stamp.sequence, stamp.answered
+        ));
+    }
+    if let Some(answer) = evidence.answer_to(applied) {
+        let is_copy = |hop: &&Hop<'_>| hop.frame.op.is_some() && key(hop) == Some((shard, gateway, sequence));
+        let resend = evidence.sent.iter().rfind(is_copy).filter(|hop| hop.order > answer.order);
+        let repair = resend.map_or("the gateway did not resend the request".to_owned(), |hop| {
+            format!("the resend to node {} at {} got no answer", hop.peer, Time(hop.at))
+        });
+        return Some(format!(
+            "the answer of {} was lost on the link, and {repair}{}",
+            Time(answer.at),
+            current_leader(evidence, shard)
+        ));
+    }
+    let awaited = applied.awaits.iter().map(|(to, upto)| match evidence.outbox_entry(shard, *to, *upto) {
+        Some(entry) => format!(
+            "; the answer waits for the confirmation of outbox operation {upto} ({}), which shard {to} applied at {}",
+            operation(&entry.entry.op),
+            Time(entry.at)
+        ),
+        None => format!("; the answer waits for outbox operation {upto}, which shard {to} never applied"),
+    });
+    let awaited = awaited.max_by_key(|clause| clause.ends_with("never applied")).unwrap_or_default();
+    Some(format!(
+        "no leader sent its verdict {}{awaited}{}",
+        variant(&applied.verdict),
+        current_leader(evidence, shard)
+    ))
+}
