@@ -201,6 +201,29 @@ fn timers_count_from_the_close_or_from_the_end_of_the_lease() {
 }
 
 #[test]
+fn an_abandoned_connect_ends_a_will_delay_only_while_its_node_holds_pipelined_packets() {
+    for (is_pipelined, is_held) in [(true, true), (true, false), (false, true)] {
+        let mut run = cluster();
+        let earlier = run.scenario.client(ClientSpec::durable("alice", sim::history::Version::V5));
+        let conn = run.call(earlier, Connect { clean_start: true, ..run.connect_of(earlier) });
+        match is_pipelined {
+            true => run.leaves(earlier, 0),
+            false => run.closes(earlier, Closer::Client),
+        }
+        if !is_held {
+            emit(&mut run, 1, Event::Disconnected { conn, client_id: None, code: 0, why: String::new() });
+        }
+        run.wait_ms(1_000);
+        let alice = timed_client(&mut run);
+        run.closes(alice, Closer::Client);
+        run.wait_ms(500);
+        emit(&mut run, 2, Event::WillSent { client_id: "alice".into() });
+        let is_excused = is_pipelined && is_held;
+        assert_eq!(violates(run, &timers::WILL_ON_TIME), !is_excused, "{is_pipelined} {is_held}");
+    }
+}
+
+#[test]
 fn a_paused_gateway_is_dropped_after_its_lease() {
     let mut run = cluster();
     timed_client(&mut run);

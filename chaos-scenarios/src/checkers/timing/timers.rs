@@ -28,7 +28,8 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
 /// Exemptions:
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
 /// - Connections that were not accepted or sent garbage. A timer that is not 0, if another CONNECT with
-///   the identifier may have taken effect before the deadline.
+///   the identifier may have taken effect before the deadline. A node still carries out a CONNECT after
+///   its client has closed, if further packets follow that CONNECT.
 /// - Early by 0.15 s plus the clock error of the interval. Late by that error, three commits and 0.25 s
 ///   in which the session's shard is available.
 /// - A lost gateway counts as connected until a leader has not heard from it for 10 s, or for 11 s since
@@ -236,6 +237,7 @@ impl<'m, 'a> Timers<'m, 'a> {
             let is_answered = other.connack.is_some_and(|(place, ..)| place < conn.opened) && !other.put_off;
             let is_abandoned = || {
                 other.closed.is_some_and(|(place, ..)| place < conn.opened)
+                    && !self.awaits_attach(other, conn.opened_at)
                     && client_delays(model, other)
                         .all(|(from, end)| end < other.opened_at || from > conn.opened_at)
                     && model
@@ -248,6 +250,16 @@ impl<'m, 'a> Timers<'m, 'a> {
         let namesakes = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
         self.closed.get(&conn.id).is_some_and(|(_, code)| *code == TAKEN_OVER)
             || namesakes.into_iter().flatten().rev().any(|id| is_rival(&model.conns[id]))
+    }
+
+    /// Whether the gateway may still hold `conn` at `at`, to process the packets that were pipelined after
+    /// an unanswered CONNECT.
+    fn awaits_attach(&self, conn: &Conn<'a>, at: Instant) -> bool {
+        let records = conn.places.iter().map(|place| &self.model.record(*place).what);
+        let is_pipelined = records.filter(|what| matches!(what, What::Sent { .. })).nth(1).is_some();
+        // A connection that is opened just before a restart may reach the next process.
+        let ended_at = self.closed.get(&conn.id).map(|(at, _)| *at).or_else(|| self.gateway_exit(conn));
+        conn.connack.is_none() && is_pipelined && ended_at.is_none_or(|ended_at| ended_at >= at)
     }
 
     /// The time by which the session's shard must have recorded the end of `conn`, and the reason.
