@@ -118,13 +118,14 @@ impl<'a> Model<'a> {
     }
 
     /// Marks writes that the access list does not allow as refused. In MQTT 3.1.1 the broker
-    /// acknowledges such a publish like any other, so the answer does not show the refusal.
+    /// acknowledges such a publish like any other, so the answer does not show the refusal. The
+    /// acknowledgement may belong to a resend, so the right is needed on each connection.
     fn refuse_unauthorized_writes(&mut self) {
         let mut writes = std::mem::take(&mut self.writes);
         for (topic, list) in &mut writes {
             for write in list {
-                let conn = &self.conns[&write.sent[0].1];
-                write.refused |= self.allowed(conn, Action::Publish, topic) != Some(true);
+                let mut conns = write.sent.iter().map(|(_, conn)| &self.conns[conn]);
+                write.refused |= conns.any(|conn| self.allowed(conn, Action::Publish, topic) != Some(true));
             }
         }
         self.writes = writes;

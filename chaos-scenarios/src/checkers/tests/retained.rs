@@ -1,7 +1,9 @@
 use crate::checkers::Verdict;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::DropReason;
+use broker_core::time::Duration;
 use sim::history::{ClientNo, Closer, Granted, Packet, Publish, Subscribe, Subscription, Tag};
+use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 fn given(builder: &mut HistoryBuilder, client: ClientNo, tag: Tag, id: u16) {
     let publish = Publish { retain: true, ..builder.copy(tag, id) };
@@ -29,6 +31,33 @@ fn the_last_retained_message_is_given_and_an_older_one_is_found() {
     builder.holds(&[27, 28]);
     given(&mut builder, bob, old, 2);
     assert_eq!(builder.violation(27).message, Some(old));
+}
+
+#[test]
+fn a_write_that_is_resent_after_its_right_was_revoked_replaces_nothing() {
+    for is_revoked in [true, false] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        let old = builder.retains(bob, "t");
+        let retained = Publish { topic: "t".into(), qos: QOS1, id: 3, retain: true, ..Publish::default() };
+        let new = builder.publishes_with(alice, retained);
+        builder.closes(alice, Closer::Network);
+        let from = builder.history.records.last().unwrap().at + Duration::from_millis(500);
+        let (client, filter) = (Some(alice), "t".to_owned());
+        let rule = AccessRule { client, allow: !is_revoked, action: AccessAction::Publish, filter };
+        builder.scenario.acl.push(AccessList { from, rules: vec![rule], otherwise: true });
+        builder.wait_ms(1_000);
+        builder.join(alice);
+        builder.republishes(alice, new);
+        // MQTT 3.1.1 acknowledges a denied publish.
+        builder.acknowledged(alice, new);
+        builder.subscribes(bob, "t", QOS1);
+        given(&mut builder, bob, old, 1);
+        match is_revoked {
+            true => builder.holds(&[27]),
+            false => assert_eq!(builder.violation(27).message, Some(old)),
+        }
+    }
 }
 
 #[test]
