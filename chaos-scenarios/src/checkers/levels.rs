@@ -8,7 +8,7 @@ use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use sim::history::{NodeDown, What};
 use sim::scenario::FaultKind;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
 /// - A member that was not listed both before and after the level rose, and the first level that a
@@ -25,6 +25,8 @@ pub(super) const LEVEL_OF_ALL: Checker = Checker {
 
 /// Exemptions:
 /// - Frames that a node does not report as unreadable: the checker reads the broker's events.
+/// - One frame for each handshake that a member rejects because the program of its peer has only level 1.
+///   That program cannot decode the rejection.
 pub(super) const UNDERSTOOD: Checker = Checker {
     number: 44,
     name: "Understood",
@@ -137,8 +139,17 @@ fn stays_absent(model: &Model<'_>, member: NodeId) -> bool {
 }
 
 fn not_understood(model: &Model<'_>) -> Option<Violation> {
+    // The rejections of level 1 programs that may be in flight, by sender and receiver.
+    let mut rejections: BTreeSet<(NodeId, NodeId)> = BTreeSet::new();
     model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
+        What::Broker { node, event: Event::PeerProgramTooOld { peer, newest: FeatureLevel::FIRST, .. } } => {
+            rejections.insert((*node, *peer));
+            None
+        }
         What::Broker { node, event: Event::PeerFrameRefused { peer } } => {
+            if rejections.remove(&(*peer, *node)) {
+                return None;
+            }
             let context = rejection_context(model, *node, *peer, place);
             let what =
                 format!("node {node} rejected a frame from node {peer} as malformed or invalid{context}");

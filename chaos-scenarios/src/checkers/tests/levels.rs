@@ -143,6 +143,23 @@ fn a_member_that_is_not_understood_is_found() {
 }
 
 #[test]
+fn only_a_level_1_program_may_fail_to_decode_its_rejection() {
+    for (newest, frames, holds) in [
+        (FeatureLevel::FIRST, 1, true),
+        (FeatureLevel::FIRST, 2, false),
+        (FeatureLevel::OWNED_SESSIONS, 1, false),
+    ] {
+        let mut builder = founded();
+        let event = Event::PeerProgramTooOld { peer: HERE, level: FeatureLevel::NEWEST, newest };
+        builder.push(What::Broker { node: ELSEWHERE, event });
+        for _ in 0..frames {
+            builder.push(What::Broker { node: HERE, event: Event::PeerFrameRefused { peer: ELSEWHERE } });
+        }
+        assert_eq!(builder.verdict(44).violation().is_none(), holds, "{newest} {frames}");
+    }
+}
+
+#[test]
 fn a_rejection_by_a_new_replica_mentions_the_missing_snapshot() {
     let (mut builder, shard) = (founded(), broker_core::ids::ShardId(0));
     builder.push(What::Broker { node: ELSEWHERE, event: Event::Leading { shard, term: 9 } });
