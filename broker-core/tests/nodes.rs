@@ -25,6 +25,8 @@ const CONNACK: u8 = 0x20;
 /// The type byte of a Raft frame.
 const RAFT: u8 = 0;
 const CONN: ConnId = ConnId(1);
+/// The connection of the client of [`Nodes::subscribe`].
+const SUBSCRIBER: ConnId = ConnId(2);
 const TICK: Duration = Duration::from_millis(100);
 pub(crate) const SHARDS: u16 = 8;
 
@@ -60,6 +62,8 @@ pub(crate) struct Nodes {
     pub(crate) leadership_events: Vec<LeadershipEvent>,
     /// The number of PUBACKs that the client received.
     pub(crate) acknowledged: usize,
+    /// The bytes that the client of [`Nodes::subscribe`] received after its SUBACK.
+    pub(crate) delivered: Vec<u8>,
     /// Whether the node has paused reading from the client.
     pub(crate) is_read_paused: bool,
     /// The number of Raft messages sent immediately in response to a frame, rather than on a tick.
@@ -176,6 +180,9 @@ impl Nodes {
                         inputs.push_back(Input::Authenticated { conn, decision });
                     }
                     Output::ReadClient { on, .. } => self.is_read_paused = !on,
+                    Output::SendClient { conn: SUBSCRIBER, bytes } => {
+                        self.delivered.extend_from_slice(&bytes)
+                    }
                     Output::SendClient { bytes, .. } if bytes[0] == CONNACK => self.connacks.push(bytes[3]),
                     Output::SendClient { bytes, .. } => self.acknowledged += usize::from(bytes[0] == PUBACK),
                     _ => {}
@@ -184,7 +191,7 @@ impl Nodes {
         }
     }
 
-    /// Connects the test's only client (MQTT 3.1.1) to a node.
+    /// Connects the test's client (MQTT 3.1.1) to a node.
     pub(crate) fn connect(&mut self, node: NodeId) {
         self.input(node, Input::ClientOpened { conn: CONN, peer: String::new() });
         let connect = b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01c";
@@ -198,6 +205,31 @@ impl Nodes {
         let connect = b"\x10\x13\0\x04MQTT\x04\x06\0\0\0\x01c\0\x01w\0\x01x";
         self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(connect) });
         self.settle();
+    }
+
+    /// Connects a second client, which subscribes to topic `a` with QoS 0.
+    pub(crate) fn subscribe(&mut self, node: NodeId) {
+        self.input(node, Input::ClientOpened { conn: SUBSCRIBER, peer: String::new() });
+        let packets = b"\x10\x0d\0\x04MQTT\x04\x02\0\0\0\x01s\x82\x06\0\x01\0\x01a\0";
+        self.input(node, Input::ClientBytes { conn: SUBSCRIBER, bytes: Bytes::from_static(packets) });
+        self.settle();
+        assert_eq!(
+            std::mem::take(&mut self.delivered),
+            b"\x20\x02\0\0\x90\x03\0\x01\0",
+            "CONNACK and SUBACK"
+        );
+    }
+
+    /// The client sends `packet`.
+    pub(crate) fn send(&mut self, node: NodeId, packet: &'static [u8]) {
+        self.input(node, Input::ClientBytes { conn: CONN, bytes: Bytes::from_static(packet) });
+    }
+
+    /// Removes the frame in flight that contains `bytes`.
+    pub(crate) fn take_frame(&mut self, bytes: &[u8]) -> Bytes {
+        let mut frames = self.frames.iter();
+        let index = frames.position(|(_, _, frame)| frame.windows(bytes.len()).any(|part| part == bytes));
+        index.and_then(|index| self.frames.remove(index)).expect("such a frame is in flight").2
     }
 
     /// The client sends DISCONNECT, and keeps its socket open.

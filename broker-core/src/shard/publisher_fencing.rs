@@ -60,7 +60,13 @@ impl PublisherFencing {
         (&self.last, &self.expiry_queue)
     }
 
-    fn evict_expired(&mut self, now: WallTime, ttl: Duration) {
+    /// Whether no publisher is recorded.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.expiry_queue.is_empty()
+    }
+
+    /// Removes the publishers that have been idle for `ttl`.
+    pub(crate) fn evict_expired(&mut self, now: WallTime, ttl: Duration) {
         while let Some((_, client_id)) = self.expiry_queue.pop_front_if(|(due, _)| *due <= now) {
             let Some(latest) = self.last.get(&client_id) else { continue };
             let end = latest.at + ttl;

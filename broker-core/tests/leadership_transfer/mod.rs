@@ -2,6 +2,7 @@
 //! down.
 
 mod fencing;
+mod qos0_order;
 mod vouching;
 
 use crate::nodes::{Nodes, SHARDS};

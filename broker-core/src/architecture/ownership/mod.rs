@@ -279,6 +279,7 @@ impl Ownership {
                 if self.next_renewal <= now {
                     self.next_renewal = now + LEASE_RENEWAL_INTERVAL;
                     self.shard_client.renew(gateway, &mut out);
+                    self.shard_client.evict_idle_publishers(gateway.wall());
                 }
             }
             if is_idle && !self.is_transferring_leadership() && !gateway.is_draining() {

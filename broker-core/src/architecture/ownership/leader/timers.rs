@@ -7,7 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::raft::RaftGroup;
-use crate::shard::deadlines::ALIVE_INTERVAL;
+use crate::shard::deadlines::{ALIVE_INTERVAL, TOMBSTONE_TTL};
 use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
 
 /// The lease duration. A gateway that has sent nothing for this long is dropped.
@@ -84,6 +84,7 @@ impl ShardLeader {
         self.ready.extend(self.reconnect_buffer.on_timer(now));
         self.takeovers.on_timer(now);
         self.unlogged.on_timer(now);
+        self.publisher_fencing.evict_expired(time, TOMBSTONE_TTL);
         let due = state.next_deadline().is_some_and(|at| at <= time);
         for to in state.outbox_shards() {
             let progress_at = *self.outbox_progress_at.entry(to).or_insert(now);

@@ -148,7 +148,7 @@ impl Ownership {
             }
             Frame::VolatilePushFrom { publisher, shard, place, wall: theirs, message, live, targets } => {
                 if self.leader_of(shard).0 == Some(from)
-                    && self.shard_client.admit_qos0(shard, publisher, &message, wall)
+                    && self.shard_client.admit_qos0(shard, &message.publisher, publisher, wall)
                 {
                     let frame = Frame::VolatilePush { shard, place, wall: theirs, message, live, targets };
                     self.on_frame(from, frame, gateway);
@@ -359,6 +359,11 @@ impl Ownership {
             Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
             Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
+                leader.on_volatile(session, message, theirs, (time, now), state, out);
+            }
+            Frame::VolatileInTerm { term, session, wall: theirs, message, .. }
+                if Term(term) == group.term() =>
+            {
                 leader.on_volatile(session, message, theirs, (time, now), state, out);
             }
             Frame::Pass { gateway, wall: theirs, answered, first, publishes, .. } => {

@@ -227,6 +227,9 @@ pub(in crate::architecture::ownership) enum Frame {
         live: bool,
         targets: Vec<VolatileTarget>,
     },
+    /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
+    /// and another leader may have delivered later messages meanwhile.
+    VolatileInTerm { shard: ShardId, term: u64, session: Attachment, wall: WallTime, message: Rc<Message> },
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -358,9 +361,11 @@ impl Frame {
             | Frame::Vouch { .. }
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
-            Frame::Identity(_) | Frame::Disk(_) | Frame::Status(_) | Frame::VolatilePushFrom { .. } => {
-                FeatureLevel::THIRD
-            }
+            Frame::Identity(_)
+            | Frame::Disk(_)
+            | Frame::Status(_)
+            | Frame::VolatilePushFrom { .. }
+            | Frame::VolatileInTerm { .. } => FeatureLevel::THIRD,
             _ => FeatureLevel::FIRST,
         }
     }
@@ -372,6 +377,7 @@ impl Frame {
             | Frame::Feed { shard, .. }
             | Frame::HubFeed { shard, .. }
             | Frame::Volatile { shard, .. }
+            | Frame::VolatileInTerm { shard, .. }
             | Frame::Holds { shard, .. }
             | Frame::AskSession { shard, .. }
             | Frame::AskSessionAs { shard, .. }

@@ -71,7 +71,7 @@ impl Frame {
                 items: vec![item(message, Some(*position), Some(*unlogged_id))],
                 ..of("HubPushAgain", shard)
             },
-            Frame::Volatile { shard, message, .. } => {
+            Frame::Volatile { shard, message, .. } | Frame::VolatileInTerm { shard, message, .. } => {
                 FrameView { items: vec![item(message, None, None)], ..of("Volatile", shard) }
             }
             Frame::VolatilePush { shard, message, .. } => {
@@ -137,6 +137,7 @@ impl Frame {
         | Frame::FeedStart { session, .. }
         | Frame::Push { session, .. }
         | Frame::Volatile { session, .. }
+        | Frame::VolatileInTerm { session, .. }
         | Frame::Evicted { session }
         | Frame::Yield { session }
         | Frame::Yielded { session } = self
@@ -148,6 +149,7 @@ impl Frame {
         | Frame::HubPush { wall, .. }
         | Frame::HubPushAgain { wall, .. }
         | Frame::Volatile { wall, .. }
+        | Frame::VolatileInTerm { wall, .. }
         | Frame::VolatilePush { wall, .. }
         | Frame::VolatilePushFrom { wall, .. }
         | Frame::Returned { wall, .. }

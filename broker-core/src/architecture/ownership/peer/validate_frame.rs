@@ -45,6 +45,7 @@ impl Frame {
             Frame::Feed { shard, session, .. }
             | Frame::FeedStart { shard, session, .. }
             | Frame::Volatile { shard, session, .. }
+            | Frame::VolatileInTerm { shard, session, .. }
             | Frame::Recall { shard, session }
             | Frame::Recalled { shard, session } => is_shard(*shard) && is_session(session),
             Frame::Evicted { session } | Frame::Yield { session } | Frame::Yielded { session } => {

@@ -108,16 +108,19 @@ impl ShardClient {
     pub(super) fn admit_qos0(
         &mut self,
         shard: ShardId,
+        client_id: &ByteString,
         publisher: Attachment,
-        message: &Message,
         now: WallTime,
     ) -> bool {
-        self.qos0_publishers.entry(shard).or_default().admit(
-            &message.publisher,
-            publisher,
-            now,
-            TOMBSTONE_TTL,
-        )
+        self.qos0_publishers.entry(shard).or_default().admit(client_id, publisher, now, TOMBSTONE_TTL)
+    }
+
+    /// Frees the fences of idle publishers, also for shards that push no further messages.
+    pub(super) fn evict_idle_publishers(&mut self, now: WallTime) {
+        self.qos0_publishers.retain(|_, fencing| {
+            fencing.evict_expired(now, TOMBSTONE_TTL);
+            !fencing.is_empty()
+        });
     }
 
     /// Whether there is nothing to send.
@@ -255,5 +258,24 @@ impl ShardClient {
             }
         }
         gone
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Attachment, FeatureLevel, NodeId, Placement, ShardClient, ShardId, TOMBSTONE_TTL, WallTime};
+    use crate::base::ids::{Epoch, Incarnation};
+
+    #[test]
+    fn fences_of_idle_publishers_are_freed_without_further_messages() {
+        let mut client = ShardClient::new(NodeId(1), 1, Placement::new(2), FeatureLevel::NEWEST);
+        let publisher = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
+        let start = WallTime::default();
+        assert!(client.admit_qos0(ShardId(0), &"a".into(), publisher, start));
+        assert!(client.admit_qos0(ShardId(1), &"a".into(), publisher, start + TOMBSTONE_TTL / 2));
+        client.evict_idle_publishers(start + TOMBSTONE_TTL);
+        assert!(client.qos0_publishers.keys().eq([&ShardId(1)]));
+        client.evict_idle_publishers(start + TOMBSTONE_TTL * 2);
+        assert!(client.qos0_publishers.is_empty());
     }
 }

@@ -54,8 +54,12 @@ impl ShardClient {
             // [MQTT-4.6.0-6]
             if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
-                if let Some(to) = self.stream(shard).requests.leader() {
-                    out.push(OutgoingFrame { to, frame: Frame::Volatile { shard, session, wall, message } });
+                if let (Some(to), term) = self.stream(shard).requests.leadership() {
+                    let frame = match self.level >= FeatureLevel::THIRD {
+                        true => Frame::VolatileInTerm { shard, term, session, wall, message },
+                        false => Frame::Volatile { shard, session, wall, message },
+                    };
+                    out.push(OutgoingFrame { to, frame });
                 }
                 return;
             }

@@ -57,6 +57,7 @@ fn frame_encodings_are_stable() {
         live: true,
         targets: Vec::new(),
     };
+    let volatile = Frame::VolatileInTerm { shard: SHARD, term: 2, session, wall, message: message.clone() };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
@@ -101,6 +102,7 @@ fn frame_encodings_are_stable() {
             Frame::Status(Status { linked: vec![NodeId(1), NodeId(2)], led: [(SHARD, voters)].into() }),
         ),
         ("VolatilePushFrom", push),
+        ("VolatileInTerm", volatile),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     check_golden_nested::<Pushed>("Pushed", &[]);
