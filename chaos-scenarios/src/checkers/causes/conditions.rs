@@ -5,12 +5,14 @@
 
 use super::backlog::Backlogs;
 use super::period::Period;
+use crate::model::availability::RENEWAL_INTERVAL;
 use crate::model::{Conn, Model, Window};
 use broker_core::TopicName;
 use broker_core::auth::{Action, Permissions};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::limits::Limits;
+use broker_core::membership::META;
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, What};
 use sim::scenario::{Architecture, FaultKind};
@@ -171,8 +173,19 @@ impl<'m, 'a> Conditions<'m, 'a> {
         });
         let drift = self.drift();
         outages.iter().any(|outage| {
-            let lasted = Period::new(outage.from, outage.until.min(period.until)).length();
-            outage.overlaps(period) && lasted + drift + self.transit >= LEASE_OUTAGE
+            let lasted = |from| Period::new(from, outage.until.min(period.until)).length();
+            let is_long = |from| lasted(from) + drift + self.transit >= LEASE_OUTAGE;
+            outage.overlaps(period)
+                && (is_long(outage.from) || self.unrenewed_leader_change(outage.from).is_some_and(is_long))
+        })
+    }
+
+    /// The earliest leader change of a shard after which a gateway may not have renewed its lease by `at`.
+    fn unrenewed_leader_change(&self, at: Instant) -> Option<Instant> {
+        let recent = Period::ending(at, RENEWAL_INTERVAL + self.transit);
+        self.model.history.events().find_map(|(elected_at, _, event)| {
+            let is_change = matches!(event, Event::Leading { shard, .. } if *shard != META);
+            (is_change && (recent.from..=recent.until).contains(&elected_at)).then_some(elected_at)
         })
     }
 

@@ -34,6 +34,8 @@ pub(super) use drops::first_unjustified_drop;
 /// - A small disk counts as full if the undelivered, retained and recently sent bytes could fill it.
 /// - A gateway lease can expire after an outage of 6.3 s. An outage is a fault that may cost the node
 ///   its quorum, plus 4 s of recovery. The failure of a minority of the other nodes counts only 4 s.
+///   A leader change can lose a renewal, so an outage that begins before the next renewal counts from
+///   that change.
 /// - Outside `des`, a lost link or an election counts as an outage, and times have 2 s of slack.
 /// - Connections that sent garbage.
 pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {

@@ -1,5 +1,7 @@
 //! Each test shows one refusal with its cause, and the same refusal without the cause or after it.
 
+mod leases;
+
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::{NodeId, ShardId};
@@ -355,19 +357,6 @@ fn an_acknowledged_resend_does_not_explain_a_close() {
         run.publishes_with(client, Publish { id: 2, ..publish });
         disconnect(&mut run, client, 0x89);
         assert_eq!(holds(&run, CLOSES), is_justified);
-    }
-}
-
-#[test]
-fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
-    let cases = [(1, 8_000, 0, true), (1, 1_000, 0, false), (1, 8_000, 6_000, false), (2, 8_000, 0, false)];
-    for (isolated, lasts_ms, after_ms, is_justified) in cases {
-        let mut run = cluster();
-        let client = run.durable("client");
-        run.fault(FaultKind::Isolate { node: NodeId(isolated) }, lasts_ms);
-        run.wait_ms(after_ms);
-        disconnect(&mut run, client, 0x89);
-        assert_eq!(holds(&run, CLOSES), is_justified, "{isolated} {lasts_ms} {after_ms}");
     }
 }
 

@@ -4,9 +4,10 @@ use super::{deliveries, elections, requests, timers};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::{Checker, Verdict};
 use crate::model::Model;
+use crate::model::availability::{RENEWAL_INTERVAL, coalesce};
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::time::Instant;
+use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Unsubscribe, What};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
@@ -256,4 +257,11 @@ fn a_clock_fault_excuses_only_the_timers_that_it_can_affect() {
         model.ground.clock_skew_between(from, until).as_millis()
     };
     assert_eq!([skew_ms(2, 10), skew_ms(15, 20), skew_ms(32, 40)], [0, 501, 0]);
+}
+
+#[test]
+fn outages_add_up_only_if_no_renewal_is_due_between_them() {
+    let at = |s| Instant::ZERO + Duration::from_secs(s);
+    let outages = vec![(at(4), at(7)), (at(0), at(3)), (at(5), at(6)), (at(9), at(10))];
+    assert_eq!(coalesce(outages, RENEWAL_INTERVAL), [(at(0), at(7)), (at(9), at(10))]);
 }

@@ -4,7 +4,9 @@
 
 use super::{client_delays, garbled_at, if_exact, seconds};
 use crate::checkers::{Checker, Violation};
-use crate::model::availability::{Availability, Effect, LEASE, NEVER, Scope, Target, before, deadline};
+use crate::model::availability::{
+    Availability, Effect, LEASE, NEVER, RENEWAL_INTERVAL, Scope, Target, before, coalesce, deadline,
+};
 use crate::model::{Conn, Model, RecordIndex, TAKEN_OVER, requests};
 use broker_core::auth::Action;
 use broker_core::event::{Event, SessionEnd};
@@ -34,6 +36,7 @@ pub(in crate::checkers) const WILL_ON_TIME: Checker = Checker {
 ///   in which the session's shard is available.
 /// - A lost gateway counts as connected until a leader has not heard from it for 10 s, or for 11 s since
 ///   its election, or until the restarted node has attached a session in that shard.
+/// - A gateway may lose its lease in an outage of 5 s. Outages less than a renewal interval apart add up.
 /// - A new leader's clock may lag by the length of each earlier impairment of its node or links.
 /// - A missing event, if the leader failed after the earliest time for the event.
 /// - Sessions without an expiry interval on a single node, which logs them lazily.
@@ -277,9 +280,11 @@ impl<'m, 'a> Timers<'m, 'a> {
             let recent = before(closed_at, LEASE);
             let outages = availability.outages(conn.node, Scope::All, recent);
             let served_at = deadline(closed_at, bound, outages.clone());
-            let mut starts = outages.iter().map(|(from, _)| *from).filter(|from| *from < served_at);
-            let keeps_lease =
-                starts.all(|from| deadline(from, bound, outages.clone()) < from + LEASE_SURVIVES);
+            let earlier = outages.into_iter().filter(|(from, _)| *from < served_at).collect();
+            let unrenewed = coalesce(earlier, RENEWAL_INTERVAL);
+            let keeps_lease = unrenewed
+                .iter()
+                .all(|(from, _)| deadline(*from, bound, unrenewed.clone()) < *from + LEASE_SURVIVES);
             if exit.is_none_or(|exit| exit > served_at) {
                 bounds.push(match keeps_lease || !self.model.ground.is_cluster() {
                     true => (served_at, "its connection was closed"),

@@ -16,7 +16,7 @@ mod impairments;
 mod leadership;
 mod throttling;
 
-pub(crate) use budget::{Budget, LEASE};
+pub(crate) use budget::{Budget, LEASE, RENEWAL_INTERVAL};
 pub(crate) use impairments::{Effect, Impairment, NEVER, Target};
 pub(crate) use leadership::{Leadership, Term};
 
@@ -45,6 +45,19 @@ fn extend(intervals: &mut Vec<Interval>, from: Instant, until: Instant) {
         Some((_, end)) if from <= *end => *end = until.max(*end),
         _ => intervals.push((from, until)),
     }
+}
+
+/// Orders the intervals, and joins neighbours that are less than `gap` apart.
+pub(crate) fn coalesce(mut intervals: Vec<Interval>, gap: Duration) -> Vec<Interval> {
+    intervals.sort_unstable();
+    intervals.dedup_by(|(from, until), (_, end)| {
+        let is_near = from.saturating_since(*end) < gap;
+        if is_near {
+            *end = (*until).max(*end);
+        }
+        is_near
+    });
+    intervals
 }
 
 /// The first time at which `length` has passed since `from` without any of the `excused` intervals.

@@ -1,0 +1,40 @@
+//! Tests the outages that justify a close for an expired lease.
+
+use super::{CLOSES, cluster, disconnect, holds};
+use broker_core::event::Event;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::META;
+use sim::history::What;
+use sim::scenario::FaultKind;
+
+#[test]
+fn a_lease_expires_only_in_a_long_outage_of_its_own_node() {
+    let cases = [(1, 8_000, 0, true), (1, 1_000, 0, false), (1, 8_000, 6_000, false), (2, 8_000, 0, false)];
+    for (isolated, lasts_ms, after_ms, is_justified) in cases {
+        let mut run = cluster();
+        let client = run.durable("client");
+        run.fault(FaultKind::Isolate { node: NodeId(isolated) }, lasts_ms);
+        run.wait_ms(after_ms);
+        disconnect(&mut run, client, 0x89);
+        assert_eq!(holds(&run, CLOSES), is_justified, "{isolated} {lasts_ms} {after_ms}");
+    }
+}
+
+#[test]
+fn an_outage_counts_from_a_leader_change_only_until_the_next_renewal() {
+    let cases = [
+        (ShardId(0), 1_500, 5_000, true),
+        (ShardId(0), 1_500, 3_000, false),
+        (ShardId(0), 3_000, 5_000, false),
+        (META, 1_500, 5_000, false),
+    ];
+    for (shard, gap_ms, lasts_ms, is_justified) in cases {
+        let mut run = cluster();
+        let client = run.durable("client");
+        run.push(What::Broker { node: NodeId(2), event: Event::Leading { shard, term: 2 } });
+        run.wait_ms(gap_ms);
+        run.fault(FaultKind::Isolate { node: NodeId(1) }, lasts_ms);
+        disconnect(&mut run, client, 0x89);
+        assert_eq!(holds(&run, CLOSES), is_justified, "{shard:?} {gap_ms} {lasts_ms}");
+    }
+}
