@@ -5,6 +5,7 @@ use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::{Checker, Verdict};
 use crate::model::Model;
 use crate::model::availability::{RENEWAL_INTERVAL, coalesce};
+use broker_core::FeatureLevel;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
@@ -84,6 +85,23 @@ fn an_election_is_due_only_while_a_majority_is_connected() {
         run.wait_ms(outage_ms);
         elect(&mut run, 3, 2);
         assert_eq!(violates(run, &elections::ELECTED_IN_TIME), is_late, "{has_majority} {outage_ms}");
+    }
+}
+
+#[test]
+fn a_leaving_member_suspends_the_election_deadline_only_after_its_removal() {
+    for is_removed in [false, true] {
+        let mut run = cluster();
+        inject(&mut run, FaultKind::Leave { node: NodeId(3) });
+        if is_removed {
+            let (level, members) = (FeatureLevel::NEWEST, NODES[..2].to_vec());
+            run.push(What::Cluster { node: NodeId(1), level, members });
+        }
+        run.wait_ms(1_000);
+        kill(&mut run, 2);
+        run.wait_ms(4_000);
+        elect(&mut run, 1, 2);
+        assert_eq!(violates(run, &elections::ELECTED_IN_TIME), !is_removed);
     }
 }
 

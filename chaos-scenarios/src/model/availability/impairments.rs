@@ -163,6 +163,17 @@ impl Reader<'_, '_> {
         self.add(Target::Node(node), Effect::Slow, added_at, joined.map_or(NEVER, |record| record.at));
     }
 
+    /// A leaving node works like a drained node until any member reports its removal. It then shuts down.
+    fn read_removal(&mut self, node: NodeId, requested_at: Instant) {
+        let mut records = self.model.history.records.iter().skip_while(|record| record.at < requested_at);
+        let removed = records.find(|record| {
+            matches!(&record.what, What::Cluster { members, .. } if !members.is_empty() && !members.contains(&node))
+        });
+        if let Some(record) = removed {
+            self.add(Target::Node(node), Effect::Slow, record.at, NEVER);
+        }
+    }
+
     /// The times during which either end of a link had no connection.
     fn read_links(&mut self) {
         let ends = self.links().into_iter().flat_map(|(a, b)| [(a, b), (b, a)]);
@@ -220,9 +231,8 @@ impl Reader<'_, '_> {
             FaultKind::SmallDisk { node, .. }
             | FaultKind::BitRot { node, .. }
             | FaultKind::Wipe { node }
-            | FaultKind::RestoreCopy { node }
-            | FaultKind::Leave { node }
-            | FaultKind::Replace { old: node, .. } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
+            | FaultKind::RestoreCopy { node } => self.add(Target::Node(node), Effect::Slow, from, NEVER),
+            FaultKind::Leave { node } | FaultKind::Replace { old: node, .. } => self.read_removal(node, from),
             FaultKind::PeerLatency { from: a, to: b, extra_ms } => {
                 self.add(Target::Link(a, b), Effect::Slow, from, after(extra_ms));
             }
