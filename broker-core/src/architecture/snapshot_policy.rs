@@ -110,6 +110,11 @@ impl SnapshotPolicy {
         log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE) || buggify!(EarlySnapshot)
     }
 
+    /// Whether a snapshot could start now, although none is due.
+    pub(super) fn may_start_early(&self, disk_quota: &DiskQuota) -> bool {
+        !self.is_pending && !self.was_discarded && !disk_quota.is_short()
+    }
+
     /// Estimates the size of a new snapshot: the size of the last one plus the change in state size
     /// since.
     fn cost(&self, state_bytes: u64) -> u64 {

@@ -244,5 +244,10 @@ named_enum! {
         ResendPushedItems = "resend-pushed-items",
         /// A snapshot in the WAL follows a piece of another one, as it does after a torn write.
         OrphanedSnapshotPiece = "orphaned-snapshot-piece",
+        /// A batch of Raft entries spans several WAL records or snapshot chunks, as a large batch does.
+        SmallEntryBatches = "small-entry-batches",
+        /// A node takes a snapshot while a new replica, a received snapshot or a configuration change is
+        /// not synced.
+        SnapshotDuringChange = "snapshot-during-change",
     }
 }

@@ -33,7 +33,7 @@ pub(super) struct Unsynced {
     /// record if this `Ready` wrote none.
     needs: Lsn,
     /// Messages to send after the fsync.
-    messages: Vec<Message>,
+    pub(super) messages: Vec<Message>,
     /// A received snapshot to apply after the fsync.
     pub(super) snapshot: Option<(Index, Vec<Bytes>)>,
     /// Whether the `Ready` commits a configuration change.

@@ -5,10 +5,10 @@ use super::group::RaftGroup;
 use super::setup::ELECTION_TICKS;
 use super::snapshot_transfer::SnapshotReceiver;
 use super::wire::Wire;
-use crate::base::ids::{Index, NodeId, Term};
+use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::configuration::Configuration;
-use raft::INVALID_ID;
 use raft::eraftpb::MessageType;
+use raft::{INVALID_ID, ProgressState};
 use std::fmt;
 
 /// The variant index of [`Wire::Append`], which postcard writes first.
@@ -68,9 +68,81 @@ impl<'a> RaftView<'a> {
     pub fn quorum_members(self) -> Configuration {
         members_of(&self.0.raw.raft.prs().conf().to_conf_state(), self.0.members().epoch)
     }
+
+    /// Checks that the replica's volatile state agrees with that of raft-rs. A new term or a restart
+    /// repairs a difference, so clients seldom see one.
+    ///
+    /// # Errors
+    /// The difference, as the predicate of a sentence about the replica.
+    pub fn check(self) -> Result<(), String> {
+        let (group, raft) = (self.0, &self.0.raw.raft);
+        let (applied, reported) = (group.applied(), raft.raft_log.applied);
+        if !self.is_applying() && reported != applied.0 {
+            return Err(format!(
+                "has not reported its applied index to raft-rs; expected {applied}, found {reported}"
+            ));
+        }
+        if let Some((expected, found)) = group.raw.store().miscounted_bytes() {
+            return Err(format!("miscounts the size of its log; expected {expected} bytes, found {found}"));
+        }
+        if group.is_leader() { self.check_leader() } else { Ok(()) }
+    }
+
+    fn check_leader(self) -> Result<(), String> {
+        let (group, raft) = (self.0, &self.0.raw.raft);
+        if raft.election_elapsed >= ELECTION_TICKS {
+            let ticks = raft.election_elapsed;
+            return Err(format!(
+                "has skipped its quorum check; it is due after {ELECTION_TICKS} ticks, not {ticks}"
+            ));
+        }
+        if group.has_applied_all_proposals(group.term()) && group.uncommitted_bytes() > 0 {
+            let bytes = group.uncommitted_bytes();
+            return Err(format!("counts applied entries as uncommitted; expected 0 bytes, found {bytes}"));
+        }
+        let is_queued = |id: u64| {
+            let mut messages = raft.msgs.iter().chain(group.unsynced.iter().flat_map(|step| &step.messages));
+            messages.any(|message| message.to == id && message.get_msg_type() == MessageType::MsgSnapshot)
+        };
+        let paused = raft
+            .prs()
+            .iter()
+            .filter(|(id, progress)| progress.state == ProgressState::Snapshot && !is_queued(**id));
+        let orphaned =
+            paused.filter_map(|(id, _)| node_of(*id)).filter(|to| !group.sending.has_transfer(*to));
+        orphaned.min().map_or(Ok(()), |to| {
+            Err(format!(
+                "waits for a snapshot transfer that has ended; replication to node {to} stays paused in term {}",
+                group.term()
+            ))
+        })
+    }
 }
 
 impl RaftGroup {
+    /// Whether the creation of this replica, a received snapshot or a committed configuration change is
+    /// missing from a WAL that is synced up to `durable`.
+    pub(crate) fn has_unsynced_change(&self, durable: Lsn) -> bool {
+        (self.is_joining() && durable < self.recorded)
+            || self.is_installing()
+            || self.unsynced.iter().any(|step| step.reconfigures)
+    }
+
+    /// Describes the transient state of this replica, which a healthy node with disk space releases promptly.
+    pub(crate) fn outstanding_work(&self) -> impl Iterator<Item = String> {
+        let (group, term) = (self.setup.group, self.term());
+        let transfer = self.transfer_target().map(|to| format!("a leadership transfer to node {to}"));
+        let pinned =
+            self.raw.store().pinned_after().map(|index| format!("the log pinned after index {index}"));
+        let items = transfer.into_iter().chain(pinned);
+        items.map(move |item| format!("{item} in group {group} and term {term}"))
+    }
+
+    /// Whether this replica delays its campaigns and declines leadership transfers.
+    pub(crate) fn avoids_leadership(&self) -> bool {
+        self.avoids_leadership
+    }
+
     /// Whether this replica leads in `term`, and has applied every entry that it has accepted.
     pub(crate) fn has_applied_all_proposals(&self, term: Term) -> bool {
         self.is_leader()

@@ -232,6 +232,18 @@ impl GroupLog {
         self.prepared.as_ref()
     }
 
+    /// The index after which compaction is suspended, while a snapshot is being prepared.
+    pub(super) fn pinned_after(&self) -> Option<Index> {
+        self.pinned_after
+    }
+
+    /// The true and the counted size of the payloads, if they differ. A long log is not checked.
+    pub(super) fn miscounted_bytes(&self) -> Option<(usize, usize)> {
+        let payloads = self.entries.iter().map(|entry| entry.data.len());
+        let bytes = (payloads.len() <= CAPACITY_MIN).then(|| payloads.sum())?;
+        (bytes != self.bytes).then_some((bytes, self.bytes))
+    }
+
     fn last(&self) -> u64 {
         self.base.index.0 + self.entries.len() as u64
     }

@@ -68,7 +68,7 @@ impl RaftGroup {
         drop(self.raw.step(message));
     }
 
-    fn uncommitted_bytes(&self) -> usize {
+    pub(super) fn uncommitted_bytes(&self) -> usize {
         self.raw.raft.uncommitted_size() + self.proposals.bytes()
     }
 }

@@ -112,6 +112,11 @@ impl SnapshotSender {
         self.to.get(&to).is_some_and(|transfer| transfer.prepared.base.index == index)
     }
 
+    /// Whether any snapshot is being sent to `to`.
+    pub(super) fn has_transfer(&self, to: NodeId) -> bool {
+        self.to.contains_key(&to)
+    }
+
     /// Whether no transfer is in progress.
     pub(super) fn is_empty(&self) -> bool {
         self.to.is_empty()

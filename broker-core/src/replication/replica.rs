@@ -136,7 +136,7 @@ pub(super) fn pieces(entries: &[LogEntry]) -> impl Iterator<Item = &[LogEntry]> 
     let mut bytes = 0;
     entries.chunk_by(move |left, right| {
         bytes += left.data.len();
-        let fits = bytes + right.data.len() <= PIECE_BYTES;
+        let fits = bytes + right.data.len() <= PIECE_BYTES && !buggify!(SmallEntryBatches);
         if !fits {
             bytes = 0;
         }

@@ -8,6 +8,7 @@ use super::prefixes::{Cut, RecordKind};
 use super::reference::State;
 use super::replica::{Origin, ReplicaTracker};
 use super::snapshots::SnapshotCheck;
+use super::{elections, membership};
 use crate::history::StateInvariant::{
     DurableBeforeSend, DurableCommit, ElectionSafety, LogMatching, MembershipAgrees, RecoveryComplete,
     StateConsistent,
@@ -18,6 +19,7 @@ use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
 use broker_core::internal::inspect::{self, MemberRecord, MemberSnapshot, RaftClaim, RaftView, ReplicaView};
 use broker_core::internal::replication::replica::SnapshotMeta;
 use broker_core::membership::{Directory, META, Placement};
+use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Record, Snapshot};
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -34,6 +36,8 @@ pub(super) struct Cluster {
     members: BTreeMap<NodeId, Member>,
     /// Each version of the directory, with the first node that had it.
     directories: BTreeMap<u64, (NodeId, Directory)>,
+    /// Whether the planner has more to do in the newest directory, although no replica is moving.
+    pub(super) awaits_planner: bool,
 }
 
 #[derive(Debug, Default)]
@@ -48,11 +52,20 @@ struct Member {
     pieces: Vec<Bytes>,
     trackers: BTreeMap<ShardId, ReplicaTracker>,
     directory_version: u64,
+    /// The kinds of the last two records of the current process.
+    last_kinds: [Option<RecordKind>; 2],
+    next_raft_check: Instant,
 }
 
 impl Cluster {
     pub(super) fn new(placement: Placement) -> Self {
-        Cluster { placement, groups: BTreeMap::new(), members: BTreeMap::new(), directories: BTreeMap::new() }
+        Cluster {
+            placement,
+            groups: BTreeMap::new(),
+            members: BTreeMap::new(),
+            directories: BTreeMap::new(),
+            awaits_planner: false,
+        }
     }
 
     /// The newest directory that any node has had.
@@ -97,7 +110,7 @@ impl Cluster {
             member.snapshotted = Image::default();
         }
         member.trackers.clear();
-        member.directory_version = 0;
+        (member.directory_version, member.last_kinds) = (0, [None; 2]);
         let violation = |problem| {
             StateViolation::new(RecoveryComplete, format!("after its restart, node {node} {problem}"))
         };
@@ -132,6 +145,7 @@ impl Cluster {
             StateViolation::new(RecoveryComplete, format!("node {node} writes an unreadable record; {error}"))
         })?;
         let member = self.members.entry(node).or_default();
+        member.last_kinds = [member.last_kinds[1], Some(RecordKind::of(&decoded, &member.durable))];
         match &decoded {
             MemberRecord::Piece { piece, .. } => member.pieces.push(piece.clone()),
             MemberRecord::Base { group, base, pieces } => {
@@ -140,7 +154,11 @@ impl Cluster {
                 self.on_base(node, *group, base, &chunks)?;
             }
             MemberRecord::Removed { group } => self.on_removed(node, *group)?,
-            MemberRecord::Update { .. } | MemberRecord::Metadata(_) => {}
+            MemberRecord::Update { group, entries, .. } => {
+                let history = self.groups.get(group);
+                history.map_or(Ok(()), |history| membership::check_promotions(node, entries, history))?;
+            }
+            MemberRecord::Metadata(_) => {}
         }
         self.members.entry(node).or_default().records.push(decoded);
         Ok(())
@@ -148,8 +166,16 @@ impl Cluster {
 
     /// The cut before the last record of `node`.
     pub(super) fn last_cut(&self, node: NodeId) -> Option<Cut> {
-        let [kept, lost] = self.members.get(&node)?.records.last_chunk()?;
-        Some((RecordKind::of(kept), RecordKind::of(lost)))
+        let [kept, lost] = self.members.get(&node)?.last_kinds;
+        kept.zip(lost)
+    }
+
+    /// Returns true for `node` at most once in each `interval`.
+    pub(super) fn is_raft_check_due(&mut self, node: NodeId, now: Instant, interval: Duration) -> bool {
+        let due = self.members.get_mut(&node).filter(|member| member.next_raft_check <= now);
+        let Some(member) = due else { return false };
+        member.next_raft_check = now + interval;
+        true
     }
 
     /// The state that the records of `node` up to `last` describe. `None` if later records are synced, or
@@ -175,6 +201,7 @@ impl Cluster {
         let Some(history) = self.groups.get_mut(&replica.group) else { return Ok(()) };
         if let Some(term) = raft.leader_term().filter(|term| led_before != Some(*term)) {
             history.on_leader(node, term, raft)?;
+            elections::check_quorum_of_votes(node, term, before, history)?;
         }
         if replica.applied != before {
             check_applied(
@@ -247,6 +274,11 @@ impl Cluster {
             let message =
                 format!("node {node} goes back from version {before} of the directory to version {version}");
             return Err(StateViolation::new(MembershipAgrees, message));
+        }
+        if self.directory().is_none_or(|newest| newest.version() < version) {
+            membership::check_directory(self.directory(), directory, &self.groups)?;
+            let is_settled = directory.assignments().values().all(|assignment| assignment.settled);
+            self.awaits_planner = is_settled && !directory.is_at_rest();
         }
         let (other, known) = self.directories.entry(version).or_insert_with(|| (node, directory.clone()));
         if known != directory {
@@ -379,12 +411,8 @@ impl Cluster {
             );
             return Err(StateViolation::new(DurableBeforeSend, message));
         }
-        let candidate = match claim {
-            RaftClaim::VoteRequest => node,
-            RaftClaim::Vote => peer,
-            RaftClaim::Term | RaftClaim::Stored(_) => return Ok(()),
-        };
-        self.groups.get_mut(&group).map_or(Ok(()), |history| history.on_vote(node, term, candidate))
+        let history = self.groups.get_mut(&group);
+        history.map_or(Ok(()), |history| elections::on_claim((node, peer), term, claim, image.end(), history))
     }
 
     fn check_snapshot(&mut self, node: NodeId, snapshot: &Snapshot) -> Checked {

@@ -31,9 +31,13 @@ pub(super) struct GroupHistory {
     configurations: Vec<(Index, Configuration)>,
     /// All entries that were ever durable, each with the first node that stored it.
     entries: BTreeMap<(Index, Term), (NodeId, LogEntry)>,
-    leaders: BTreeMap<Term, NodeId>,
+    pub(super) leaders: BTreeMap<Term, NodeId>,
     /// The candidate that each node voted for in each term.
-    votes: BTreeMap<(Term, NodeId), NodeId>,
+    pub(super) votes: BTreeMap<(Term, NodeId), NodeId>,
+    /// The end of each candidate's log when it first requested votes in a term.
+    pub(super) candidates: BTreeMap<(Term, NodeId), (Term, Index)>,
+    /// The highest index that each node has acknowledged to any leader.
+    pub(super) acknowledged: BTreeMap<NodeId, Index>,
 }
 
 impl GroupHistory {
@@ -47,6 +51,8 @@ impl GroupHistory {
             entries: BTreeMap::new(),
             leaders: BTreeMap::new(),
             votes: BTreeMap::new(),
+            candidates: BTreeMap::new(),
+            acknowledged: BTreeMap::new(),
         }
     }
 

@@ -22,6 +22,7 @@ pub(super) struct ReplicaImage {
     pub(super) exists: bool,
     /// The index of the snapshot with which the log begins.
     pub(super) base: Index,
+    base_term: Term,
     /// The term of each entry after `base`.
     terms: Vec<Term>,
 }
@@ -35,7 +36,7 @@ impl Image {
             MemberRecord::Piece { .. } => {}
             MemberRecord::Base { group, base, .. } => {
                 let replica = self.replicas.entry(*group).or_default();
-                (replica.exists, replica.base) = (true, base.index);
+                (replica.exists, replica.base, replica.base_term) = (true, base.index, base.term);
                 replica.terms.clear();
                 if base.term > replica.term {
                     (replica.term, replica.vote) = (base.term, None);
@@ -43,7 +44,7 @@ impl Image {
             }
             MemberRecord::Removed { group } => {
                 let replica = self.replicas.entry(*group).or_default();
-                (replica.exists, replica.base) = (false, Index(0));
+                (replica.exists, replica.base, replica.base_term) = (false, Index(0), Term(0));
                 replica.terms.clear();
             }
             MemberRecord::Update { group, hard, first, entries } => {
@@ -69,6 +70,11 @@ impl Image {
 impl ReplicaImage {
     pub(super) fn last(&self) -> Index {
         Index(self.base.0 + self.terms.len() as u64)
+    }
+
+    /// The term and the index of the last entry. The more up-to-date of two logs has the greater pair.
+    pub(super) fn end(&self) -> (Term, Index) {
+        (self.terms.last().copied().unwrap_or(self.base_term), self.last())
     }
 
     /// The term of the entry at `index`, if it is in the log.

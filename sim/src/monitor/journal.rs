@@ -3,6 +3,7 @@
 use crate::disk::SimDisk;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::ids::{Lsn, NodeId};
+use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
 use sans_io_sim::disk::Disk;
@@ -25,6 +26,8 @@ pub(super) struct Journal {
     emitted: (Lsn, u64),
     /// The number of occasions for a trial recovery so far.
     occasions: u64,
+    /// The number of stored snapshots that replaced an older one.
+    replacements: u64,
 }
 
 impl Journal {
@@ -49,12 +52,15 @@ impl Journal {
         }
     }
 
-    pub(super) fn on_snapshot_stored(&mut self, snapshot: &Snapshot) {
+    /// Notes a stored snapshot, and returns whether it replaces an older one.
+    pub(super) fn on_snapshot_stored(&mut self, snapshot: &Snapshot) -> bool {
+        let replaces = Lsn(0) < self.stored && self.stored < snapshot.upto;
         // The WAL may fall back to the previous snapshot, but to no older one.
         if snapshot.upto > self.stored {
             self.snapshots = self.snapshots.split_off(&self.stored);
         }
         self.stored = snapshot.upto;
+        replaces
     }
 
     /// The end of the log at the latest snapshot, if the later records are twice as large as they need
@@ -134,19 +140,48 @@ impl Journal {
         }
         let copy = disk.copy();
         copy.power_loss(&mut Rng::from_seed(self.occasions ^ (self.durable.0 << 16)));
-        let options = WalOptions { node, data_id: DataId(0), segment_bytes };
-        let read =
-            panics::guarded(|| Wal::read(SimDisk::from(copy), options).map_err(|error| error.to_string()));
-        let result = match read.and_then(|read| read) {
-            Ok((_, recovered)) => {
-                self.check(&recovered).and_then(|()| self.check_has_stored_snapshot(&recovered))
-            }
-            Err(error) => Err(format!("fails; {error}")),
-        };
-        result.map_err(|problem| {
+        self.check_disk(node, segment_bytes, copy).map_err(|problem| {
             let message = format!("if node {node} lost power now, the recovery of its WAL {problem}");
             StateViolation::new(StateInvariant::RecoveryComplete, message)
         })
+    }
+
+    /// Checks the fallback after a new snapshot is stored: if the WAL has kept an older snapshot, it must
+    /// survive the corruption of the new one. Tries the 1st, 4th, 16th ... replacement on a copy of `disk`.
+    pub(super) fn try_fallback(
+        &mut self,
+        node: NodeId,
+        segment_bytes: u64,
+        disk: &Disk,
+    ) -> Result<(), StateViolation> {
+        self.replacements += 1;
+        if !self.replacements.is_power_of_two() || self.replacements.ilog2() % 2 == 1 {
+            return Ok(());
+        }
+        let mut copy = SimDisk::from(disk.copy());
+        let mut rng = Rng::from_seed(self.stored.0);
+        copy.medium().power_loss(&mut rng);
+        let mut names = copy.list().expect("a restarted disk lists its files");
+        names.retain(|name| name.starts_with("snapshot-"));
+        names.sort_unstable();
+        let [.., _, newest] = &names[..] else { return Ok(()) };
+        let bytes = copy.len(newest).expect("the file is listed");
+        if !copy.rot(newest, bytes.saturating_sub(1), 1) {
+            return Ok(());
+        }
+        read(node, segment_bytes, copy).and_then(|recovered| self.check(&recovered)).map_err(|problem| {
+            let message = format!(
+                "if the newest snapshot of node {node} were corrupt, the recovery from its older snapshot {problem}"
+            );
+            StateViolation::new(StateInvariant::RecoveryComplete, message)
+        })
+    }
+
+    /// Checks that the WAL on `disk` has all synced records and the stored snapshot. The error is the
+    /// predicate of a sentence.
+    pub(super) fn check_disk(&self, node: NodeId, segment_bytes: u64, disk: Disk) -> Result<(), String> {
+        let recovered = read(node, segment_bytes, SimDisk::from(disk))?;
+        self.check(&recovered).and_then(|()| self.check_has_stored_snapshot(&recovered))
     }
 
     fn check_has_stored_snapshot(&self, recovered: &Recovered) -> Result<(), String> {
@@ -159,6 +194,13 @@ impl Journal {
         }
         Ok(())
     }
+}
+
+/// Reads the WAL on `disk`. The error is the predicate of a sentence.
+fn read(node: NodeId, segment_bytes: u64, disk: SimDisk) -> Result<Recovered, String> {
+    let options = WalOptions { node, data_id: DataId(0), segment_bytes };
+    let read = panics::guarded(|| Wal::read(disk, options).map_err(|error| error.to_string()));
+    read.and_then(|read| read).map(|(_, recovered)| recovered).map_err(|error| format!("fails; {error}"))
 }
 
 fn last_of(recovered: &Recovered) -> Lsn {

@@ -4,25 +4,33 @@
 //! log (`group`). A replay of that log (`reference`) is the expected state of every replica (`replica`)
 //! and of every snapshot (`snapshots`). `cluster` and `standalone` run these checks after each turn, and
 //! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
-//! `gateways` compares the subscriptions of a gateway with the shards.
+//! `crash_points` tries power losses within the WAL's operations. `elections` and `membership` check
+//! votes, promotions and the directory. `gateways` compares the subscriptions of a gateway with the shards.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
 
 mod cluster;
+mod crash_points;
 mod difference;
+mod elections;
 mod gateways;
 mod group;
 mod image;
 mod journal;
+mod membership;
 mod prefixes;
 mod progress;
+#[cfg(test)]
+mod raft_tests;
 mod reference;
 mod replica;
 mod snapshots;
 mod standalone;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use crash_points::MonitoredDisk;
 
 use crate::context::{CoreTime, SimContext};
 use crate::history::{StateInvariant, StateViolation, What};
@@ -35,6 +43,7 @@ use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Record, Recovered, Snapshot, WalError};
 use broker_core::{Broker, Output, Setup};
 use cluster::Cluster;
+use crash_points::CrashPoints;
 use journal::Journal;
 use prefixes::Sampler;
 use progress::{Outstanding, Progress};
@@ -44,6 +53,9 @@ use std::collections::BTreeMap;
 
 /// The interval at which the shards of a cluster are checked against each other.
 const CROSS_SHARD_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The interval at which the volatile Raft state of a node is checked.
+const RAFT_STATE_INTERVAL: Duration = Duration::from_millis(100);
 
 type Checked = Result<(), StateViolation>;
 
@@ -69,6 +81,7 @@ pub(crate) struct Monitor {
     setups: BTreeMap<NodeId, Setup>,
     /// Seeded by the first process.
     sampler: Option<Sampler>,
+    crash_points: CrashPoints,
 }
 
 impl Monitor {
@@ -83,7 +96,13 @@ impl Monitor {
             progress: Progress::default(),
             setups: BTreeMap::new(),
             sampler: None,
+            crash_points: CrashPoints::default(),
         }
+    }
+
+    /// Wraps the disk of a new process, so that the monitor can try power losses within WAL operations.
+    pub(crate) fn watch(&self, seed: u64, spec: &NodeSpec, disk: Disk) -> MonitoredDisk {
+        self.crash_points.watch(seed, spec, disk)
     }
 
     /// Notes a fault that may take synced data from a disk.
@@ -195,6 +214,12 @@ impl Monitor {
                 }
             });
             result?;
+            if let Some(cluster) = &mut monitor.cluster
+                && cluster.is_raft_check_due(node, now, RAFT_STATE_INTERVAL)
+            {
+                let mut replicas = core_of(broker).map(replicas_of).unwrap_or_default().into_iter();
+                replicas.try_for_each(|replica| elections::check_volatile_state(node, replica))?;
+            }
             let (Some(cluster), Some(directory)) = (&mut monitor.cluster, broker.directory()) else {
                 return Ok(());
             };
@@ -222,11 +247,12 @@ impl Monitor {
         self.check(context, |monitor| {
             let journal = monitor.journals.entry(spec.node).or_default();
             journal.durable = durable;
-            stored.into_iter().for_each(|snapshot| journal.on_snapshot_stored(snapshot));
+            let replaces = stored.is_some_and(|snapshot| journal.on_snapshot_stored(snapshot));
             if monitor.damaged.contains(&spec.node) || (stored.is_none() && disk.is_synced()) {
                 return Ok(());
             }
-            journal.try_recovery(spec.node, spec.segment_bytes, disk)
+            journal.try_recovery(spec.node, spec.segment_bytes, disk)?;
+            if replaces { journal.try_fallback(spec.node, spec.segment_bytes, disk) } else { Ok(()) }
         });
     }
 
@@ -330,6 +356,10 @@ impl Monitor {
                 let replica = replicas.iter().find(|(id, replica)| id == node && replica.group == *group);
                 items.add_replica(*node, replica.map(|(_, replica)| *replica), history);
             }
+            items.add_election(*group, history, &replicas);
+        }
+        if let Some(cluster) = &self.cluster {
+            items.add_rebalancing(cluster, &nodes, &replicas);
         }
         for (id, replica) in &replicas {
             match (replica.state, replica.raft) {
@@ -345,9 +375,20 @@ impl Monitor {
         Some(items)
     }
 
+    /// Recovers the disks that were copied since the last check. The journals have not changed since then.
+    fn try_crash_points(&mut self) -> Checked {
+        while let Some(point) = self.crash_points.next() {
+            if !self.damaged.contains(&point.node) {
+                let journal = self.journals.entry(point.node).or_default();
+                point.check(journal)?;
+            }
+        }
+        Ok(())
+    }
+
     fn check(&mut self, context: &mut SimContext, check: impl FnOnce(&mut Monitor) -> Checked) {
         if self.is_active
-            && let Err(violation) = check(self)
+            && let Err(violation) = self.try_crash_points().and_then(|()| check(self))
         {
             self.is_active = false;
             context.record(What::StateViolation(Box::new(violation)));

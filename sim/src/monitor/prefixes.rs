@@ -13,6 +13,7 @@ use crate::{Opener, Production};
 use broker_core::ids::{Index, ShardId};
 use broker_core::internal::inspect::{MemberRecord, MetadataChange, RaftView, ReplicaView};
 use broker_core::internal::markers::install;
+use broker_core::internal::replication::replica::EntryKind;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Input, Output, Setup};
@@ -29,6 +30,12 @@ const TRIALS_MAX: u32 = 8;
 pub(super) enum RecordKind {
     HardState,
     Entries,
+    /// Entries that replace synced entries.
+    Truncation,
+    /// Entries with a commit index beyond their end: the start of an append that spans several records.
+    EntriesBelowCommit,
+    /// Entries that include a configuration change.
+    ConfigurationChange,
     SnapshotPiece,
     /// A replica begins empty, or with the initial state of its group.
     NewReplica,
@@ -42,10 +49,21 @@ pub(super) enum RecordKind {
 pub(super) type Cut = (RecordKind, RecordKind);
 
 impl RecordKind {
-    pub(super) fn of(record: &MemberRecord) -> Self {
+    /// The kind of a new record, when the synced records describe `durable`.
+    pub(super) fn of(record: &MemberRecord, durable: &Image) -> Self {
         match record {
             MemberRecord::Update { entries, .. } if entries.is_empty() => RecordKind::HardState,
-            MemberRecord::Update { .. } => RecordKind::Entries,
+            MemberRecord::Update { group, hard, first, entries } => {
+                if hard.is_some_and(|hard| hard.commit.0 >= first.0 + entries.len() as u64) {
+                    RecordKind::EntriesBelowCommit
+                } else if durable.replicas.get(group).is_some_and(|replica| *first <= replica.last()) {
+                    RecordKind::Truncation
+                } else if entries.iter().any(|entry| entry.kind == EntryKind::Members) {
+                    RecordKind::ConfigurationChange
+                } else {
+                    RecordKind::Entries
+                }
+            }
             MemberRecord::Piece { .. } => RecordKind::SnapshotPiece,
             MemberRecord::Base { base, .. } if base.index.0 <= 1 => RecordKind::NewReplica,
             MemberRecord::Base { .. } => RecordKind::InstalledSnapshot,
@@ -60,6 +78,8 @@ impl RecordKind {
     fn one_in(self) -> u64 {
         match self {
             RecordKind::InstalledSnapshot | RecordKind::RemovedReplica => 2,
+            RecordKind::Truncation | RecordKind::EntriesBelowCommit => 4,
+            RecordKind::ConfigurationChange => 16,
             RecordKind::SnapshotPiece | RecordKind::NewReplica | RecordKind::Directory => 32,
             RecordKind::HardState | RecordKind::Entries | RecordKind::Metadata => 64,
         }

@@ -3,12 +3,14 @@
 //! The outstanding items are listed periodically. An item that stays in the list for too long, while
 //! no node or link changes, is stuck or leaked.
 
-use super::group::GroupHistory;
+use super::cluster::Cluster;
+use super::group::{GroupHistory, describe, group_name};
+use super::membership::CAUGHT_UP_ENTRIES;
 use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::Broker;
 use broker_core::broker::Node;
-use broker_core::ids::{NodeId, Term};
+use broker_core::ids::{NodeId, ShardId, Term};
 use broker_core::internal::inspect::{RaftView, ReplicaView};
 use broker_core::internal::shard::{GatewayId, ShardState};
 use broker_core::time::{Duration, Instant};
@@ -21,6 +23,9 @@ pub(super) const CLUSTER_LIMIT: Duration = Duration::from_secs(4);
 pub(super) const SINGLE_NODE_LIMIT: Duration = Duration::from_secs(1);
 /// The additional time for which a shard keeps the state of a gateway that is gone: its lease.
 const LEASE: Duration = Duration::from_secs(11);
+
+/// A replica with its node.
+type NodeReplica<'a> = (NodeId, ReplicaView<'a>);
 
 /// Outstanding items by description, each with its invariant and its additional time.
 #[derive(Debug, Default)]
@@ -49,6 +54,73 @@ impl Outstanding {
             None => format!("node {node} is a member of {name} without a replica"),
         };
         self.0.insert(item, (ReplicasCatchUp, Duration::ZERO));
+    }
+
+    /// Adds a group that has no leader. A new term on any replica counts as progress.
+    pub(super) fn add_election(
+        &mut self,
+        group: ShardId,
+        history: &GroupHistory,
+        replicas: &[NodeReplica<'_>],
+    ) {
+        let views = replicas.iter().filter(|(_, replica)| replica.group == group);
+        let views = views.filter_map(|(_, replica)| replica.raft);
+        if views.clone().all(|raft| raft.leader_term().is_none()) {
+            let terms: Vec<u64> = views.map(|raft| raft.term_and_vote().0.0).collect();
+            let item = format!(
+                "{} elects no leader; its replicas stay in the terms {terms:?}",
+                history.reference.name
+            );
+            self.0.insert(item, (ReplicasCatchUp, Duration::ZERO));
+        }
+    }
+
+    /// Adds the differences between the newest directory and the running `nodes` with their `replicas`.
+    pub(super) fn add_rebalancing(
+        &mut self,
+        cluster: &Cluster,
+        nodes: &BTreeMap<NodeId, &Node>,
+        replicas: &[NodeReplica<'_>],
+    ) {
+        let Some(directory) = cluster.directory() else { return };
+        let version = directory.version();
+        for (id, node) in nodes {
+            if let Some(own) = node.directory().filter(|own| own.version() < version) {
+                self.add(*id, &format!("an outdated directory, of version {}", own.version()));
+            }
+        }
+        let mut add = |item: String| {
+            self.0.insert(format!("{item}, at version {version} of the directory"), (NoLeak, Duration::ZERO));
+        };
+        if cluster.awaits_planner {
+            add("the meta group does not continue to rebalance; no replica is moving".to_owned());
+        }
+        for (group, assignment) in directory.assignments() {
+            let Some(history) = cluster.groups.get(group) else { continue };
+            let mut holders = replicas.iter().filter(|(_, replica)| replica.group == *group);
+            let members = history.configuration();
+            if assignment.settled && members.is_exactly(&assignment.replicas) {
+                if let Some((node, _)) = holders.find(|(node, _)| !members.contains(*node)) {
+                    add(format!("node {node} keeps its removed replica of {}", group_name(*group)));
+                }
+                continue;
+            }
+            // A move waits for a node that is down, and for a replica that is catching up.
+            let is_catching_up = holders.any(|(node, replica)| {
+                let is_behind = replica.applied.0 == 0
+                    || replica.applied.0 + CAUGHT_UP_ENTRIES < history.commit.index.0
+                    || replica.raft.is_some_and(|raft| raft.snapshot_pieces() > 0);
+                members.contains(*node) && is_behind
+            });
+            if !is_catching_up && assignment.replicas.iter().all(|node| nodes.contains_key(node)) {
+                let wanted: Vec<u32> = assignment.replicas.iter().map(|node| node.0).collect();
+                add(format!(
+                    "{} does not complete its replica move; it is assigned to the nodes {wanted:?} and has {}",
+                    group_name(*group),
+                    describe(members)
+                ));
+            }
+        }
     }
 
     /// Adds the sessions that `state` counts as connected although no gateway has their connection.

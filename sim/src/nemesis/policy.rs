@@ -132,6 +132,8 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         BuggifyPoint::AbortSnapshotTransfer | BuggifyPoint::ResendPushedItems => {
             (scenario.has_leaders(), (2, 8))
         }
+        BuggifyPoint::SmallEntryBatches => (scenario.has_leaders(), (2, 8)),
+        BuggifyPoint::SnapshotDuringChange => (scenario.has_leaders(), (1, 2)),
         BuggifyPoint::RefuseInternalProposal => (scenario.has_leaders(), (2, 4)),
         BuggifyPoint::EarlyCompaction
         | BuggifyPoint::EarlyOutboxRetransmit

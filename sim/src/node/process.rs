@@ -7,9 +7,8 @@ use super::health::HealthSampler;
 use super::permissions::Permissions;
 use super::protection::Protection;
 use crate::context::{NodeEvent, SimContext};
-use crate::disk::SimDisk;
 use crate::history::What;
-use crate::monitor::RunningNode;
+use crate::monitor::{MonitoredDisk, RunningNode};
 use crate::opener::Opener;
 use crate::scenario::{Architecture, FaultKind, NodeSpec};
 use crate::time;
@@ -30,7 +29,7 @@ pub(crate) struct Process {
     inbox: VecDeque<Input>,
     turn_scheduled: bool,
     broker: Box<dyn Broker>,
-    wal: Wal<SimDisk>,
+    wal: Wal<MonitoredDisk>,
     /// The writes that wait for the end of a sync, or for disk space.
     backlog: Backlog,
     /// The disk space that was last reported to the core.
@@ -66,7 +65,7 @@ impl Process {
         let spec = cx.spec;
         let data_id = DataId(cx.host.rng.next_u64());
         let options = WalOptions { node: spec.node, data_id, segment_bytes: spec.segment_bytes };
-        let read = Wal::read(SimDisk::from(cx.host.disk.clone()), options);
+        let read = Wal::read(cx.monitor.watch(cx.scenario.seed, spec, cx.host.disk.clone()), options);
         cx.monitor.on_recovery(cx.context, spec.node, read.as_ref().map(|(_, recovered)| recovered));
         let (found, recovered) = read.map_err(recovery_error)?;
         let monitored = recovered.clone();

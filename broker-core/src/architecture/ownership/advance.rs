@@ -117,6 +117,9 @@ impl Ownership {
         }
         if let Some(write) = self.log.take_write(now) {
             gateway.output(Output::Persist { write: write.id, records: write.records, urgent: write.urgent });
+            if buggify!(SnapshotDuringChange) {
+                self.snapshot_if_changing(now, gateway);
+            }
         }
         let state_bytes = || size_of(&self.replicas);
         if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {

@@ -36,6 +36,17 @@ impl Ownership {
         self.encoders.snapshot = Some((snapshot, SnapshotEncoder::new(states, bytes, now)));
     }
 
+    /// Begins a snapshot that the simulator asks for, if a replica is between two states.
+    pub(super) fn snapshot_if_changing(&mut self, now: Instant, gateway: &mut Gateway) {
+        let shards = self.replicas.iter().map(|(_, replica)| replica.group());
+        let is_changing = shards
+            .chain(self.meta.iter().map(|meta| &meta.group))
+            .any(|group| group.has_unsynced_change(self.log.durable()));
+        if is_changing && self.snapshots.may_start_early(&self.disk_quota) {
+            self.begin_snapshot(now, gateway);
+        }
+    }
+
     /// Encodes the next chunk if it is due, and returns the deadline for the following one. A
     /// follower's snapshot has priority, because the follower provides no redundancy until it has
     /// caught up.

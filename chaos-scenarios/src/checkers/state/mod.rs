@@ -38,21 +38,23 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 
 /// Exemptions:
 /// - An inconsistency that ends before the next comparison. Shards are compared every 2 s.
+/// - Volatile Raft state between two checks, which are 0.1 s apart.
 /// - Copies of sessions while their home shard has operations in transit.
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
-    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, and no node loses track of a proposal, a push, a subscription or a vote request",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, and no node loses track of a proposal, a push, a subscription, a snapshot transfer or a vote request",
     clause: "ours",
     check: |model| finding(model, StateInvariant::StateConsistent),
 };
 
 /// Exemptions:
 /// - Pre-votes.
+/// - The logs of a voter and its candidate, if the term or a later one already has a leader.
 pub(super) const ELECTION_SAFETY: Checker = Checker {
     number: FIRST + 3,
     name: "ElectionSafety",
-    statement: "a term has at most one leader, which has all committed entries, and a node votes at most once in a term, across restarts",
+    statement: "a term has at most one leader, which has all committed entries and the votes of a quorum, and a node votes at most once in a term, across restarts, and only for an up-to-date log",
     clause: "Raft",
     check: |model| finding(model, StateInvariant::ElectionSafety),
 };
@@ -92,7 +94,9 @@ pub(super) const DURABLE_COMMIT: Checker = Checker {
 /// - Syncs between trial recoveries. A copy of the disk loses power and is recovered at the 1st, 2nd,
 ///   4th, 8th ... occasion: a stored snapshot, or a sync that leaves unsynced data.
 /// - Most prefixes of a member's WAL. A second core starts on up to eight prefixes in each run, mostly
-///   next to an installed snapshot or a removed replica.
+///   next to an installed snapshot, a removed replica, a truncation or the middle of an append.
+/// - Most power losses within a WAL operation. Each run tries a sample of them, just before a sync.
+/// - The fallback to the older snapshot, except after the 2nd, 5th, 17th ... snapshot of a node.
 pub(super) const RECOVERY_COMPLETE: Checker = Checker {
     number: FIRST + 7,
     name: "RecoveryComplete",
@@ -103,10 +107,11 @@ pub(super) const RECOVERY_COMPLETE: Checker = Checker {
 
 /// Exemptions:
 /// - A replica that is installing a snapshot.
+/// - A learner that trails the commit index by at most 64 entries counts as caught up.
 pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
     number: FIRST + 8,
     name: "MembershipAgrees",
-    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, and a version of the directory is the same on all nodes",
+    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the directory is the same on all nodes, follows from the earlier ones and settles only committed configurations",
     clause: "ours",
     check: |model| finding(model, StateInvariant::MembershipAgrees),
 };
@@ -117,7 +122,7 @@ pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
 pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
     number: FIRST + 9,
     name: "ReplicasCatchUp",
-    statement: "after the heal, no replica stays behind its group without progress for 4 s",
+    statement: "after the heal, no replica stays behind its group without progress, and no group stays without a leader or a new term, for 4 s",
     clause: "ours",
     check: |model| finding(model, StateInvariant::ReplicasCatchUp),
 };
@@ -125,11 +130,12 @@ pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
 /// Exemptions:
 /// - Those of `ReplicasCatchUp`.
 /// - The state of a former gateway may stay 11 s longer, for its lease.
+/// - A replica move whose target is down or is catching up.
 /// - In federated architectures, all but deadlines and compaction.
 pub(super) const NO_LEAK: Checker = Checker {
     number: FIRST + 10,
     name: "NoLeak",
-    statement: "after the heal, no request, outbox operation, passed deadline or overdue compaction, and no state of a closed connection or former gateway, stays for 4 s (1 s on a single node)",
+    statement: "after the heal, no request, outbox operation, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
     clause: "ours",
     check: |model| finding(model, StateInvariant::NoLeak),
 };

@@ -39,6 +39,31 @@ struct InFlight {
     is_delegated: bool,
 }
 
+impl InFlight {
+    /// Checks, for the simulator, that a quorum has confirmed the leader since this publish arrived.
+    /// `checked_by` is a node that confirms the leader locally before the publish is acknowledged.
+    fn audit_quorum(
+        &self,
+        group: &RaftGroup,
+        voted: &BTreeMap<NodeId, u64>,
+        checked_by: Option<NodeId>,
+    ) -> Result<(), String> {
+        let confirms = |node: NodeId| {
+            node == group.node() || Some(node) == checked_by || voted.get(&node) >= Some(&self.sequence)
+        };
+        if group.members().is_majority(confirms) {
+            return Ok(());
+        }
+        Err(format!(
+            "answers an unlogged publish before a quorum has confirmed its leadership; the publish is number {} in \
+             term {}, the confirmations are {voted:?}, and the group has {:?}",
+            self.sequence,
+            group.term(),
+            group.members()
+        ))
+    }
+}
+
 /// The leader's state for unlogged publishes.
 #[derive(Debug, Default)]
 pub(in crate::architecture::ownership) struct UnloggedTracker {
@@ -376,6 +401,9 @@ impl UnloggedTracker {
                             in_flight.sequence > alone || answers.provided.is_some_and(|other| other.votes);
                         answers.provided = Some(AnswerCondition { term: group.term().0, votes });
                     }
+                    let checked_by =
+                        || answers.provided.filter(|condition| condition.votes).map(|_| from.node);
+                    audit!(in_flight.audit_quorum(group, voted, checked_by()));
                 }
             }
         }
@@ -396,6 +424,7 @@ impl UnloggedTracker {
                     && group.members().is_majority(|node| node == own || node == subscriber.node);
                 if may {
                     marker!(UnloggedAnswerDelegated);
+                    audit!(in_flight.audit_quorum(group, &self.voted, Some(subscriber.node)));
                     in_flight.is_delegated = true;
                     delegated.entry((subscriber.node, *from)).or_default().push(in_flight.number);
                 }

@@ -1,0 +1,167 @@
+//! Tries power losses within the operations of the WAL.
+//!
+//! A rollover, a snapshot and a recovery each make several disk calls in one step of the simulation, and
+//! are safe only if these calls are in the right order. An injected crash seldom falls between two of them.
+//! So the monitor copies the disk just before a sync, when the most changes are unsynced, cuts the power of
+//! the copy, and recovers it.
+
+use super::journal::Journal;
+use crate::disk::SimDisk;
+use crate::history::{StateInvariant, StateViolation};
+use crate::scenario::NodeSpec;
+use broker_core::ids::NodeId;
+use broker_core::wal::disk::{Disk, DiskError};
+use sans_io_sim::disk;
+use sans_io_sim::rng::Rng;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The total size of the disks that one run copies.
+const COPIED_BYTES_MAX: u64 = 4 << 20;
+/// The inverse of the probability that the first sync of a directory, or of a file, is tried. The
+/// probability falls with each occurrence.
+const DIRECTORY_ONE_IN: u64 = 6;
+const FILE_ONE_IN: u64 = 128;
+
+/// The last disk call that a sync completes, and the first letters of its file, which tell the file's type.
+type Site = (&'static str, [u8; 2]);
+
+/// A disk that has lost power just before a sync.
+#[derive(Debug)]
+pub(super) struct CrashPoint {
+    pub(super) node: NodeId,
+    segment_bytes: u64,
+    /// The last call before the sync, with its file.
+    after: (&'static str, String),
+    disk: disk::Disk,
+}
+
+impl CrashPoint {
+    /// Checks the recovery of the disk against the `journal` of its node.
+    pub(super) fn check(self, journal: &Journal) -> Result<(), StateViolation> {
+        let CrashPoint { node, segment_bytes, after: (call, file), disk } = self;
+        journal.check_disk(node, segment_bytes, disk).map_err(|problem| {
+            let message = format!(
+                "if node {node} lost power between a {call} and its sync, the recovery of its WAL {problem}; the \
+                 file of the {call} is {file}"
+            );
+            StateViolation::new(StateInvariant::RecoveryComplete, message)
+        })
+    }
+}
+
+/// The crash points of a run. The monitor shares them with the disks of all nodes.
+#[derive(Clone, Debug, Default)]
+pub(super) struct CrashPoints(Rc<RefCell<Shared>>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    rng: Option<Rng>,
+    occurrences: BTreeMap<Site, u64>,
+    copied_bytes: u64,
+    unchecked: Vec<CrashPoint>,
+}
+
+impl CrashPoints {
+    pub(super) fn watch(&self, seed: u64, spec: &NodeSpec, disk: disk::Disk) -> MonitoredDisk {
+        self.0.borrow_mut().rng.get_or_insert_with(|| Rng::from_seed(seed).fork("crash points"));
+        MonitoredDisk {
+            disk: SimDisk::from(disk),
+            node: spec.node,
+            segment_bytes: spec.segment_bytes,
+            points: self.clone(),
+            last_change: None,
+        }
+    }
+
+    /// Takes a crash point that is not checked yet.
+    pub(super) fn next(&self) -> Option<CrashPoint> {
+        self.0.borrow_mut().unchecked.pop()
+    }
+}
+
+/// A simulated disk that reports a sample of its crash points. It behaves exactly like the disk itself.
+#[derive(Debug)]
+pub(crate) struct MonitoredDisk {
+    disk: SimDisk,
+    node: NodeId,
+    segment_bytes: u64,
+    points: CrashPoints,
+    /// The last unsynced change of the directory, with its file.
+    last_change: Option<(&'static str, String)>,
+}
+
+impl MonitoredDisk {
+    /// Draws whether to try a power loss after `call`, and before the sync that completes it.
+    fn sample(&self, call: &'static str, file: &str, one_in: u64) {
+        let Shared { rng: Some(rng), occurrences, copied_bytes, unchecked } =
+            &mut *self.points.0.borrow_mut()
+        else {
+            return;
+        };
+        let site = (call, file.as_bytes().first_chunk().copied().unwrap_or_default());
+        let occurrences = occurrences.entry(site).or_default();
+        *occurrences += 1;
+        if !rng.chance(1, one_in + *occurrences) || self.disk.is_crashed() {
+            return;
+        }
+        let bytes = *copied_bytes + self.disk.used_bytes();
+        if bytes <= COPIED_BYTES_MAX {
+            *copied_bytes = bytes;
+            let disk = self.disk.medium().copy();
+            disk.power_loss(rng);
+            let after = (call, file.to_owned());
+            unchecked.push(CrashPoint { node: self.node, segment_bytes: self.segment_bytes, after, disk });
+        }
+    }
+}
+
+impl Disk for MonitoredDisk {
+    fn list(&mut self) -> Result<Vec<String>, DiskError> {
+        self.disk.list()
+    }
+
+    fn create(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
+        self.last_change = Some(("creation", name.to_owned()));
+        self.disk.create(name, len)
+    }
+
+    fn len(&mut self, name: &str) -> Result<u64, DiskError> {
+        self.disk.len(name)
+    }
+
+    fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
+        self.disk.read_at(name, offset, len)
+    }
+
+    fn write_at(&mut self, name: &str, offset: u64, data: &[u8]) -> Result<(), DiskError> {
+        self.disk.write_at(name, offset, data)
+    }
+
+    fn sync(&mut self, name: &str) -> Result<(), DiskError> {
+        self.sample("write", name, FILE_ONE_IN);
+        self.disk.sync(name)
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
+        self.last_change = Some(("rename", to.to_owned()));
+        self.disk.rename(from, to)
+    }
+
+    fn remove(&mut self, name: &str) -> Result<(), DiskError> {
+        self.last_change = Some(("removal", name.to_owned()));
+        self.disk.remove(name)
+    }
+
+    fn sync_dir(&mut self) -> Result<(), DiskError> {
+        if let Some((call, file)) = self.last_change.take() {
+            self.sample(call, &file, DIRECTORY_ONE_IN);
+        }
+        self.disk.sync_dir()
+    }
+
+    fn free_bytes(&mut self) -> Option<u64> {
+        self.disk.free_bytes()
+    }
+}

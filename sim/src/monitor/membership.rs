@@ -1,0 +1,124 @@
+//! Checks promotions of learners, and each new version of the directory.
+//!
+//! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
+//! transition. The rules here are independent of that code.
+
+use super::group::{GroupHistory, describe, group_name};
+use crate::history::StateInvariant::MembershipAgrees;
+use crate::history::StateViolation;
+use broker_core::ids::{Index, NodeId, ShardId};
+use broker_core::internal::replication::configuration::{MemberStep, Reconfigure};
+use broker_core::internal::replication::replica::{EntryKind, LogEntry};
+use broker_core::membership::{Assignment, Directory, MemberState};
+use std::collections::BTreeMap;
+
+/// The number of entries by which a learner may trail the commit index when it is promoted.
+pub(super) const CAUGHT_UP_ENTRIES: u64 = 64;
+
+/// Checks that the `entries` that `node` appends as the current leader promote only caught-up learners.
+pub(super) fn check_promotions(
+    node: NodeId,
+    entries: &[LogEntry],
+    history: &GroupHistory,
+) -> Result<(), StateViolation> {
+    let changes = entries.iter().filter(|entry| {
+        entry.kind == EntryKind::Members
+            && history.leaders.last_key_value() == Some((&entry.term, &node))
+            && history.commit.in_term == entry.term
+    });
+    for step in
+        changes.filter_map(|entry| Reconfigure::decode(&entry.data).ok()).flat_map(|change| change.steps)
+    {
+        let MemberStep::Voter(promoted) = step else { continue };
+        let (stored, commit) =
+            (history.acknowledged.get(&promoted).copied().unwrap_or_default(), history.commit.index);
+        if stored == Index(0) || stored.0 + CAUGHT_UP_ENTRIES < commit.0 {
+            let message = format!(
+                "node {node} promotes a replica of {} that has not caught up; node {promoted} has acknowledged index \
+                 {stored}, and the commit index is {commit}",
+                history.reference.name
+            );
+            return Err(StateViolation::new(MembershipAgrees, message));
+        }
+    }
+    Ok(())
+}
+
+/// Checks a new version of the directory against the Raft `groups`, and against an `earlier` version.
+pub(super) fn check_directory(
+    earlier: Option<&Directory>,
+    directory: &Directory,
+    groups: &BTreeMap<ShardId, GroupHistory>,
+) -> Result<(), StateViolation> {
+    let checked = directory.assignments().iter().try_for_each(|(group, assignment)| {
+        let before = earlier.and_then(|earlier| earlier.assignments().get(group));
+        check_assignment(before, assignment, directory, groups.get(group))
+            .map_err(|problem| format!("has an assignment of {} that {problem}", group_name(*group)))
+    });
+    checked.and_then(|()| earlier.map_or(Ok(()), |earlier| check_members(earlier, directory))).map_err(
+        |problem| {
+            let message = format!("the directory {problem}, at version {}", directory.version());
+            StateViolation::new(MembershipAgrees, message)
+        },
+    )
+}
+
+fn check_assignment(
+    before: Option<&Assignment>,
+    assignment: &Assignment,
+    directory: &Directory,
+    history: Option<&GroupHistory>,
+) -> Result<(), String> {
+    let Assignment { replicas, epoch, settled } = assignment;
+    if replicas.is_empty() || replicas.iter().any(|node| !directory.members().contains_key(node)) {
+        return Err(format!("is not a set of members; found {assignment:?}"));
+    }
+    if let Some(before) = before.filter(|before| *before != assignment) {
+        let is_settling = *epoch == before.epoch && *replicas == before.replicas && *settled;
+        if *epoch <= before.epoch && !is_settling {
+            return Err(format!("changes without a new epoch; {before:?} became {assignment:?}"));
+        }
+    }
+    // A deposed leader may report its configuration, so any committed configuration counts.
+    match history.filter(|_| *settled) {
+        Some(history)
+            if !history.configurations_from(Index(0)).iter().any(|(_, one)| one.is_exactly(replicas)) =>
+        {
+            let members = describe(history.configuration());
+            Err(format!(
+                "is settled before the group has reached it; found {assignment:?}, and the group has {members}"
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_members(earlier: &Directory, directory: &Directory) -> Result<(), String> {
+    if directory.level() < earlier.level() {
+        return Err(format!("lowers the feature level; {} became {}", earlier.level(), directory.level()));
+    }
+    for (node, before) in earlier.members() {
+        match directory.members().get(node) {
+            None if !directory.is_former(*node) => {
+                return Err(format!("forgets a member; node {node} is neither a member nor a former member"));
+            }
+            Some(now) if before.standing == MemberState::Leaving && now.standing != MemberState::Leaving => {
+                return Err(format!("keeps a leaving member; node {node} is {:?} again", now.standing));
+            }
+            _ => {}
+        }
+    }
+    if let Some(node) = directory.members().keys().find(|node| earlier.is_former(**node)) {
+        return Err(format!("reuses the ID of a former member; node {node} is a member again"));
+    }
+    // A new cluster may have fewer members than replicas.
+    let shortage = |directory: &Directory| {
+        let serving = directory.members().values().filter(|member| member.standing == MemberState::Serving);
+        usize::from(directory.shape().1).saturating_sub(serving.count())
+    };
+    if shortage(directory) > shortage(earlier) {
+        let (missing, replicas) = (shortage(directory), directory.shape().1);
+        return Err(format!("has too few serving members; {replicas} replicas need {missing} more"));
+    }
+    Ok(())
+}
