@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn missing_and_surplus_subscribers_are_mismatches() {
-        let filter = &TopicFilter::parse("a/#".into()).expect("the filter is valid");
+        let filter = &TopicFilter::parse(&"a/#".into()).expect("the filter is valid");
         assert_eq!(first_mismatch(&[filter, filter], [(filter, 2)].into_iter()), None);
         assert_eq!(first_mismatch(&[filter], [].into_iter()), Some((filter, 1, 0)));
         assert_eq!(first_mismatch(&[filter], [(filter, 2)].into_iter()), Some((filter, 1, 2)));
