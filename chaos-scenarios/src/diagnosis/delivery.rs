@@ -36,12 +36,14 @@ pub(super) fn extra(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) -> Option<S
         !is_own(write) && evidence.source_of(write).is_some_and(|hop| hop.frame.kind == "Push")
     });
     let reassignment = evidence.probes.iter().enumerate().find(|(_, record)| {
-        matches!(&record.probe, Probe::Reassigned { message, to } if is(message, tag) && *to == Some(subscriber.session.incarnation))
+        let Probe::Reassigned { message, to } = &record.probe else { return false };
+        is(message, tag) && *to == Some(subscriber.session.incarnation)
     });
     if let (Some(earlier), Some((order, _))) = (earlier, reassignment) {
         let entry = evidence.entries.iter().rfind(|applied| applied.order < order)?;
         return Some(format!(
-            "{entry} reassigned {tag} (QoS {}) to '{}', although node {} had written it to connection {} at {}",
+            "{entry} reassigned {tag} (QoS {}) to '{}', although node {} had written it to connection {} at \
+             {}",
             earlier.message.qos as u8,
             subscriber.client_id,
             earlier.node,
@@ -111,8 +113,8 @@ fn written_twice(
             let entry = evidence.entries.iter().find(|applied| applied.publishes(tag))?;
             match entry.entry.op {
                 Op::PublishAgain { .. } => format!(
-                    "{entry} has the unlogged publish ID, but the leader pushed the message from the hub queue \
-                     without that ID, as item {} of a batch, so the gateway could not deduplicate it",
+                    "{entry} has the unlogged publish ID, but the leader pushed the message from the hub \
+                     queue without that ID, as item {} of a batch, so the gateway could not deduplicate it",
                     new.frame.items.iter().position(|item| is(&item.message, tag))? + 1
                 ),
                 _ => format!(
@@ -147,17 +149,22 @@ fn forgotten(evidence: &Evidence<'_>, tag: Tag, old: &Hop<'_>, new: &Hop<'_>) ->
     let between = evidence.received.iter().filter(|hop| (old.order..=new.order).contains(&hop.order));
     let mut between = between.filter(|hop| hop.node == new.node && hop.frame.shard == new.frame.shard);
     let watermark = between.find_map(|hop| {
-        let (_, below) = hop.frame.watermarks.iter().find(|(gateway, below)| *gateway == id.gateway && *below > id.number)?;
+        let (_, below) = hop
+            .frame
+            .watermarks
+            .iter()
+            .find(|(gateway, below)| *gateway == id.gateway && *below > id.number)?;
         Some(format!(
-            "the subscriber's gateway had discarded its deduplication record at {}, because the watermark of the \
-             publisher's gateway {} declared all unlogged publishes below {below} finished while the retry of {} was \
-             still on its way",
+            "the subscriber's gateway had discarded its deduplication record at {}, because the watermark \
+             of the publisher's gateway {} declared all unlogged publishes below {below} finished while the \
+             retry of {} was still on its way",
             Time(hop.at),
             id.gateway,
             id.number
         ))
     });
-    watermark.or_else(|| Some("the gateway's deduplication missed the unlogged publish ID, although no watermark had released it".to_owned()))
+    let missed = "the deduplication missed the unlogged publish ID, which no watermark had released";
+    Some(watermark.unwrap_or_else(|| missed.to_owned()))
 }
 
 /// One queue position was written twice.
@@ -166,55 +173,73 @@ fn resent(evidence: &Evidence<'_>, tag: Tag, first: &Transfer<'_>, push: &Hop<'_
     if push.frame.session == Some(session) {
         return Some("the gateway's delivery cursor went back on the same connection".to_owned());
     }
-    let reports = |op: &Op| matches!(op, Op::Progress { session: from, steps } if *from == session && steps.iter().any(|(at, _)| *at == position));
+    let reports = |op: &Op| {
+        let Op::Progress { session: from, steps } = op else { return false };
+        *from == session && steps.iter().any(|(at, _)| *at == position)
+    };
     let progress = evidence.log(push.frame.shard?).find(|applied| reports(&applied.entry.op));
     Some(match progress {
-        Some(applied) => format!("the old connection's delivery progress was {applied}, with the verdict {:?}", applied.verdict),
-        None => "the old connection's gateway committed no delivery progress for that position before the session moved".to_owned(),
+        Some(applied) => format!(
+            "the old connection's delivery progress was {applied}, with the verdict {:?}",
+            applied.verdict
+        ),
+        None => "the old connection committed no delivery progress for that position".to_owned(),
     })
+}
+
+/// Explains why the shard routed `older` after `newer`. `None` if it routed them in order.
+pub(super) fn inverted(evidence: &Evidence<'_>, older: Tag, newer: Tag) -> Option<String> {
+    let (late, early) = (*evidence.routings(older).last()?, *evidence.routings(newer).first()?);
+    if late.order < early.order {
+        return None;
+    }
+    let connection = |tag| {
+        let accepted = evidence.accepted.iter().find(|accepted| is(accepted.message, tag))?;
+        evidence.connection(accepted.conn)
+    };
+    let attachment = late.entry.and_then(|applied| applied.entry.op.publish()).map(|publish| publish.session);
+    let old = attachment.and_then(|session| evidence.connections.iter().find(|it| it.session == session));
+    let reason = match (old.or_else(|| connection(older)), connection(newer)) {
+        (Some(old), Some(new)) if old.client_id == new.client_id && old.session < new.session => format!(
+            "publisher fencing admitted {older} from the superseded connection {} at node {}, although the \
+             shard had already taken a publish from the client's newer connection {} at node {}",
+            old.conn, old.node, new.conn, new.node
+        ),
+        (Some(old), Some(new)) if old.conn == new.conn => {
+            format!(
+                "both came from one connection at node {}, and {newer} overtook {older} between that \
+                 gateway and the shard",
+                old.node
+            )
+        }
+        (None, _) => {
+            format!("the will {older} was still in transit when the client's next connection published")
+        }
+        _ => format!("the shard admitted {older} late"),
+    };
+    Some(format!("{newer} took {early} before {older} took {late}: {reason}"))
 }
 
 /// Explains why the connection `conn` got `older` after `newer`.
 pub(super) fn reordered(evidence: &Evidence<'_>, older: Tag, newer: Tag, conn: ConnId) -> Option<String> {
-    let (late, early) = (*evidence.routings(older).last()?, *evidence.routings(newer).first()?);
-    if late.order > early.order {
-        let connection = |tag| {
-            let accepted = evidence.accepted.iter().find(|accepted| is(accepted.message, tag))?;
-            evidence.connection(accepted.conn)
-        };
-        let attachment =
-            late.entry.and_then(|applied| applied.entry.op.publish()).map(|publish| publish.session);
-        let old = attachment.and_then(|session| evidence.connections.iter().find(|it| it.session == session));
-        let reason = match (old.or_else(|| connection(older)), connection(newer)) {
-            (Some(old), Some(new)) if old.client_id == new.client_id && old.session < new.session => format!(
-                "publisher fencing admitted {older} from the superseded connection {} at node {}, although the shard \
-                 had already taken a publish from the client's newer connection {} at node {}",
-                old.conn, old.node, new.conn, new.node
-            ),
-            (Some(old), Some(new)) if old.conn == new.conn => {
-                format!(
-                    "the publisher's gateway on node {} let {newer} overtake {older} of the same connection",
-                    old.node
-                )
-            }
-            (None, _) => {
-                format!("the will {older} was still in transit when the client's next connection published")
-            }
-            _ => format!("the shard admitted {older} late"),
-        };
-        return Some(format!("{newer} took {early} before {older} took {late}: {reason}"));
+    if let Some(cause) = inverted(evidence, older, newer) {
+        return Some(cause);
     }
     let source = |tag| evidence.source_of(evidence.writes_of(tag).rfind(|write| write.conn == conn)?);
-    let late_push = source(older)?;
-    let overtaker = source(newer).map_or_else(
-        || format!("the shard still served {older} afterwards"),
-        |hop| {
-            format!("{newer} reached the subscriber's gateway in {} at {}", carrier(hop, newer), Time(hop.at))
-        },
-    );
+    let (late, early) = (source(older)?, source(newer)?);
+    let stage = match late.order > early.order {
+        true => "the frames arrived in the opposite order",
+        false => "the gateway wrote them in the opposite order of their arrival",
+    };
     Some(format!(
-        "the shard routed {older} before {newer} ({early}), but {overtaker}, and {older} arrived in {} at {}",
-        carrier(late_push, older),
-        Time(late_push.at)
+        "the shard routed {older} before {newer}, but {stage}: node {} got {newer} from node {} in {} at \
+         {}, and {older} from node {} in {} at {}",
+        early.node,
+        early.peer,
+        carrier(early, newer),
+        Time(early.at),
+        late.peer,
+        carrier(late, older),
+        Time(late.at)
     ))
 }

@@ -56,8 +56,8 @@ fn not_routed(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
     if let Some(applied) = requests.clone().find(|applied| applied.is_executed).or_else(|| requests.next()) {
         return match applied.verdict {
             _ if !applied.is_executed => Some(format!(
-                "request deduplication skipped {tag} in {applied} with the verdict {}, although no earlier entry \
-                 carried the message",
+                "request deduplication skipped {tag} in {applied} with the verdict {}, although no earlier \
+                 entry carried the message",
                 variant(&applied.verdict)
             )),
             Verdict::Duplicate => held_identifier(evidence, tag, applied),
@@ -81,7 +81,8 @@ fn not_routed(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
     }
     if let Some(accepted) = evidence.accepted.iter().rfind(|accepted| is(accepted.message, tag)) {
         return Some(format!(
-            "the publisher's gateway on node {} accepted {tag} on connection {} at {}, but sent it to no shard",
+            "the publisher's gateway on node {} accepted {tag} on connection {} at {}, but sent it to no \
+             shard",
             accepted.node,
             accepted.conn,
             Time(accepted.at)
@@ -115,8 +116,8 @@ fn repeated_at_gateway(
         format!(" from {}, whose exchange {end}", previous.tag)
     });
     format!(
-        "the publisher's gateway on node {node} acknowledged {tag} as a QoS 2 retransmission and did not route it, \
-         because connection {conn} still held packet identifier {id}{}",
+        "the publisher's gateway on node {node} acknowledged {tag} as a QoS 2 retransmission and did not \
+         route it, because connection {conn} still held packet identifier {id}{}",
         since.unwrap_or_default()
     )
 }
@@ -143,7 +144,7 @@ fn held_identifier(evidence: &Evidence<'_>, tag: Tag, duplicate: &Applied) -> Op
     let release = match (pubrel, previous.refused) {
         (Some((at, connection)), _) => {
             let releases = evidence.sent.iter().filter(|hop| {
-                let is_release = matches!(hop.frame.op, Some(Op::Release { session, id: other }) if session == connection.session && other == id);
+                let is_release = hop.frame.op == Some(Op::Release { session: connection.session, id });
                 is_release && (at..duplicate.at).contains(&hop.at)
             });
             let sent = match releases.clone().find(|hop| hop.frame.shard == Some(shard)) {
@@ -168,8 +169,8 @@ fn held_identifier(evidence: &Evidence<'_>, tag: Tag, duplicate: &Applied) -> Op
         (None, None) => "the client sent no PUBREL in between".to_owned(),
     };
     Some(format!(
-        "{duplicate} took {tag} for a QoS 2 duplicate, because the shard still held packet identifier {id} from {} \
-         (entry {}); {release}",
+        "{duplicate} took {tag} for a QoS 2 duplicate, because the shard still held packet identifier {id} \
+         from {} (entry {}); {release}",
         previous.tag, stored.index
     ))
 }
@@ -190,24 +191,25 @@ fn not_queued(
             Some(format!("; the publisher's gateway then sent {op}: {}", requests::of_frame(evidence, hop)?))
         });
         return Some(format!(
-            "{tag} took {routing} while the shard had a route for '{client}', but the leader neither queued it for \
-             that session nor pushed it to node {node}{}",
+            "{tag} took {routing} while the shard had a route for '{client}', but the leader neither queued \
+             it for that session nor pushed it to node {node}{}",
             retry.unwrap_or_default()
         ));
     };
     let frame = carrier(push, tag);
     let Some(arrival) = evidence.received.iter().filter(is_push).rfind(|hop| hop.node == node) else {
         return Some(format!(
-            "{tag} took {routing}; node {} sent it to node {node} in {frame} at {}, which never arrived, and the \
-             message was not retried through the log",
+            "{tag} took {routing}; node {} sent it to node {node} in {frame} at {}, which never arrived, \
+             and the message was not retried through the log",
             push.node,
             Time(push.at)
         ));
     };
     queues::after_arrival(evidence, tag, subscriber).or_else(|| {
         Some(format!(
-            "the subscriber's gateway on node {node} received {tag} from node {} in {frame} at {}, and discarded it \
-             before matching: as a duplicate, as coming from a deposed leader, or as addressed to another connection",
+            "the subscriber's gateway on node {node} received {tag} from node {} in {frame} at {}, and \
+             discarded it before matching: as a duplicate, as coming from a deposed leader, or as addressed \
+             to another connection",
             arrival.peer,
             Time(arrival.at)
         ))

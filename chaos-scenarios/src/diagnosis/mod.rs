@@ -10,7 +10,9 @@ mod evidence;
 mod loss;
 mod path;
 mod queues;
+mod refusals;
 mod requests;
+mod retained;
 mod routes;
 mod sessions;
 #[cfg(test)]
@@ -50,6 +52,8 @@ enum Question {
     Extra,
     /// Why did an older message follow a newer one?
     Reordered,
+    /// Why did a subscription get an old retained message, or none?
+    Retained,
     /// Why did the access rules not stop the message?
     Forbidden,
     /// Where did the message's expiry change?
@@ -62,12 +66,16 @@ enum Question {
     Takeover,
     /// Why was the request unanswered at the time of the violation?
     Unanswered,
+    /// Does any request stay unanswered?
+    Stuck,
+    /// Why was the request refused, or the connection closed?
+    Refused,
     /// Why was the frame rejected?
     Rejected,
 }
 
 /// The invariants that have a diagnosis. The others name the faulty mechanism in their own message.
-const QUESTIONS: [(Question, &[&str]); 11] = [
+const QUESTIONS: [(Question, &[&str]); 14] = [
     (
         Question::Lost,
         &[
@@ -98,13 +106,16 @@ const QUESTIONS: [(Question, &[&str]); 11] = [
             "WillSuppressed",
         ],
     ),
-    (Question::Reordered, &["Order", "RetainedLatest"]),
+    (Question::Reordered, &["Order"]),
+    (Question::Retained, &["RetainedLatest", "RetainHandling"]),
     (Question::Forbidden, &["AclOnReplay"]),
     (Question::Expiry, &["MessageExpiry"]),
     (Question::Window, &["ReceiveMaximum", "Bounded"]),
     (Question::Timer, &["WillOnTime", "ExpiresOnTime", "DiscardAtExpiry", "Resume", "SessionPresentTrue"]),
     (Question::Takeover, &["OneConnection", "Fencing"]),
-    (Question::Unanswered, &["ServedInTime", "AnsweredInTime", "Converges", "NoLeak"]),
+    (Question::Unanswered, &["ServedInTime", "AnsweredInTime"]),
+    (Question::Stuck, &["Converges", "NoLeak"]),
+    (Question::Refused, &["RefusalJustified", "NackJustified", "CloseJustified"]),
     (Question::Rejected, &["Understood"]),
 ];
 
@@ -155,7 +166,8 @@ fn explain(
     violation: &Violation,
     question: Question,
 ) -> Option<Diagnosis> {
-    let is_deadline = matches!(question, Question::Late | Question::Unanswered);
+    let is_deadline =
+        matches!(question, Question::Late | Question::Unanswered | Question::Stuck | Question::Refused);
     let count = probes.partition_point(|record| !is_deadline || record.at <= violation.at);
     let evidence = &Evidence::new(model, &probes[..count], placement);
     // A violation names its client and its second message only in its text.
@@ -168,21 +180,31 @@ fn explain(
         Question::Lost | Question::Late => loss::explain(evidence, tag?, client?, text.contains("$share/")),
         Question::Extra => delivery::extra(evidence, tag?, violation.conn?),
         Question::Reordered => delivery::reordered(evidence, tag?, other?, violation.conn?),
+        Question::Retained => {
+            other.and_then(|newer| delivery::inverted(evidence, tag?, newer)).or_else(|| {
+                retained::explain(evidence, tag?, evidence.connection(violation.conn?)?, violation.at)
+            })
+        }
         Question::Forbidden => writes::forbidden(evidence, tag?, violation.conn?),
         Question::Expiry => writes::expiry(evidence, tag?, violation.conn?),
         Question::Window => writes::window(evidence, violation),
         Question::Timer => sessions::timer(evidence, client?, violation),
         Question::Takeover => sessions::takeover(evidence, client?, violation),
-        Question::Unanswered => requests::unanswered(evidence, violation),
+        Question::Unanswered => {
+            requests::unanswered(evidence, violation).or_else(|| requests::held_back(evidence, violation))
+        }
+        Question::Stuck => requests::unanswered(evidence, violation),
+        Question::Refused => refusals::explain(evidence, violation),
         Question::Rejected => requests::rejected(evidence),
     }?;
     let steps = match (question, tag, client) {
-        (Question::Unanswered | Question::Rejected | Question::Window, ..) | (_, None, None) => Vec::new(),
+        (Question::Unanswered | Question::Stuck | Question::Rejected | Question::Window, ..)
+        | (_, None, None) => Vec::new(),
         (Question::Timer | Question::Takeover, _, Some(client)) | (_, None, Some(client)) => {
             path::of_session(evidence, client, violation.at)
         }
         (_, Some(tag), _) => {
-            let second = other.filter(|_| question == Question::Reordered);
+            let second = other.filter(|_| matches!(question, Question::Reordered | Question::Retained));
             path::of_messages(evidence, [tag].into_iter().chain(second), client)
         }
     };

@@ -65,11 +65,13 @@ pub(super) fn in_session_queue(
     } else if !participant.is_bound(connection.session) {
         let members = other_members(&state, session, position);
         format!(
-            "the shard has not bound that queue to the client's latest connection {conn} at node {node}{members}"
+            "the shard has not bound that queue to the client's latest connection {conn} at node \
+             {node}{members}"
         )
     } else if evidence.received.iter().filter(is_own).any(|hop| hop.item(tag).is_some()) {
         format!(
-            "the gateway on node {node} received it, but its delivery cursor or flow control never wrote it to connection {conn}"
+            "the gateway on node {node} received it, but its delivery cursor or flow control never wrote it \
+             to connection {conn}"
         )
     } else if let Some(push) = push {
         format!(
@@ -131,8 +133,8 @@ fn stalled_cache(evidence: &Evidence<'_>, shard: ShardId, connection: &Connectio
         Ordering::Greater => "follow a gap that no leader filled",
     };
     Some(format!(
-        "at {} the queue cache of the gateway on node {} discarded a Push of positions {} to {}, which {relation}, \
-         and it has been waiting for position {next} since",
+        "at {} the queue cache of the gateway on node {} discarded a Push of positions {} to {}, which \
+         {relation}, and it has been waiting for position {next} since",
         Time(*at),
         connection.node,
         range.start,
@@ -153,8 +155,12 @@ fn other_members(state: &ShardState, session: Incarnation, position: Position) -
         })
         .collect();
     match members.is_empty() {
-        true => format!("; '{}' had no other member", group.as_str()),
-        false => format!("; the other members of '{}' were {}", group.as_str(), members.join(", ")),
+        true => format!("; the shared subscription to '{}' had no other member", group.as_str()),
+        false => format!(
+            "; the other members of the shared subscription to '{}' were {}",
+            group.as_str(),
+            members.join(", ")
+        ),
     }
 }
 
@@ -257,9 +263,14 @@ pub(super) fn in_hub_queue(
             *order < queued.order
                 && matches!(record.probe, Probe::LeaseLost { shard: lost, .. } if lost == shard)
         });
-        let lease = lease.filter(|_| gateway.generation > 0 && (first.is_none() || start.is_some())).map(|(_, record)| {
-            format!("; the queue is new since the gateway lost its lease and restarted its request stream at {}", Time(record.at))
-        });
+        let lease = lease.filter(|_| gateway.generation > 0 && (first.is_none() || start.is_some())).map(
+            |(_, record)| {
+                format!(
+                    "; the queue is new since the gateway's stream restarted after a lost lease at {}",
+                    Time(record.at)
+                )
+            },
+        );
         let is_queued =
             |state: &ShardState| state.hub(gateway).is_some_and(|hub| hub.get(position).is_some());
         let removal = evidence

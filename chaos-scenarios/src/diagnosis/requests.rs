@@ -5,9 +5,12 @@ use super::evidence::{Applied, Evidence, Hop};
 use crate::checkers::Violation;
 use broker_core::ids::ShardId;
 use broker_core::internal::probe::Probe;
-use broker_core::internal::shard::{GatewayId, Op, Producer, ShardState, Verdict};
-use broker_core::time::Instant;
+use broker_core::internal::shard::{Attachment, GatewayId, Op, Producer, ShardState, Verdict};
+use broker_core::time::{Duration, Instant};
 use std::collections::BTreeSet;
+
+/// A request that is unanswered for longer than this is not merely in flight.
+const STUCK_AFTER: Duration = Duration::from_secs(3);
 
 /// The first frame that a node has rejected.
 pub(super) fn rejected(evidence: &Evidence<'_>) -> Option<String> {
@@ -26,17 +29,13 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
     let client_id = conn.and_then(|conn| conn.client_id());
     let answers = evidence.received.iter().filter(|hop| hop.frame.verdict.as_ref().is_some_and(is_final));
     let answered: BTreeSet<_> = answers.filter_map(key).collect();
-    let is_own = |op: &Op| match op {
-        Op::Attach(attach) | Op::AttachAs { attach, .. } => Some(&*attach.client_id) == client_id,
-        Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish.session) == session,
-        Op::Release { session: of, .. }
-        | Op::Subscribe { session: of, .. }
-        | Op::Unsubscribe { session: of, .. }
-        | Op::Touch { session: of, .. }
-        | Op::AskTaken { session: of, .. } => Some(*of) == session,
-        // A hub subscription does not name its connection.
-        Op::Hear { .. } => true,
-        _ => false,
+    // A hub subscription does not name its connection.
+    let is_own = |op: &Op| matches!(op, Op::Hear { .. }) || belongs_to(op, session, client_id);
+    // Without a connection, ignore requests that are merely in flight, and those of nodes that are gone.
+    let is_old = |hop: &Hop<'_>| violation.at.saturating_since(hop.at) > STUCK_AFTER;
+    let is_stuck = |hop: &Hop<'_>| {
+        is_old(hop)
+            && evidence.sent.iter().rfind(|last| last.node == hop.node).is_some_and(|last| !is_old(last))
     };
     let since = conn.map_or(Instant::ZERO, |conn| conn.opened_at);
     let mut sent =
@@ -44,6 +43,7 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
     let request = sent.clone().find(|hop| {
         hop.frame.op.as_ref().is_some_and(|op| conn.is_none() || is_own(op))
             && key(hop).is_some_and(|key| !answered.contains(&key) && is_current(evidence, key.0, key.1))
+            && (conn.is_some() || is_stuck(hop))
     });
     if let Some(request) = request {
         return of_frame(evidence, request);
@@ -58,8 +58,8 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
         let mut later = evidence.received.iter().filter(|hop| hop.order > query.order && is_query(hop));
         if !later.any(|hop| hop.frame.kind == "SessionIs" && hop.node == conn.node) {
             return Some(format!(
-                "the gateway on node {} has no answer to its session query (AskSession), which precedes the attach; it \
-                 last sent the query to node {} at {}{}",
+                "the gateway on node {} has no answer to its session query (AskSession), which precedes the \
+                 attach; it last sent the query to node {} at {}{}",
                 conn.node,
                 query.peer,
                 Time(query.at),
@@ -67,31 +67,61 @@ pub(super) fn unanswered(evidence: &Evidence<'_>, violation: &Violation) -> Opti
             ));
         }
     }
-    let unlogged = sent.find_map(|hop| {
-        let item = hop.frame.items.iter().find(|item| hop.frame.kind == "Pass" && Some(&*item.message.publisher) == client_id && !is_settled(evidence, hop, item.unlogged_id.map(|id| id.number)))?;
+    sent.find_map(|hop| {
+        let item = hop.frame.items.iter().find(|item| {
+            hop.frame.kind == "Pass"
+                && Some(&*item.message.publisher) == client_id
+                && !is_settled(evidence, hop, item.unlogged_id.map(|id| id.number))
+        })?;
         Some(format!(
-            "the gateway on node {} sent unlogged publish {} to node {} at {}, got no positive result, and did not retry \
-             it through the log",
+            "the gateway on node {} sent unlogged publish {} to node {} at {}, got no positive result, and \
+             did not retry it through the log",
             hop.node,
             item.unlogged_id?.number,
             hop.peer,
             Time(hop.at)
         ))
-    });
-    unlogged.or_else(|| {
-        let pending = evidence.placement.all().filter_map(|shard| {
-            let known = evidence.received.iter().rfind(|hop| hop.node == conn.node && hop.is("Leads", shard)).map(|hop| hop.peer);
-            let leader = evidence.log(shard).next_back()?.proposed?.0;
-            (known != Some(leader)).then(|| format!("; it has not learned that node {leader} leads shard {shard}"))
-        });
-        Some(format!(
-            "the gateway on node {} has an answer to every request that it sent for connection {}, so the gateway \
-             itself holds back the request or the response{}",
-            conn.node,
-            conn.id,
-            pending.take(1).collect::<String>()
-        ))
     })
+}
+
+/// Describes a connection that waits for a response although its gateway has no unanswered request.
+pub(super) fn held_back(evidence: &Evidence<'_>, violation: &Violation) -> Option<String> {
+    let conn = evidence.model.conns.get(&violation.conn?)?;
+    let unknown = evidence.placement.all().find_map(|shard| {
+        let known = evidence.received.iter().rfind(|hop| hop.node == conn.node && hop.is("Leads", shard));
+        let leader = evidence.log(shard).next_back()?.proposed?.0;
+        (known.map(|hop| hop.peer) != Some(leader))
+            .then(|| format!("; it has not learned that node {leader} leads shard {shard}"))
+    });
+    Some(format!(
+        "the gateway on node {} has an answer to every request that it sent for connection {}, so the \
+         gateway itself holds back the request or the response{}",
+        conn.node,
+        conn.id,
+        unknown.unwrap_or_default()
+    ))
+}
+
+/// The connection that a client's request names.
+pub(super) fn session_of(op: &Op) -> Option<Attachment> {
+    match op {
+        Op::Publish(publish) | Op::PublishAgain { publish, .. } => Some(publish.session),
+        Op::Release { session, .. }
+        | Op::Subscribe { session, .. }
+        | Op::Unsubscribe { session, .. }
+        | Op::Progress { session, .. }
+        | Op::Touch { session, .. }
+        | Op::AskTaken { session, .. } => Some(*session),
+        _ => None,
+    }
+}
+
+/// Whether `op` is a request of the connection `session`, or an attach of `client_id`.
+pub(super) fn belongs_to(op: &Op, session: Option<Attachment>, client_id: Option<&str>) -> bool {
+    match op {
+        Op::Attach(attach) | Op::AttachAs { attach, .. } => Some(&*attach.client_id) == client_id,
+        op => session.is_some() && session_of(op) == session,
+    }
 }
 
 /// Whether an unlogged publish in the frame `pass` has a positive result, or was retried through the log.
@@ -99,7 +129,10 @@ fn is_settled(evidence: &Evidence<'_>, pass: &Hop<'_>, number: Option<u64>) -> b
     let is_same =
         |hop: &&Hop<'_>| (hop.frame.shard, hop.frame.gateway) == (pass.frame.shard, pass.frame.gateway);
     let mut results = evidence.received.iter().filter(is_same).flat_map(|hop| &hop.frame.results);
-    let is_retry = |hop: &Hop<'_>| matches!(&hop.frame.op, Some(Op::PublishAgain { passage, .. }) if Some(passage.number) == number);
+    let is_retry = |hop: &Hop<'_>| {
+        let Some(Op::PublishAgain { passage, .. }) = &hop.frame.op else { return false };
+        Some(passage.number) == number
+    };
     results.any(|(other, result)| Some(*other) == number && result.is_some())
         || evidence.sent.iter().filter(is_same).any(is_retry)
 }
@@ -123,12 +156,18 @@ fn is_current(evidence: &Evidence<'_>, shard: ShardId, gateway: GatewayId) -> bo
             == Some(gateway)
 }
 
-fn current_leader(evidence: &Evidence<'_>, shard: ShardId) -> String {
+/// A clause that names the shard's latest leader and the time of its latest entry.
+pub(super) fn current_leader(evidence: &Evidence<'_>, shard: ShardId) -> String {
     let lead = evidence.log(shard).rfind(|applied| matches!(applied.entry.op, Op::Lead(_)));
-    let leader = lead.and_then(|lead| {
-        Some(format!("; node {} has led the shard since {}", lead.proposed?.0, Time(lead.at)))
+    let clause = lead.and_then(|lead| {
+        let (leader, last) = (lead.proposed?.0, evidence.log(shard).next_back()?);
+        Some(format!(
+            "; the shard's latest leader is node {leader} since {}, and its latest commit was at {}",
+            Time(lead.at),
+            Time(last.at)
+        ))
     });
-    leader.unwrap_or_default()
+    clause.unwrap_or_default()
 }
 
 /// The stage that the request in the frame `request` has reached. `None` for another kind of frame.
@@ -138,7 +177,12 @@ pub(super) fn of_frame(evidence: &Evidence<'_>, request: &Hop<'_>) -> Option<Str
     let executed = evidence
         .log(shard)
         .find(|applied| applied.is_executed && applied.request() == Some((gateway, sequence)));
+    let is_answer =
+        |hop: &Hop<'_>| hop.frame.verdict.as_ref().is_some_and(is_final) && key(hop) == key(request);
     let stage = match executed {
+        Some(applied) if evidence.received.iter().any(is_answer) => {
+            format!("was applied as entry {} and answered with {}", applied.index, variant(&applied.verdict))
+        }
         Some(applied) => format!(
             "was applied as entry {} at {}, but {}",
             applied.index,
@@ -174,8 +218,8 @@ fn unapplied(evidence: &Evidence<'_>, request: (ShardId, GatewayId, u64)) -> Opt
     };
     let applied = evidence.state_before(shard, usize::MAX).last_sequence(Producer::Gateway(gateway));
     Some(format!(
-        "the gateway last sent it to node {} at {}, {fate}, and the gateway did not resend it; the shard has applied \
-         the stream up to request {applied}{}",
+        "the gateway last sent it to node {} at {}, {fate}, and the gateway did not resend it; the shard \
+         has applied the stream up to request {applied}{}",
         last.peer,
         Time(last.at),
         current_leader(evidence, shard)
@@ -192,9 +236,9 @@ fn undelivered(evidence: &Evidence<'_>, applied: &Applied) -> Option<String> {
         && stamp.producer == Producer::Gateway(gateway)
     {
         return Some(format!(
-            "its answer never reached the gateway, and the shard's deduplication cache evicted the response at entry {} \
-             (request {}), when the gateway had confirmed only the answers below request {}; the response can no longer \
-             be sent",
+            "its answer never reached the gateway, and the shard's deduplication cache evicted the response \
+             at entry {} (request {}), when the gateway had confirmed only the answers below request {}; the \
+             response can no longer be sent",
             eviction.index, stamp.sequence, stamp.answered
         ));
     }
@@ -212,7 +256,8 @@ fn undelivered(evidence: &Evidence<'_>, applied: &Applied) -> Option<String> {
     }
     let awaited = applied.awaits.iter().map(|(to, upto)| match evidence.outbox_entry(shard, *to, *upto) {
         Some(entry) => format!(
-            "; the answer waits for the confirmation of outbox operation {upto} ({}), which shard {to} applied at {}",
+            "; the answer waits for the confirmation of outbox operation {upto} ({}), which shard {to} \
+             applied at {}",
             operation(&entry.entry.op),
             Time(entry.at)
         ),

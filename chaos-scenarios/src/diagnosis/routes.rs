@@ -65,8 +65,8 @@ pub(super) fn stale(
     let Some((addition, true)) = earlier.last() else {
         return (!subscriber.is_durable).then(|| {
             format!(
-                "{tag} took {routing}, and the gateway on node {} matched it to the clean session of '{client}' in \
-                 its own subscription index",
+                "{tag} took {routing}, and the gateway on node {} matched it to the clean session of \
+                 '{client}' in its own subscription index",
                 subscriber.node
             )
         });
@@ -96,14 +96,16 @@ fn early_answer(
     let mut requests =
         requests.filter(|applied| matches!(applied.entry.op, Op::Subscribe { .. } | Op::Unsubscribe { .. }));
     requests.find_map(|request| {
-        let (_, sequence, op) = request.forwarded.iter().rfind(|(to, _, op)| *to == routing.shard && is_relevant(op))?;
+        let (_, sequence, op) =
+            request.forwarded.iter().rfind(|(to, _, op)| *to == routing.shard && is_relevant(op))?;
         let executed = evidence.outbox_entry(request.shard, routing.shard, *sequence);
         let answer = evidence.answer_to(request).filter(|answer| answer.order < routing.order)?;
         executed.is_none_or(|executed| executed.order > routing.order).then(|| {
-            let status = executed.map_or("never applied".to_owned(), |it| format!("applied only at {}", Time(it.at)));
+            let status =
+                executed.map_or("never applied".to_owned(), |it| format!("applied only at {}", Time(it.at)));
             format!(
-                "the leader of the home shard {} answered the {} at {}, before the outbox operation {sequence} ({}) \
-                 was confirmed, which shard {} {status}; {}",
+                "the leader of the home shard {} answered the {} at {}, before the outbox operation \
+                 {sequence} ({}) was confirmed, which shard {} {status}; {}",
                 request.shard,
                 operation(&request.entry.op),
                 Time(answer.at),
@@ -118,7 +120,8 @@ fn early_answer(
 fn awaited(request: &Applied, routing: Routing<'_>, sequence: u64) -> &'static str {
     match request.awaits.iter().any(|(shard, upto)| *shard == routing.shard && *upto >= sequence) {
         true => {
-            "the answer had to wait for that confirmation, so the leader counted the operation as confirmed too early"
+            "the answer had to wait for that confirmation, so the leader counted the operation as confirmed \
+             too early"
         }
         false => "the shard did not list that confirmation as a condition of the answer",
     }
@@ -128,12 +131,16 @@ fn awaited(request: &Applied, routing: Routing<'_>, sequence: u64) -> &'static s
 fn kept_open(evidence: &Evidence<'_>, routing: Routing<'_>, subscriber: &Connection<'_>) -> String {
     let mut later = evidence.probes_of(subscriber.node).filter(|(order, _)| *order > subscriber.order);
     let clause = later.find_map(|(_, record)| match &record.probe {
-        Probe::LeaseLost { shard, closed } if *shard == routing.shard && !closed.contains(&subscriber.conn) => Some(format!(
-            "; the gateway lost its lease with the shard at {}, but did not count connection {} as dependent on \
-             the shard and left it open",
-            Time(record.at),
-            subscriber.conn
-        )),
+        Probe::LeaseLost { shard, closed }
+            if *shard == routing.shard && !closed.contains(&subscriber.conn) =>
+        {
+            Some(format!(
+                "; the gateway lost its lease with the shard at {}, but did not count connection {} as \
+             dependent on the shard and left it open",
+                Time(record.at),
+                subscriber.conn
+            ))
+        }
         _ => None,
     });
     clause.unwrap_or_default()

@@ -38,7 +38,8 @@ pub(super) fn unpublished_will(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) 
     let is_will = |op: &PeerOp| matches!(op, PeerOp::Publish { message, .. } if is(message, tag));
     if let Some((to, sequence, _)) = removal.forwarded.iter().find(|(.., op)| is_will(op)) {
         return Some(format!(
-            "{removal} put the will {tag} into the outbox as operation {sequence}, which shard {to} never applied"
+            "{removal} put the will {tag} into the outbox as operation {sequence}, which shard {to} never \
+             applied"
         ));
     }
     let before = evidence.state_before(removal.shard, removal.order);
@@ -48,7 +49,8 @@ pub(super) fn unpublished_will(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) 
             "the gateway's Detach request asked for that".to_owned()
         }
         (Op::Attach(_) | Op::AttachAs { .. }, Some(gateway)) => format!(
-            "the entry took over the session while the old connection was still attached to gateway {gateway}, and {}",
+            "the entry took over the session while the old connection was still attached to gateway \
+             {gateway}, and {}",
             if evidence.state_after(removal).session(session).is_some() {
                 "resumed the session"
             } else {
@@ -65,7 +67,8 @@ pub(super) fn unpublished_will(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) 
         },
     };
     Some(format!(
-        "{removal} discarded the will {tag} of '{client}', whose delay is {} s, without publishing it: {status}",
+        "{removal} discarded the will {tag} of '{client}', whose delay is {} s, without publishing it: \
+         {status}",
         record.will.as_ref()?.delay_s
     ))
 }
@@ -83,22 +86,22 @@ pub(super) fn timer(evidence: &Evidence<'_>, client_id: &str, violation: &Violat
     let session = connection.session;
     let is_attached = |state: &ShardState| is_attached(state, connection);
     let detached = evidence.end_of(session.incarnation.shard(), 0, is_attached);
-    let Some(detached) = detached.filter(|it| it.at <= violation.at || matches!(it.entry.op, Op::Detach(_)))
-    else {
+    // Only an overdue timer gives the violation the time of its deadline.
+    let is_overdue = violation.statement().contains("due");
+    let Some(detached) = detached.filter(|it| !is_overdue || it.at <= violation.at) else {
         return overdue(evidence, connection, violation.at);
     };
     if let Some(cause) = wrong_interval(evidence, connection, detached) {
         return Some(cause);
     }
+    let is_will = violation.statement().starts_with("the will");
     let will = evidence.model.published.values().find(|message| message.will_of == Some(connection.conn));
-    if let Some(will) =
-        will.filter(|will| violation.statement().contains("will") && evidence.routings(will.tag).is_empty())
-    {
+    if let Some(will) = will.filter(|will| is_will && evidence.routings(will.tag).is_empty()) {
         return unpublished_will(evidence, will.tag, connection.conn);
     }
     let is_end = |effect: &Effect| match effect {
         Effect::Ended { session: ended, .. } => *ended == session.incarnation,
-        Effect::WillSent { client_id: id } => id == client_id && violation.statement().contains("will"),
+        Effect::WillSent { client_id: id } => id == client_id && is_will,
         _ => false,
     };
     let end = evidence
@@ -134,8 +137,8 @@ fn wrong_interval(
     let carried = detach.expiry_s.map_or("no interval".to_owned(), |seconds| format!("{seconds} s"));
     (after != wanted).then(|| {
         format!(
-            "the DISCONNECT of '{}' changed the Session Expiry Interval from {before} s to {wanted} s, and the \
-             gateway's request carried {carried}, but {detached} left the session with {after} s",
+            "the DISCONNECT of '{}' changed the Session Expiry Interval from {before} s to {wanted} s, and \
+             the gateway's request carried {carried}, but {detached} left the session with {after} s",
             connection.client_id
         )
     })
@@ -152,7 +155,8 @@ fn timers_set_by(evidence: &Evidence<'_>, connection: &Connection<'_>, detached:
         })
     };
     format!(
-        "{detached} detached '{}', whose expiry interval is {} s, and scheduled the expiry {} and the will {}",
+        "{detached} detached '{}', whose expiry interval is {} s, and scheduled the expiry {} and the will \
+         {}",
         connection.client_id,
         record.expiry_s,
         after(record.expires_at),
@@ -175,7 +179,10 @@ fn overdue(evidence: &Evidence<'_>, connection: &Connection<'_>, until: Instant)
     }
     let gateway =
         evidence.state_before(shard, connection.order).session(connection.session.incarnation)?.gateway?;
-    let is_detach = |hop: &&Hop<'_>| matches!(&hop.frame.op, Some(Op::Detach(detach)) if detach.session == connection.session);
+    let is_detach = |hop: &&Hop<'_>| {
+        let Some(Op::Detach(detach)) = &hop.frame.op else { return false };
+        detach.session == connection.session
+    };
     let down = evidence.model.history.records.iter().find(|record| {
         (connection.at..until).contains(&record.at)
             && matches!(record.what, What::NodeDown { node: down, .. } if down == node)
@@ -220,7 +227,8 @@ fn undropped(evidence: &Evidence<'_>, shard: ShardId, gateway: GatewayId, until:
     });
     match proposal {
         Some((record, is_accepted)) => format!(
-            "the leader on node {} proposed the lease expiry (GatewayLost) at {}, but the proposal {} and was not repeated",
+            "the leader on node {} proposed the lease expiry (GatewayLost) at {}, but the proposal {} and \
+             was not repeated",
             record.node,
             Time(record.at),
             if is_accepted { "did not commit" } else { "was refused" }
@@ -263,16 +271,19 @@ pub(super) fn takeover(evidence: &Evidence<'_>, client_id: &str, violation: &Vio
     let closed_at = evidence.model.conns.get(&old.conn)?.closed.map(|(_, at, _)| at);
     let arrival = evidence.received.iter().find(is_notice);
     let announcement = evidence.received.iter().filter(later).find(|hop| hop.is("Leads", shard));
-    let repair = announcement.filter(|hop| arrival.is_none_or(|arrival| hop.order < arrival.order)).map(|leads| {
-        let holds = evidence.sent.iter().filter(later).any(|hop| hop.is("Holds", shard) && hop.at == leads.at);
-        format!(
-            "; when the leader on node {} announced term {} at {}, the gateway {} its open connections (Holds)",
-            leads.peer,
-            leads.frame.number.unwrap_or_default(),
-            Time(leads.at),
-            if holds { "reported" } else { "did not report" }
-        )
-    });
+    let repair =
+        announcement.filter(|hop| arrival.is_none_or(|arrival| hop.order < arrival.order)).map(|leads| {
+            let holds =
+                evidence.sent.iter().filter(later).any(|hop| hop.is("Holds", shard) && hop.at == leads.at);
+            format!(
+                "; when the leader on node {} announced term {} at {}, the gateway {} its open connections \
+             (Holds)",
+                leads.peer,
+                leads.frame.number.unwrap_or_default(),
+                Time(leads.at),
+                if holds { "reported" } else { "did not report" }
+            )
+        });
     let notice = match (evidence.sent.iter().find(is_notice), arrival) {
         (None, _) => "no leader sent an Evicted frame".to_owned(),
         (Some(sent), _) if !sent.is_link_up => format!(

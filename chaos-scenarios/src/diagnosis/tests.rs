@@ -90,17 +90,23 @@ fn scenario() -> Scenario {
     scenario
 }
 
+fn judge_in(scenario: &Scenario, opener: &dyn Opener) -> Trial {
+    let family = families::find("cluster-swarm").expect("the family exists");
+    trial::judge(family, scenario, &sim::run(scenario, opener, RunOptions::default()))
+}
+
 fn judge(opener: &dyn Opener) -> Trial {
-    let (family, scenario) = (families::find("cluster-swarm").expect("the family exists"), scenario());
-    trial::judge(family, &scenario, &sim::run(&scenario, opener, RunOptions::default()))
+    judge_in(&scenario(), opener)
 }
 
 fn diagnose(kind: &'static str, replacement: Option<&'static [u8]>) -> Diagnosis {
-    let opener = Tampering { kind, replacement };
-    let mut trial = judge(&opener);
+    diagnose_in(&scenario(), Tampering { kind, replacement })
+}
+
+fn diagnose_in(scenario: &Scenario, opener: Tampering) -> Diagnosis {
+    let mut trial = judge_in(scenario, &opener);
     let causes = trial.causes();
-    let diagnosis =
-        trial.diagnose(&scenario(), &opener).unwrap_or_else(|| panic!("no diagnosis of {causes:?}"));
+    let diagnosis = trial.diagnose(scenario, &opener).unwrap_or_else(|| panic!("no diagnosis of {causes:?}"));
     assert_eq!(trial.causes(), causes, "a diagnosis changes no verdict");
     assert_eq!(trial.finding().and_then(|it| it.because.diagnosed_cause()), Some(&*diagnosis.cause));
     diagnosis
@@ -138,6 +144,18 @@ fn an_unanswered_request_is_traced_to_its_frame() {
     assert!(cause.contains("(Subscribe) was never applied") && cause.contains("did not arrive"), "{cause}");
     let cause = diagnose("Answer: Subscribed", None).cause;
     assert!(cause.contains("(Subscribe) was applied as entry") && cause.contains("was lost"), "{cause}");
+}
+
+#[test]
+fn a_missing_retained_message_is_traced_to_its_push() {
+    let mut scenario = scenario();
+    for step in &mut scenario.steps {
+        if let Action::Publish(publish) = &mut step.action {
+            (publish.retain, step.when) = (true, When::At(Instant::from_millis(2_000)));
+        }
+    }
+    let cause = diagnose_in(&scenario, Tampering { kind: "Push:", replacement: None }).cause;
+    assert!(cause.contains("waits at position 0 of the queue"), "{cause}");
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! Explains deliveries that violate access rules, message expiry or flow control.
 
 use super::describe::{Time, carrier, millis_between, seconds};
-use super::evidence::{Evidence, Transfer, is};
+use super::evidence::{Applied, Evidence, Transfer, is};
 use super::sessions;
 use crate::checkers::Violation;
 use broker_core::auth::Action;
-use broker_core::ids::ConnId;
+use broker_core::ids::{ConnId, ShardId};
+use broker_core::internal::gateway::outbound::window::PacketIdRange;
 use broker_core::internal::message::Message;
 use broker_core::internal::probe::Probe;
 use broker_core::time::{Instant, WallTime};
@@ -61,8 +62,8 @@ fn unchecked(evidence: &Evidence<'_>, tag: Tag, transfer: &Transfer<'_>, action:
         _ => "while the connection was established".to_owned(),
     };
     Some(format!(
-        "{head} under outdated permissions: the access rules were reloaded at {}, {phase}, and the reload was \
-         never applied to this connection",
+        "{head} under outdated permissions: the access rules were reloaded at {}, {phase}, and the reload \
+         was never applied to this connection",
         Time(reload)
     ))
 }
@@ -84,6 +85,9 @@ pub(super) fn expiry(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) -> Option<
     if let Some(applied) = entry
         && let (Some(publish), Some((leader, at))) = (applied.entry.op.publish(), applied.proposed)
     {
+        if let Some(cause) = unconverted(evidence, tag, applied) {
+            return Some(cause);
+        }
         let stage = format!("the conversion to shard time when node {leader} proposed {applied}");
         stages.push((deadline(&publish.message, applied.entry.at, at), stage));
     }
@@ -122,6 +126,26 @@ pub(super) fn expiry(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) -> Option<
     })
 }
 
+/// A request whose remaining lifetime the leader has changed while converting it to shard time.
+fn unconverted(evidence: &Evidence<'_>, tag: Tag, applied: &Applied) -> Option<String> {
+    let (leader, proposed_at) = applied.proposed?;
+    let request = evidence.received.iter().rfind(|hop| {
+        (hop.node, hop.at) == (leader, proposed_at)
+            && hop.frame.gateway.zip(hop.frame.number) == applied.request()
+            && hop.frame.op.is_some()
+    })?;
+    let before = millis_between(request.frame.wall?, request.item(tag)?.message.expires_at?).max(0);
+    let after = millis_between(applied.entry.at, applied.entry.op.publish()?.message.expires_at?);
+    (before != after).then(|| {
+        format!(
+            "the leader on node {leader} did not convert the expiry of {tag} correctly from the gateway's \
+             clock to shard time in {applied}: the request had {before} ms left and the entry {after} ms, \
+             and shard time was {} ms ahead of the gateway's clock",
+            request.frame.wall.map_or(0, |wall| millis_between(wall, applied.entry.at))
+        )
+    })
+}
+
 /// Lists the sources of the deliveries that were in flight at the time of `violation`.
 pub(super) fn window(evidence: &Evidence<'_>, violation: &Violation) -> Option<String> {
     let (model, conn, place) = (evidence.model, violation.conn?, *violation.causes.last()?);
@@ -147,11 +171,11 @@ pub(super) fn window(evidence: &Evidence<'_>, violation: &Violation) -> Option<S
     };
     let mut sources = BTreeMap::<String, usize>::new();
     for write in in_flight.into_iter().filter_map(write) {
-        let source = match evidence
-            .source_of(write)
-            .filter(|hop| hop.frame.kind == "Push")
-            .and_then(|hop| hop.frame.shard)
-        {
+        // Each queue has its own range of packet identifiers, and the local window has the first.
+        let ranges = evidence.placement.shards() + 1;
+        let has_id =
+            |shard: &ShardId| write.id.is_some_and(|id| PacketIdRange::of(shard.0 + 1, ranges).has(id));
+        let source = match evidence.placement.all().find(has_id) {
             Some(shard) if write.is_resend => {
                 format!("as resends of possibly sent messages from the session queue of shard {shard}")
             }
