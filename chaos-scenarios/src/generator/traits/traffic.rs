@@ -161,6 +161,41 @@ pub(super) fn pipelining_devices(builder: &mut Builder<'_>) {
     }
 }
 
+/// Adds topics that only clean sessions subscribe to, so that their publishes bypass the log while the base
+/// faults are active. A single subscriber gateway may answer for the leader. A second one comes and goes, and
+/// retained messages make the publishers switch between the two paths.
+pub(super) fn unlogged_traffic(builder: &mut Builder<'_>) {
+    if !builder.is_cluster() || !builder.scenario.has_leaders() {
+        return;
+    }
+    let length_ms = 3_000.min(builder.base.max - builder.base.min - 500);
+    let from_ms = builder.rng.between(builder.base.min + 500, builder.base.max - length_ms);
+    let period = Span { min: from_ms, max: from_ms + length_ms };
+    let (subscriber, home, qos) =
+        (builder.add_client("listener", false), builder.any_node(), builder.reliable_qos());
+    builder.pin(subscriber, home);
+    builder.subscribe(from_ms - 300, subscriber, "$unlogged/+", qos);
+    if builder.rng.chance(1, 2) {
+        let (late, at_ms) = (builder.add_client("listener", false), builder.within(period));
+        builder.subscribe(at_ms, late, "$unlogged/+", qos);
+        let leaves_ms = builder.rng.between(at_ms, period.max);
+        builder.at(leaves_ms, late, Action::Unsubscribe { filters: vec!["$unlogged/+".to_owned()] });
+    }
+    let others: Vec<_> = builder.nodes.iter().copied().filter(|node| *node != home).collect();
+    let weights = Weights {
+        publish_qos1: 10,
+        publish_qos2: 10,
+        retain: builder.pick(&[0, 0, 1]),
+        ..Weights::default()
+    };
+    let topics = ["$unlogged/a", "$unlogged/b", "$unlogged/c"].map(str::to_owned);
+    for _ in 0..2 {
+        let (publisher, node) = (builder.add_client("unlogged", false), builder.pick(&others));
+        builder.pin(publisher, node);
+        builder.work(publisher, period, Span { min: 0, max: 80 }, weights).topics = topics.to_vec();
+    }
+}
+
 fn any_publish(builder: &mut Builder<'_>) -> PublishSpec {
     let (topic, qos) = (builder.any_topic(), builder.any_qos());
     let mut spec = PublishSpec { retain: builder.rng.chance(1, 6), ..PublishSpec::new(&topic, qos) };
