@@ -292,6 +292,11 @@ impl<'a> BrokerSystem<'a> {
         if let Some(message) = self.hooks.take_failed_audit() {
             self.monitor.on_failed_audit(&mut world.context, message);
         }
+        if matches!(result, Some(Ok(()))) {
+            let id = self.id(node);
+            self.monitor
+                .check_links(&mut world.context, id, || running_nodes(self.scenario, &self.processes));
+        }
         self.observe_step(world, node, &outputs);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;

@@ -1,8 +1,9 @@
 //! The read-only view of an architecture's internals, for the simulator's state monitor.
 
-use crate::base::ids::{Index, ShardId};
+use crate::base::ids::{Index, NodeId, Position, ShardId, Term};
 use crate::base::time::WallTime;
 use crate::gateway::Gateway;
+use crate::gateway::inspect::QueueView;
 use crate::membership::Directory;
 use crate::raft::RaftView;
 use crate::shard::{Attachment, GatewayId, ShardState};
@@ -37,6 +38,80 @@ pub trait Inspect {
         let _ = shard;
         Vec::new()
     }
+
+    /// Whether this member uses its link to `node`, which may be itself, and has no frame left to send or
+    /// to handle. False for a standalone node.
+    fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
+        let _ = (node, gateway);
+        false
+    }
+
+    /// Checks the counters, timers and wake-ups of a drained member's gateway.
+    ///
+    /// # Errors
+    /// The predicate of a sentence about the node.
+    fn audit(&self, gateway: &Gateway) -> Result<(), String> {
+        let _ = gateway;
+        Ok(())
+    }
+
+    /// The state that this node keeps for the gateway of `node`, if it serves as the leader of `shard`.
+    fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
+        let _ = (shard, node);
+        None
+    }
+
+    /// The state that the node's gateway keeps for `shard`. `None` for a standalone node.
+    fn stream_view(&self, shard: ShardId, gateway: &Gateway) -> Option<StreamView> {
+        let _ = (shard, gateway);
+        None
+    }
+}
+
+/// The volatile state that a shard's leader keeps for the gateway of one node.
+#[derive(Clone, Debug)]
+pub struct LeaderView<'a> {
+    /// The leader's term.
+    pub term: Term,
+    /// The last applied entry.
+    pub applied: Index,
+    /// The applied state.
+    pub state: &'a ShardState,
+    /// Whether the leader has applied all its proposals, has sent all its frames, and has asked for the
+    /// resend of all requests that it has refused.
+    pub is_idle: bool,
+    /// The session queues that it pushes. A started push has its next position and the end of its send
+    /// window.
+    pub feeds: Vec<(Attachment, Option<(Position, Position)>)>,
+    /// The hub queues that it pushes, each with its next position.
+    pub hub_feeds: Vec<(GatewayId, Position)>,
+    /// The requests whose answers wait for other shards.
+    pub held_answers: Vec<(GatewayId, u64)>,
+    /// The connections whose close a takeover waits for.
+    pub awaited_closes: Vec<Attachment>,
+}
+
+/// The volatile state that a gateway keeps for one shard.
+#[derive(Clone, Debug, Default)]
+pub struct StreamView {
+    /// The ID under which the gateway uses the shard.
+    pub gateway: GatewayId,
+    /// The leader to which it sends requests, and that leader's term.
+    pub leader: Option<(NodeId, Term)>,
+    /// The highest term that a leader has announced.
+    pub announced_term: Term,
+    /// The sequence numbers of the unanswered requests that it has sent to `leader`.
+    pub in_flight: Vec<u64>,
+    /// Whether all its requests are answered.
+    pub is_answered: bool,
+    /// The next position of its hub queue. `None` while it does not read that queue.
+    pub hub_next: Option<Position>,
+    /// Its connections whose sessions have their home in the shard.
+    pub attachments: Vec<Attachment>,
+    /// The session queues that its connections read from the shard.
+    pub queues: Vec<QueueView>,
+    /// The connections whose close it will confirm to `leader`.
+    pub yielding: Vec<Attachment>,
 }
 
 /// One replica of a state machine.

@@ -1,7 +1,8 @@
 //! Shows the internals of a node to the simulator's state monitor.
 
 use super::Node;
-use crate::architecture::inspect::Inspect;
+use crate::architecture::inspect::{Inspect, StreamView};
+use crate::base::ids::{NodeId, ShardId};
 
 impl Node {
     /// The internals of the node's architecture.
@@ -14,5 +15,23 @@ impl Node {
     #[doc(hidden)]
     pub fn outstanding_work(&self) -> Vec<String> {
         self.internals().map(|internals| internals.outstanding_work(&self.gateway)).unwrap_or_default()
+    }
+
+    /// See [`Inspect::is_drained_towards`].
+    #[doc(hidden)]
+    pub fn is_drained_towards(&self, node: NodeId) -> bool {
+        self.internals().is_some_and(|internals| internals.is_drained_towards(node, &self.gateway))
+    }
+
+    /// See [`Inspect::audit`].
+    #[doc(hidden)]
+    pub fn audit(&self) -> Result<(), String> {
+        self.internals().map_or(Ok(()), |internals| internals.audit(&self.gateway))
+    }
+
+    /// See [`Inspect::stream_view`].
+    #[doc(hidden)]
+    pub fn stream_view(&self, shard: ShardId) -> Option<StreamView> {
+        self.internals()?.stream_view(shard, &self.gateway)
     }
 }

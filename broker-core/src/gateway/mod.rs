@@ -25,6 +25,7 @@ mod connection_table;
 mod flow_control;
 pub mod hub;
 pub mod inbound;
+pub mod inspect;
 pub mod intent;
 mod keep_alive;
 pub mod outbound;

@@ -135,6 +135,12 @@ impl<O, T> Upstream<O, T> {
         self.unanswered.iter().filter_map(|one| one.ticket.as_ref())
     }
 
+    /// The sequence numbers of the unanswered requests that were sent to the current leader.
+    pub(crate) fn in_flight(&self) -> impl Iterator<Item = Sequence> {
+        let sent = self.unanswered.iter().take_while(|one| one.sequence < self.sent);
+        sent.filter(|one| one.ticket.is_some()).map(|one| one.sequence)
+    }
+
     /// The sequence number below which all requests have been answered.
     pub fn answered(&self) -> Sequence {
         self.unanswered.front().map_or(self.next, |one| one.sequence)

@@ -6,6 +6,7 @@
 //! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
 //! `crash_points` tries power losses within the WAL's operations. `elections` and `membership` check
 //! votes, promotions and the directory. `gateways` compares the subscriptions of a gateway with the shards.
+//! `links` compares a gateway with the leaders.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
@@ -18,6 +19,7 @@ mod gateways;
 mod group;
 mod image;
 mod journal;
+mod links;
 mod membership;
 mod prefixes;
 mod progress;
@@ -41,10 +43,11 @@ use broker_core::internal::inspect::{ReplicaView, StateView};
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Record, Recovered, Snapshot, WalError};
-use broker_core::{Broker, Output, Setup};
+use broker_core::{Broker, Input, Output, Setup};
 use cluster::Cluster;
 use crash_points::CrashPoints;
 use journal::Journal;
+use links::Links;
 use prefixes::Sampler;
 use progress::{Outstanding, Progress};
 use sans_io_sim::disk::Disk;
@@ -76,6 +79,7 @@ pub(crate) struct Monitor {
     cluster: Option<Cluster>,
     standalones: BTreeMap<NodeId, Standalone>,
     next_cross_shard_check: Instant,
+    links: Links,
     progress: Progress,
     /// The setup of each member's latest process.
     setups: BTreeMap<NodeId, Setup>,
@@ -93,6 +97,7 @@ impl Monitor {
             cluster: None,
             standalones: BTreeMap::new(),
             next_cross_shard_check: Instant::ZERO,
+            links: Links::default(),
             progress: Progress::default(),
             setups: BTreeMap::new(),
             sampler: None,
@@ -151,6 +156,7 @@ impl Monitor {
         broker: &dyn Broker,
     ) {
         self.progress.reset();
+        self.links.on_start(setup.node);
         self.check(context, |monitor| {
             let Some(core) = core_of(broker) else {
                 monitor.is_active = false;
@@ -175,6 +181,47 @@ impl Monitor {
         });
     }
 
+    /// Notes an input that `node` handles in its current turn.
+    pub(crate) fn on_input(&mut self, node: NodeId, input: &Input) {
+        self.links.on_input(node, input);
+    }
+
+    /// Audits the gateway of `node`, and compares the node with each peer whose link is drained. Called
+    /// after a turn. `running` lists the running nodes.
+    pub(crate) fn check_links<'a>(
+        &mut self,
+        context: &mut SimContext,
+        node: NodeId,
+        running: impl FnOnce() -> Vec<RunningNode<'a>>,
+    ) {
+        let now = context.core_now();
+        self.check(context, |monitor| {
+            let Some(cluster) = &monitor.cluster else { return Ok(()) };
+            let peers = monitor.links.due_peers(node, now);
+            if peers.is_empty() {
+                return Ok(());
+            }
+            let cores: Vec<_> =
+                running().iter().filter_map(|one| Some((one.spec.node, core_of(one.broker)?))).collect();
+            let drained = |id, peer| {
+                cores.iter().copied().find(|(other, core)| *other == id && core.is_drained_towards(peer))
+            };
+            for peer in peers {
+                let Some((own, other)) = drained(node, peer).zip(drained(peer, node)) else { continue };
+                monitor.links.on_compared(node, peer, now);
+                if peer == node {
+                    own.1.audit().map_err(|problem| {
+                        StateViolation::new(StateInvariant::StateConsistent, format!("node {node} {problem}"))
+                    })?;
+                } else {
+                    links::compare(cluster, other, own, &cores)?;
+                }
+                links::compare(cluster, own, other, &cores)?;
+            }
+            Ok(())
+        });
+    }
+
     /// Checks a node at the end of a turn, before its `outputs` take effect. Its WAL is synced up to
     /// `durable`.
     pub(crate) fn on_turn(
@@ -193,6 +240,7 @@ impl Monitor {
                 cluster.on_synced(node, durable)?;
             }
             for output in outputs {
+                monitor.links.on_output(node, output);
                 match output {
                     Output::Persist { records, .. } => {
                         records.iter().try_for_each(|record| monitor.on_record(node, record))?;

@@ -220,6 +220,7 @@ impl Process {
     fn turn(&mut self, cx: &mut NodeContext<'_>, network: &mut Vec<Output>) -> Result<(), Exit> {
         let (now, wall, index) = (cx.local_now(), cx.wall_now(), cx.index());
         self.inbox.iter().for_each(|input| trace_input(cx.context, index, input));
+        self.inbox.iter().for_each(|input| cx.monitor.on_input(cx.spec.node, input));
         guarded(|| {
             self.protection.report(&mut *self.broker, now);
             self.inbox.drain(..).for_each(|input| self.broker.handle(now, input));

@@ -2,9 +2,11 @@
 
 use super::Ownership;
 use super::cluster::meta_group;
-use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
+use crate::architecture::inspect::{
+    Inspect, LeaderView, ReplicaView, StateView, StreamView, overdue_deadline,
+};
 use crate::base::format::FormatError;
-use crate::base::ids::{ShardId, Term};
+use crate::base::ids::{NodeId, ShardId, Term};
 use crate::gateway::Gateway;
 use crate::membership::{Directory, META};
 use crate::raft::{self, RaftClaim, RaftGroup, RaftView};
@@ -63,6 +65,27 @@ impl Inspect for Ownership {
 
     fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
         self.shard_client.attachments_at(shard)
+    }
+
+    fn is_drained_towards(&self, node: NodeId, gateway: &Gateway) -> bool {
+        let is_member = self.fenced_by.is_none() && self.shard_client.is_boot_epoch_durable;
+        is_member
+            && (node == self.node || self.up.contains(&node))
+            && self.loopback.is_empty()
+            && gateway.is_drained()
+    }
+
+    fn audit(&self, gateway: &Gateway) -> Result<(), String> {
+        gateway.audit().and_then(|()| self.shard_client.audit(gateway))
+    }
+
+    fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
+        self.replicas.get(shard)?.leader_view(node)
+    }
+
+    fn stream_view(&self, shard: ShardId, gateway: &Gateway) -> Option<StreamView> {
+        let (_, announced_term) = *self.leaders.get(usize::from(shard.0))?;
+        self.shard_client.stream_view(shard, announced_term, gateway)
     }
 }
 

@@ -9,6 +9,7 @@ use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::heartbeats::Heartbeats;
 use super::ticks::Elapsed;
 use super::validate;
+use crate::architecture::inspect::LeaderView;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::FormatError;
@@ -112,6 +113,12 @@ impl ShardReplica {
     /// The current term, if this replica is the leader and has applied the first entry of its term.
     pub(super) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves()).map(ShardLeader::term)
+    }
+
+    /// The state that this replica keeps for the gateway of `node`, if it serves as the leader.
+    pub(super) fn leader_view(&self, node: NodeId) -> Option<LeaderView<'_>> {
+        let leader = self.leader.as_ref().filter(|leader| leader.serves())?;
+        Some(leader.view(node, &self.state, &self.group))
     }
 
     /// The current shard time, as a leader would stamp it on an entry.

@@ -75,6 +75,10 @@ impl Empty for LocalQueue {
 }
 
 impl LocalQueue {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Delivery> {
+        self.0.iter()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }

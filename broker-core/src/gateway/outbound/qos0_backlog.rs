@@ -33,6 +33,11 @@ impl Qos0Backlog {
         self.queue.len()
     }
 
+    /// Iterates over the messages, oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Delivery> {
+        self.queue.iter()
+    }
+
     /// Restarts the stall timeout, because the backlog begins or the socket has accepted bytes.
     pub(super) fn restart_stall_timeout(&mut self, now: Instant) {
         self.since = now;

@@ -58,6 +58,11 @@ impl QueueCache {
         Position(self.first.0 + self.items.len() as u64)
     }
 
+    /// Returns the first position that has not been received yet, and the end of the send window.
+    pub(crate) fn received(&self) -> (Position, Position) {
+        (self.next(), self.end)
+    }
+
     /// Appends `items`, which start at position `first`, skipping duplicates. Items after a gap are
     /// ignored, because the leader pushes them again.
     pub(crate) fn push(&mut self, first: Position, end: Position, items: Vec<Pushed>) {

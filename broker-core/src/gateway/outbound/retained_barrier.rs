@@ -51,6 +51,11 @@ impl RetainedBarrier {
         self.shards.get_mut(&shard).map(|barrier| &mut barrier.deliveries)
     }
 
+    /// Iterates over the buffered messages of all shards.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Delivery> {
+        self.shards.values().flat_map(|barrier| &barrier.deliveries)
+    }
+
     /// Returns the number of buffered messages over all shards.
     pub(crate) fn len(&self) -> usize {
         self.shards.values().map(|barrier| barrier.deliveries.len()).sum()

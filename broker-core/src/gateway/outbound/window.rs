@@ -136,6 +136,17 @@ impl Window {
         self.in_flight_qos2
     }
 
+    /// Counts the in-flight messages, and those with QoS 2, from the state of each position.
+    pub(crate) fn recount(&self) -> (u16, u16) {
+        self.slots.iter().fold((0, 0), |(all, qos2), slot| match slot {
+            InFlight::Done => (all, qos2),
+            InFlight::AwaitingPubAck => (all + 1, qos2),
+            InFlight::AwaitingPubRec | InFlight::CommittingPubRec | InFlight::AwaitingPubComp => {
+                (all + 1, qos2 + 1)
+            }
+        })
+    }
+
     /// Whether `id` is in this window's packet identifier range.
     pub fn owns(&self, id: PacketId) -> bool {
         self.range.has(id)

@@ -37,13 +37,15 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 };
 
 /// Exemptions:
-/// - An inconsistency that ends before the next comparison. Shards are compared every 2 s.
+/// - An inconsistency that ends before the next comparison. Shards are compared every 2 s, and a gateway
+///   with a leader at most every 300 ms.
+/// - A leader that lacks an entry which another replica has applied.
 /// - Volatile Raft state between two checks, which are 0.1 s apart.
 /// - Copies of sessions while their home shard has operations in transit.
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
-    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, and no node loses track of a proposal, a push, a subscription, a snapshot transfer or a vote request",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, no node loses track of a proposal, a push, a subscription, a timer, a snapshot transfer or a vote request, and a gateway and a leader with no frame in transit agree on requests, queues, connections and takeovers",
     clause: "ours",
     check: |model| finding(model, StateInvariant::StateConsistent),
 };

@@ -5,7 +5,8 @@
 
 use super::ShardLeader;
 use super::push::HUB_WINDOW;
-use crate::base::ids::Position;
+use crate::architecture::inspect::LeaderView;
+use crate::base::ids::{NodeId, Position};
 use crate::raft::RaftGroup;
 use crate::shard::ShardState;
 
@@ -28,6 +29,29 @@ impl ShardLeader {
         self.unscheduled_push(state).map_or(Ok(()), |item| {
             Err(format!("has not scheduled a push in shard {shard}; {item} is unsent and within the window"))
         })
+    }
+
+    /// The state that this leader keeps for the gateway of `node`.
+    pub(in crate::architecture::ownership) fn view<'a>(
+        &self,
+        node: NodeId,
+        state: &'a ShardState,
+        group: &RaftGroup,
+    ) -> LeaderView<'a> {
+        let feeds = self.feeds.values().filter(|feed| feed.to == node);
+        let hub_feeds = self.hub_feeds.iter().filter(|(_, feed)| feed.to == node);
+        LeaderView {
+            term: self.term,
+            applied: group.applied(),
+            state,
+            is_idle: group.has_applied_all_proposals(self.term)
+                && !self.refused.owes_resume()
+                && !self.has_work(),
+            feeds: feeds.map(|feed| (feed.session, feed.next.map(|next| (next, feed.end)))).collect(),
+            hub_feeds: hub_feeds.map(|(gateway, feed)| (*gateway, feed.next)).collect(),
+            held_answers: self.waiting.requests().filter(|(gateway, _)| gateway.node == node).collect(),
+            awaited_closes: self.takeovers.awaited_at(node).collect(),
+        }
     }
 
     /// Describes an entry that the leader will not propose again, and whose effect `state` lacks.

@@ -54,6 +54,11 @@ impl Refused {
         self.all
     }
 
+    /// Whether a sender of refused entries has yet to be told to resend them.
+    pub(super) fn owes_resume(&self) -> bool {
+        self.all || self.others_wait
+    }
+
     /// Whether request `sequence` must be dropped, because an earlier request from the same gateway
     /// was refused and has not been accepted since. `applied` is the sequence number of the
     /// gateway's last applied request.

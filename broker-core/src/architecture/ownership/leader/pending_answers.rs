@@ -42,6 +42,11 @@ impl WaitingAnswers {
         false
     }
 
+    /// The requests whose answers are delayed.
+    pub(super) fn requests(&self) -> impl Iterator<Item = Request> {
+        self.by_shard.values().flat_map(BTreeMap::keys).map(|(_, request)| *request)
+    }
+
     /// Called when `shard` has confirmed more outbox entries. Removes and returns the requests that
     /// have no unmet condition left, so that they can be answered.
     pub(super) fn release(&mut self, shard: ShardId, is_met: &impl Fn(Condition) -> bool) -> Vec<Request> {

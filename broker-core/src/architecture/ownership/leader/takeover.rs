@@ -55,6 +55,11 @@ impl Takeovers {
         self.ready.extend(ready);
     }
 
+    /// The connections on `node` whose close a query waits for.
+    pub(super) fn awaited_at(&self, node: NodeId) -> impl Iterator<Item = Attachment> {
+        self.waiting.iter().filter(move |(_, blocked)| blocked.node == node).map(|((session, _), _)| *session)
+    }
+
     /// Whether any query is ready to be answered.
     pub(super) fn has_ended(&self) -> bool {
         !self.ready.is_empty()

@@ -47,6 +47,11 @@ impl AckQueue {
         Some((place.receipt, place.answer.expect("only answered publishes are popped")))
     }
 
+    /// The number of publishes that wait for their acknowledgement.
+    pub(super) fn len(&self) -> usize {
+        self.places.len()
+    }
+
     /// Whether no publish is waiting for its acknowledgement.
     pub(super) fn is_empty(&self) -> bool {
         self.places.is_empty()

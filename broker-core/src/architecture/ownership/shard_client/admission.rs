@@ -56,6 +56,19 @@ impl Admission {
         }
     }
 
+    /// Checks that only connections with unanswered publishes count against the disk space limits.
+    pub(super) fn audit(&self, has_unanswered: impl Fn(ConnId) -> bool) -> Result<(), String> {
+        let open = self.in_flight.iter().filter(|(conn, _)| has_unanswered(**conn));
+        let (counted, bytes) =
+            (self.in_flight_bytes, open.flat_map(|(_, sizes)| sizes.values()).sum::<u64>());
+        if counted == bytes {
+            return Ok(());
+        }
+        Err(format!(
+            "miscounts the bytes that await disk space; {bytes} are unanswered, but the counter is {counted}"
+        ))
+    }
+
     /// Releases the in-flight bytes of a closed connection.
     pub(super) fn on_closed(&mut self, conn: ConnId) {
         self.in_flight_bytes -= self.in_flight.remove(&conn).map_or(0, |sizes| sizes.values().sum::<u64>());

@@ -158,6 +158,11 @@ impl Gathers {
         self.open.keys().copied()
     }
 
+    /// The number of open gathers of one connection.
+    pub(super) fn count_of(&self, conn: ConnId) -> usize {
+        self.open.values().filter(|gather| gather.conn() == conn).count()
+    }
+
     pub(super) fn open(&mut self, gather: Gather) -> u64 {
         self.next += 1;
         self.open.insert(self.next, gather);

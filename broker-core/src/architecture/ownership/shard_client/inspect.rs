@@ -2,7 +2,8 @@
 
 use super::ShardClient;
 use super::stream::RequestStream;
-use crate::base::ids::{Position, ShardId};
+use crate::architecture::inspect::StreamView;
+use crate::base::ids::{Position, ShardId, Term};
 use crate::gateway::Gateway;
 use crate::shard::{Attachment, GatewayId};
 use crate::topic::TopicFilter;
@@ -66,6 +67,29 @@ impl ShardClient {
     pub(in crate::architecture::ownership) fn answered_requests(&self, shard: ShardId) -> Option<u64> {
         let requests = &self.streams.get(usize::from(shard.0))?.requests;
         requests.tickets().next().is_none().then(|| requests.answered() - 1)
+    }
+
+    /// See [`Inspect::stream_view`](crate::architecture::inspect::Inspect::stream_view). `announced_term`
+    /// is the highest term that a leader has announced to this node.
+    pub(in crate::architecture::ownership) fn stream_view(
+        &self,
+        shard: ShardId,
+        announced_term: u64,
+        gateway: &Gateway,
+    ) -> Option<StreamView> {
+        let stream = self.streams.get(usize::from(shard.0))?;
+        let (leader, term) = stream.requests.leadership();
+        Some(StreamView {
+            gateway: stream.gateway,
+            leader: leader.map(|leader| (leader, Term(term))),
+            announced_term: Term(announced_term),
+            in_flight: stream.requests.in_flight().collect(),
+            is_answered: stream.requests.tickets().next().is_none(),
+            hub_next: stream.hub_next.filter(|_| stream.unanswered_subscriptions == 0),
+            attachments: self.attachments_at(shard),
+            queues: gateway.queue_views(shard),
+            yielding: leader.map(|leader| self.yields.awaited_by(leader)).unwrap_or_default(),
+        })
     }
 
     /// See [`Inspect::attachments_at`](crate::architecture::inspect::Inspect::attachments_at).

@@ -6,6 +6,7 @@ mod ack_order;
 mod admission;
 mod answers;
 mod attach;
+mod audit;
 mod client;
 mod gather;
 mod hub_subscriptions;

@@ -82,6 +82,34 @@ impl Yields {
         }
         self.leaders.remove(&session).unwrap_or_default()
     }
+
+    /// The connections whose close `leader` waits for.
+    pub(super) fn awaited_by(&self, leader: NodeId) -> Vec<Attachment> {
+        let awaited = self.leaders.iter().filter(|(_, leaders)| leaders.contains(&leader));
+        awaited.map(|(session, _)| *session).collect()
+    }
+
+    /// Checks the counters against the connection of each unanswered progress or detach request, and that
+    /// no leader waits for a connection that has finished closing.
+    pub(super) fn audit(
+        &self,
+        requests: impl Iterator<Item = Attachment>,
+        is_open: impl Fn(Attachment) -> bool,
+    ) -> Result<(), String> {
+        let (counted, mut unanswered) = (&self.unanswered, BTreeMap::new());
+        requests.for_each(|session| *unanswered.entry(session).or_default() += 1);
+        if unanswered != *counted {
+            return Err(format!(
+                "miscounts the requests that a takeover waits for; {unanswered:?} are unanswered, but the counters \
+                 are {counted:?}"
+            ));
+        }
+        let is_closed = |session: &&Attachment| !is_open(**session) && !counted.contains_key(session);
+        match self.leaders.keys().filter(is_closed).find(|session| !self.changed.contains(session)) {
+            Some(session) => Err(format!("has not confirmed a takeover; {session:?} has finished closing")),
+            None => Ok(()),
+        }
+    }
 }
 
 impl ShardClient {
@@ -141,6 +169,18 @@ impl OnAnswer {
 mod tests {
     use super::{Attachment, NodeId, Yields};
     use crate::base::ids::{Epoch, Incarnation};
+
+    #[test]
+    fn audit_finds_a_wrong_counter_and_a_missed_confirmation() {
+        let (session, mut yields) =
+            (Attachment { incarnation: Incarnation(1), epoch: Epoch(1) }, Yields::default());
+        assert!(yields.audit([session].into_iter(), |_| true).is_err());
+        yields.ask(session, NodeId(2));
+        assert_eq!(yields.audit(std::iter::empty(), |_| false), Ok(()));
+        yields.take_changed();
+        assert_eq!(yields.audit(std::iter::empty(), |_| true), Ok(()));
+        assert!(yields.audit(std::iter::empty(), |_| false).is_err());
+    }
 
     #[test]
     fn answer_rechecks_only_its_own_attachment() {

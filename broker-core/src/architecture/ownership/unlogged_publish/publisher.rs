@@ -125,6 +125,23 @@ impl<Ack> UnloggedPublishes<Ack> {
         self.repeated.first().map_or(self.first, |repeated| self.first.min(*repeated))
     }
 
+    /// The number of unanswered publishes of one connection.
+    pub(in crate::architecture::ownership) fn count_of(&self, conn: ConnId) -> usize {
+        self.open.iter().flatten().filter(|pending| pending.conn == conn).count()
+    }
+
+    /// Checks the bookkeeping against the numbers of the publishes whose logged `retries` are outstanding.
+    pub(in crate::architecture::ownership) fn audit(&self, retries: &BTreeSet<u64>) -> Result<(), String> {
+        let (answered, counted) = (self.answered(), &self.repeated);
+        if retries == counted && retries.first().is_none_or(|oldest| answered <= *oldest) {
+            return Ok(());
+        }
+        Err(format!(
+            "has lost track of the retries of its unlogged publishes; {retries:?} are outstanding, but it counts \
+             {counted:?} and reports all below {answered} as finished"
+        ))
+    }
+
     /// Whether any publish has not been sent to the leader yet.
     pub(in crate::architecture::ownership) fn has_unsent(&self) -> bool {
         self.unsent > 0
@@ -142,7 +159,16 @@ impl<Ack> UnloggedPublishes<Ack> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Instant, NodeId, PublishPath};
+    use super::{Instant, NodeId, PublishPath, UnloggedPublishes};
+
+    #[test]
+    fn audit_finds_untracked_and_leaked_retries() {
+        let mut publishes = UnloggedPublishes::<()>::default();
+        assert!(publishes.audit(&[3].into()).is_err());
+        publishes.repeat(3);
+        assert_eq!(publishes.audit(&[3].into()), Ok(()));
+        assert!(publishes.audit(&[].into()).is_err());
+    }
 
     #[test]
     fn leader_change_clears_unlogged_backoff() {
