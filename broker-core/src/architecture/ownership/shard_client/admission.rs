@@ -22,6 +22,10 @@ pub(in crate::architecture::ownership) struct Admission {
     /// The sizes of unanswered publishes. They are tracked only while there are limits.
     in_flight: BTreeMap<ConnId, BTreeMap<PacketId, u64>>,
     in_flight_bytes: u64,
+    /// The sizes of the publishes in the request streams, by shard and sequence number. A request
+    /// outlives its connection, and also carries retained QoS 0, so `in_flight` misses some of them.
+    queued: BTreeMap<(ShardId, u64), u64>,
+    queued_bytes: u64,
 }
 
 impl Admission {
@@ -36,7 +40,8 @@ impl Admission {
         let (is_full, credit_bytes) = self.limits.get(&shard).copied().unwrap_or((false, u64::MAX));
         let leader_full_from = leader.and_then(|leader| self.full_leaders.get(&leader));
         let is_full = is_full || leader_full_from.is_some_and(|from| *from <= now);
-        (is_full && !deletes_retained(message)) || self.in_flight_bytes + bytes_of(message) > credit_bytes
+        let used_bytes = self.in_flight_bytes.max(self.queued_bytes);
+        (is_full && !deletes_retained(message)) || used_bytes + bytes_of(message) > credit_bytes
     }
 
     /// Counts an accepted publish as in flight.
@@ -73,8 +78,67 @@ impl Admission {
     pub(super) fn on_closed(&mut self, conn: ConnId) {
         self.in_flight_bytes -= self.in_flight.remove(&conn).map_or(0, |sizes| sizes.values().sum::<u64>());
     }
+
+    /// Counts the publish in request `sequence` to `shard`, until the request is answered or abandoned.
+    pub(super) fn on_queued(&mut self, shard: ShardId, sequence: u64, bytes: u64) {
+        if !self.limits.is_empty() {
+            self.queued.insert((shard, sequence), bytes);
+            self.queued_bytes += bytes;
+        }
+    }
+
+    /// Releases the bytes of an answered request.
+    pub(super) fn on_dequeued(&mut self, shard: ShardId, sequence: u64) {
+        self.queued_bytes -= self.queued.remove(&(shard, sequence)).unwrap_or(0);
+    }
+
+    /// Releases the bytes of all requests to `shard`, whose stream starts again.
+    pub(super) fn on_stream_restart(&mut self, shard: ShardId) {
+        self.queued.retain(|(to, _), _| *to != shard);
+        self.queued_bytes = self.queued.values().sum();
+    }
 }
 
-fn bytes_of(message: &Message) -> u64 {
+/// The credit that a publish of `message` takes.
+pub(super) fn bytes_of(message: &Message) -> u64 {
     message.size() + ENTRY_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Admission, ConnId, Instant, Message, ShardId, bytes_of};
+    use crate::codec::packet::{PublishProperties, QoS};
+    use crate::topic::TopicName;
+
+    #[test]
+    fn a_queued_publish_keeps_its_credit_after_its_connection_closes() {
+        let message = Message {
+            topic: TopicName::parse("t".into()).expect("a topic name"),
+            payload: vec![0; 1_000].into(),
+            qos: QoS::AtLeastOnce,
+            retain: false,
+            properties: PublishProperties::default(),
+            publisher: "publisher".into(),
+            expires_at: None,
+        };
+        let (shard, other, bytes) = (ShardId(0), ShardId(1), bytes_of(&message));
+        let mut admission =
+            Admission { limits: [(shard, (false, 2 * bytes))].into(), ..Admission::default() };
+        let refuses = |admission: &Admission| admission.refuses(shard, None, &message, Instant::ZERO);
+        for sequence in 1..=2 {
+            assert!(!refuses(&admission));
+            admission.on_queued(shard, sequence, bytes);
+            admission.on_closed(ConnId(sequence));
+        }
+        assert!(refuses(&admission));
+        admission.on_dequeued(other, 1);
+        admission.on_stream_restart(other);
+        assert!(refuses(&admission), "the stream of another shard releases nothing");
+        admission.on_dequeued(shard, 1);
+        assert!(!refuses(&admission));
+        admission.on_queued(shard, 3, bytes);
+        assert!(refuses(&admission));
+        admission.on_stream_restart(shard);
+        assert!(!refuses(&admission));
+    }
 }

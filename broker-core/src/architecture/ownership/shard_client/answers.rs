@@ -36,6 +36,7 @@ impl ShardClient {
             _ => {}
         }
         let Some((ticket, committed)) = stream.requests.on_answer(sequence) else { return };
+        self.admission.on_dequeued(shard, sequence);
         self.yields.on_answer(ticket.of_session());
         self.on_verdict(ticket, committed, verdict, shard, gateway, out);
     }

@@ -89,6 +89,7 @@ impl ShardClient {
             lost.extend(self.gathers.abandon(gather));
         }
         lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
+        self.admission.on_stream_restart(shard);
         for ticket in self.stream(shard).start_next_generation() {
             self.yields.on_answer(ticket.of_session());
             match ticket {

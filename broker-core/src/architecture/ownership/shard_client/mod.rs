@@ -137,7 +137,11 @@ impl ShardClient {
 
     fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
         self.yields.on_request(ticket.of_session());
-        self.stream(shard).request(op, ticket, now);
+        let bytes = op.publish().map(|publish| admission::bytes_of(&publish.message));
+        let sequence = self.stream(shard).request(op, ticket, now);
+        if let Some(bytes) = bytes {
+            self.admission.on_queued(shard, sequence, bytes);
+        }
     }
 
     /// Handles a client's request.

@@ -120,9 +120,10 @@ impl RequestStream {
         }
     }
 
-    pub(super) fn request(&mut self, op: Op, ticket: OnAnswer, now: Instant) {
+    /// Queues a request, and returns its sequence number.
+    pub(super) fn request(&mut self, op: Op, ticket: OnAnswer, now: Instant) -> u64 {
         self.used_since.get_or_insert(now);
-        self.requests.request(op, ticket);
+        self.requests.request(op, ticket)
     }
 
     /// Records that the logged retry of an unlogged publish was answered or abandoned.
