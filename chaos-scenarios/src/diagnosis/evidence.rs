@@ -296,6 +296,22 @@ impl<'a> Evidence<'a> {
     }
 }
 
+/// Describes the first index at which replicas have applied different entries. No replay is valid then.
+pub(super) fn rewritten_entry(probes: &[ProbeRecord]) -> Option<String> {
+    let mut terms = BTreeMap::new();
+    probes.iter().find_map(|record| {
+        let Probe::Applied { shard, index, term, .. } = record.probe else { return None };
+        let (first_term, first_node) = *terms.entry((shard, index)).or_insert((term, record.node));
+        (first_term != term).then(|| {
+            format!(
+                "shard {shard} has lost a committed entry: at index {index}, node {first_node} applied \
+                 an entry of term {first_term}, and node {} later one of term {term}",
+                record.node
+            )
+        })
+    })
+}
+
 /// Applies the committed entries of all shards, in the order of their first application in the run.
 fn replay(probes: &[ProbeRecord], placement: Placement) -> Vec<Applied> {
     let key =

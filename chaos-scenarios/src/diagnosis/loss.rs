@@ -147,13 +147,12 @@ fn held_identifier(evidence: &Evidence<'_>, tag: Tag, duplicate: &Applied) -> Op
                 let is_release = hop.frame.op == Some(Op::Release { session: connection.session, id });
                 is_release && (at..duplicate.at).contains(&hop.at)
             });
-            let sent = match releases.clone().find(|hop| hop.frame.shard == Some(shard)) {
+            let releases: Vec<_> = releases.collect();
+            let sent = match releases.iter().find(|hop| hop.frame.shard == Some(shard)) {
                 Some(hop) => {
                     format!("the Release request of {} was not applied before the new publish", Time(hop.at))
                 }
-                None if releases.clone().next().is_some() => {
-                    "the gateway sent Release only to other shards".to_owned()
-                }
+                None if !releases.is_empty() => "the gateway sent Release only to other shards".to_owned(),
                 None => "the gateway sent no Release to any shard".to_owned(),
             };
             let which = if connection.session == first.session { "the same" } else { "a later" };

@@ -138,6 +138,9 @@ pub(crate) fn diagnose(
         if outcome.trace != trace {
             return None;
         }
+        if let Some(cause) = evidence::rewritten_entry(&probes) {
+            return Some(Diagnosis { cause, steps: Vec::new() });
+        }
         let model = Model::new(scenario, &outcome.history);
         asked.find_map(|(name, violation, question)| {
             let mut diagnosis = explain(&model, &probes, Placement::new(shards), violation, question)?;
