@@ -7,7 +7,7 @@ use crate::auth::Permissions;
 use crate::base::ids::{ConnId, Incarnation, Index, NodeId, PacketId, Position, ShardId, Term};
 use crate::base::time::WallTime;
 use crate::message::Message;
-use crate::shard::{Attachment, Entry, GatewayId, Op, UnloggedPublishId, Verdict};
+use crate::shard::{Attachment, Entry, GatewayId, Op, Reassignment, UnloggedPublishId, Verdict};
 use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;
@@ -54,6 +54,12 @@ pub enum Probe {
     Written { conn: ConnId, message: Rc<Message>, id: Option<PacketId>, is_resend: bool, wall: WallTime },
     /// The gateway has lost its lease with a shard, and closes the connections `closed`.
     LeaseLost { shard: ShardId, closed: Vec<ConnId> },
+}
+
+impl From<Reassignment> for Option<Probe> {
+    fn from(Reassignment { message, to }: Reassignment) -> Self {
+        Some(Probe::Reassigned { message, to })
+    }
 }
 
 /// The fields of a frame between a gateway and a leader, or between two leaders.

@@ -13,6 +13,7 @@ use broker_core::time::Instant;
 use sans_io_sim::Rng;
 use sans_io_sim::fault::FaultId;
 use sans_io_sim::world::FaultPhase;
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
@@ -132,9 +133,9 @@ impl Hooks for CoreHooks {
         self.probes.borrow().is_some()
     }
 
-    fn record(&self, probe: Probe) {
+    fn record(&self, probe: Box<dyn Any>) {
         if let (Some(log), Some(node)) = (&mut *self.probes.borrow_mut(), self.node.get()) {
-            log.push(node, probe);
+            log.push(node, *probe.downcast::<Probe>().expect("the macro `probe!` reports only this type"));
         }
     }
 

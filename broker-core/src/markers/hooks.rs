@@ -1,7 +1,7 @@
 //! Connects the markers and buggify points of a thread to a simulator.
 
 use super::names::{BuggifyPoint, Marker};
-use crate::probe::Probe;
+use std::any::Any;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -24,8 +24,8 @@ pub trait Hooks {
         false
     }
 
-    /// The core has taken the step `probe`.
-    fn record(&self, probe: Probe) {
+    /// The core has taken the step `probe`. The value is a `Probe`, whose type belongs to a higher layer.
+    fn record(&self, probe: Box<dyn Any>) {
         drop(probe);
     }
 }
@@ -57,12 +57,12 @@ pub(crate) fn is_buggified(point: BuggifyPoint) -> bool {
     HOOKS.with_borrow(|hooks| hooks.as_ref().is_some_and(|hooks| hooks.buggify(point)))
 }
 
-pub(crate) fn probe(step: impl FnOnce() -> Option<Probe>) {
+pub(crate) fn probe<P: Any>(step: impl FnOnce() -> Option<P>) {
     HOOKS.with_borrow(|hooks| {
         if let Some(hooks) = hooks.as_ref().filter(|hooks| hooks.is_recording())
             && let Some(probe) = step()
         {
-            hooks.record(probe);
+            hooks.record(Box::new(probe));
         }
     });
 }

@@ -7,7 +7,7 @@
 //!   The broker must be correct for every sequence of results.
 //! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
 //!   the simulator. The check must change nothing.
-//! - `probe!(step)` reports a [`Probe`](crate::probe::Probe), or an `Option` of one, while the simulator
+//! - `probe!(step)` reports a `Probe`, or a value that converts into an optional one, while the simulator
 //!   diagnoses a failed run. The argument is not evaluated otherwise.
 //!
 //! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
@@ -67,7 +67,7 @@ macro_rules! audit {
 #[cfg(feature = "simulation")]
 macro_rules! probe {
     ($step:expr) => {
-        $crate::markers::probe(|| $step.into())
+        $crate::markers::probe::<$crate::probe::Probe>(|| $step.into())
     };
 }
 

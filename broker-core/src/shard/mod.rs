@@ -44,6 +44,7 @@ pub use session::migration::MigrationChunk;
 pub use session::owner::{Claim, Owner};
 pub use session::read_rules::ReadRules;
 pub use shard_set::ShardSet;
+pub(crate) use shared_subscriptions::Reassignment;
 pub use snapshot::SnapshotError;
 pub use snapshot::encoder::ShardSnapshotEncoder;
 pub use state::ShardState;

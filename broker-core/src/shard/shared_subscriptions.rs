@@ -20,6 +20,12 @@ pub(super) struct GroupMember {
     pub(super) subscription: Subscription,
 }
 
+/// The choice of a new recipient for a message, for a probe. `to` is `None` if no member can take the message.
+pub(crate) struct Reassignment {
+    pub(crate) message: Rc<Message>,
+    pub(crate) to: Option<Incarnation>,
+}
+
 /// The members with the same share name and filter, and their round-robin cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {

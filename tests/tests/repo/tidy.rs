@@ -32,7 +32,7 @@ const FLOORS: [&[&str]; 12] = [
     &["view"],
     &["api", "message"],
     &["shard"],
-    &["replication"],
+    &["probe", "replication"],
     &["raft"],
     &["gateway"],
     &["architecture"],

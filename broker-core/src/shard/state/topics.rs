@@ -8,7 +8,6 @@ use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
 use crate::message::{self, Message};
-use crate::probe::Probe;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
 use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
@@ -21,7 +20,7 @@ use crate::shard::queue::Queued;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
 use crate::shard::session::Subscription;
-use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions};
+use crate::shard::shared_subscriptions::{GroupMember, Groups, Reassignment, SharedSubscriptions};
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -326,10 +325,7 @@ impl Topics {
             Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
             None => self.shared.pick_member(group, &message.topic, &self.participants),
         };
-        probe!(Probe::Reassigned {
-            message: message.clone(),
-            to: member.as_ref().map(|member| member.session)
-        });
+        probe!(Reassignment { message: message.clone(), to: member.as_ref().map(|member| member.session) });
         let Some(member) = member else { return false };
         let recipient = member.recipient(&message, group);
         if recipient.qos == QoS::AtMostOnce {
