@@ -53,7 +53,8 @@ pub(super) const REFUSAL_JUSTIFIED: Checker = Checker {
 ///   rules, and only if the member never asked for QoS 0.
 /// - No Subscription Existed and Packet Identifier Not Found are judged across connections only in
 ///   durable runs, and not after federated nodes were disturbed.
-/// - Packet Identifier Not Found after a resent publish, in runs with builds of feature level 1.
+/// - Packet Identifier Not Found after a resent publish, in runs with builds of feature level 1, or
+///   while the cluster of the receiving node is still at that level.
 /// - Packet identifiers for which the client sent an unsolicited or repeated acknowledgement.
 pub(super) const NACK_JUSTIFIED: Checker = Checker {
     number: 51,

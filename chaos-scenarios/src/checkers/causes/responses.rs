@@ -7,6 +7,7 @@ use super::occupancy;
 use super::period::Period;
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, RecordIndex, SessionLifetime, Sub};
+use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Packet, Publish, Qos, Subscription, What};
@@ -274,8 +275,8 @@ impl<'m, 'a> Judge<'_, 'm, 'a> {
                     if is_sent
                         && publish.id == id
                         && publish.dup
-                        && had_level_1
-                        && is_related(&model.conns[on]) =>
+                        && is_related(&model.conns[on])
+                        && (had_level_1 || is_at_level_1(model, model.conns[on].node, place)) =>
                 {
                     return false;
                 }
@@ -347,4 +348,14 @@ fn subscribers<'m, 'a>(
         );
     }
     found
+}
+
+/// Whether `node` last reported feature level 1 before `place`. A cluster starts at that level, and stays
+/// there until its leader reaches all members.
+fn is_at_level_1(model: &Model<'_>, node: NodeId, place: RecordIndex) -> bool {
+    let level = model.history.records[..place].iter().rev().find_map(|record| match record.what {
+        What::Cluster { node: reporter, level, .. } if reporter == node => Some(level),
+        _ => None,
+    });
+    level == Some(FeatureLevel::FIRST)
 }

@@ -1,6 +1,7 @@
 //! Each test shows one refusal with its cause, and the same refusal without the cause or after it.
 
 mod leases;
+mod levels;
 
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::{DropReason, Event};
