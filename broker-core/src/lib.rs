@@ -92,9 +92,11 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-// First, so that its macros are in scope in all other modules.
+// First, so that their macros are in scope in all other modules.
 #[macro_use]
 mod markers;
+#[macro_use]
+mod probe;
 
 pub mod auth;
 pub mod broker;
@@ -107,7 +109,6 @@ pub mod wal;
 mod api;
 mod architecture;
 mod gateway;
-mod probe;
 mod raft;
 
 #[doc(hidden)]

@@ -1,7 +1,8 @@
 //! Probes: the steps of messages and requests through a node, for the diagnosis of a failed simulation.
 //!
-//! The macro `probe!` builds a [`Probe`] only while the simulator records them, and generates no code
-//! without the cargo feature `simulation`. A probe changes nothing.
+//! `probe!(step)` reports a [`Probe`], or a value that converts into an optional one. The argument is
+//! evaluated only while the simulator records probes, and the macro generates no code without the cargo
+//! feature `simulation`. A probe changes nothing.
 
 use crate::auth::Permissions;
 use crate::base::ids::{ConnId, Incarnation, Index, NodeId, PacketId, Position, ShardId, Term};
@@ -12,6 +13,21 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use std::rc::Rc;
 use std::sync::Arc;
+
+#[cfg(feature = "simulation")]
+macro_rules! probe {
+    ($step:expr) => {
+        $crate::markers::probe::<$crate::probe::Probe>(|| $step.into())
+    };
+}
+
+#[cfg(not(feature = "simulation"))]
+macro_rules! probe {
+    ($step:expr) => {{
+        // The closure is never called. It keeps the step's variables in use.
+        let _ = || -> Option<$crate::probe::Probe> { $step.into() };
+    }};
+}
 
 /// One step of a node.
 #[derive(Clone, Debug)]

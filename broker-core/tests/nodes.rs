@@ -181,7 +181,7 @@ impl Nodes {
                     }
                     Output::ReadClient { on, .. } => self.is_read_paused = !on,
                     Output::SendClient { conn: SUBSCRIBER, bytes } => {
-                        self.delivered.extend_from_slice(&bytes)
+                        self.delivered.extend_from_slice(&bytes);
                     }
                     Output::SendClient { bytes, .. } if bytes[0] == CONNACK => self.connacks.push(bytes[3]),
                     Output::SendClient { bytes, .. } => self.acknowledged += usize::from(bytes[0] == PUBACK),

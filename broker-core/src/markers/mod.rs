@@ -7,8 +7,6 @@
 //!   The broker must be correct for every sequence of results.
 //! - `audit!(check)` evaluates a `Result<(), String>` that checks volatile state, and reports an error to
 //!   the simulator. The check must change nothing.
-//! - `probe!(step)` reports a `Probe`, or a value that converts into an optional one, while the simulator
-//!   diagnoses a failed run. The argument is not evaluated otherwise.
 //!
 //! Only the crate `sim` enables the cargo feature `simulation`. Without that feature, markers and
 //! audits generate no code and `buggify!` is the constant `false`. With it, all are inert on every thread
@@ -61,21 +59,6 @@ macro_rules! audit {
     ($check:expr) => {{
         // The closure is never called. It keeps the check in use.
         let _ = || -> Result<(), String> { $check };
-    }};
-}
-
-#[cfg(feature = "simulation")]
-macro_rules! probe {
-    ($step:expr) => {
-        $crate::markers::probe::<$crate::probe::Probe>(|| $step.into())
-    };
-}
-
-#[cfg(not(feature = "simulation"))]
-macro_rules! probe {
-    ($step:expr) => {{
-        // The closure is never called. It keeps the step's variables in use.
-        let _ = || -> Option<$crate::probe::Probe> { $step.into() };
     }};
 }
 

@@ -154,10 +154,10 @@ pub(super) fn window(evidence: &Evidence<'_>, violation: &Violation) -> Option<S
     for record in model.history.records[..=place].iter().filter(|record| record.what.conn() == Some(conn)) {
         match &record.what {
             What::Received { packet: Packet::Publish(publish), .. } if publish.id != 0 => {
-                _ = in_flight.insert(publish.id)
+                _ = in_flight.insert(publish.id);
             }
             What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => {
-                _ = in_flight.remove(&ack.id)
+                _ = in_flight.remove(&ack.id);
             }
             What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = in_flight.remove(&ack.id),
             _ => {}

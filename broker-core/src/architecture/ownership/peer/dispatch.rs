@@ -104,7 +104,7 @@ impl Ownership {
                 };
                 match taken {
                     Ok(()) => {
-                        audit!(self.group(shard).map_or(Ok(()), |group| group.audit_vote(from, &message)))
+                        audit!(self.group(shard).map_or(Ok(()), |group| group.audit_vote(from, &message)));
                     }
                     Err(StepError::Diverged { index }) => {
                         self.group_mut(shard).into_iter().for_each(RaftGroup::quarantine);
