@@ -246,7 +246,8 @@ impl Queue {
     /// Matches a PUBREL from the broker.
     pub(super) fn on_release(&mut self, observed: &Ack, receiver: Receiver) -> Result<(), String> {
         let is_owed = |delivery: &&mut Delivery| {
-            let is_dropped = delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
+            let is_dropped =
+                delivery.stage == Stage::Queued && (delivery.optional || delivery.is_too_large(receiver));
             *observed == Ack::new(observed.id, ReasonCode::Success)
                 && delivery.id == Some(observed.id)
                 && (delivery.stage == Stage::Received || (is_dropped && delivery.needs_release()))
@@ -265,8 +266,7 @@ impl Queue {
         {
             // The broker may drop an oversized message now, or keep it for a later connection.
             for delivery in &mut self.deliveries {
-                let is_droppable = delivery.stage == Stage::Queued && !delivery.needs_release();
-                delivery.optional |= is_droppable && delivery.is_too_large(receiver);
+                delivery.optional |= delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
             }
             return Ok(());
         }
@@ -288,5 +288,39 @@ impl Queue {
 
     fn count(&self, stages: &[Stage]) -> usize {
         self.deliveries.iter().filter(|delivery| stages.contains(&delivery.stage)).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UNLIMITED: Receiver = Receiver { version: Version::V5, window: 1, packet_bytes_max: usize::MAX };
+
+    fn delivery(id: u16, stage: Stage) -> Delivery {
+        let packet = Publish::new("a", vec![0; 100]);
+        Delivery {
+            message: Rc::new(Message { publisher: "p".into(), published_ms: 0, packet }),
+            qos: QoS::ExactlyOnce,
+            retain: false,
+            subscription_ids: Vec::new(),
+            group: None,
+            ordered: true,
+            optional: false,
+            stage,
+            id: PacketId::new(id),
+        }
+    }
+
+    #[test]
+    fn an_oversized_resend_behind_a_full_window_may_be_released_on_a_later_connection() {
+        let pubrel = Ack::new(PacketId::new(2).unwrap(), ReasonCode::Success);
+        let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent), delivery(2, Stage::Queued)] };
+        queue.check_drained(UNLIMITED, 0).unwrap();
+        assert!(queue.on_release(&pubrel, UNLIMITED).is_err());
+
+        queue.check_drained(Receiver { packet_bytes_max: 48, ..UNLIMITED }, 0).unwrap();
+        queue.rewind();
+        assert_eq!(queue.on_release(&pubrel, UNLIMITED), Ok(()));
     }
 }
