@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A member that was not listed both before and after the level rose, and the first level that a
 ///   node reports.
 /// - A lower level on a node whose disk was ever wiped or damaged, or after it went down other than
-///   by an orderly stop or by a kill after the write. A full disk delays the write.
+///   by an orderly stop or by a kill after the write. A full disk delays the write, and an orderly
+///   stop discards a write that still waits for space.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
@@ -73,7 +74,7 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
         let downs = model.ground.downs.iter().filter(|down| down.node == node);
         let mut downs = downs.filter(|down| (before.place..account.place).contains(&down.place));
         let may_fall = downs.any(|down| match down.why {
-            NodeDown::Stopped => false,
+            NodeDown::Stopped => waits_for_space(model, node, before.place, down.place),
             NodeDown::Killed => writable_since(model, node, down.place).is_none_or(|since| {
                 down.at <= model.ground.written_at(node, since.max(model.at(before.place)))
             }),
@@ -83,6 +84,14 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
         let what = format!("node {node} used level {level}, and level {} before", before.level);
         (!may_fall).then(|| Violation::at(model, account.place, what).after([before.place]))
     })
+}
+
+/// Whether a write that `node` began at the record `write` may still wait for disk space at the record
+/// `place`: the disk was full when the write was due, and is full at `place`.
+fn waits_for_space(model: &Model<'_>, node: NodeId, write: RecordIndex, place: RecordIndex) -> bool {
+    let due_at = model.ground.written_at(node, model.at(write));
+    let due = (write..place).find(|later| model.at(*later) > due_at).unwrap_or(place);
+    [due, place].into_iter().all(|place| writable_since(model, node, place).is_none())
 }
 
 /// The time at which `node` last regained disk space or started, before the record `place`. `None` if the

@@ -99,6 +99,26 @@ fn a_full_disk_delays_the_write_of_a_level_until_space_returns() {
 }
 
 #[test]
+fn an_orderly_stop_discards_only_a_level_that_waits_for_disk_space() {
+    for (is_full_at_write, is_full_at_stop) in [(true, true), (true, false), (false, true)] {
+        let mut builder = founded();
+        if is_full_at_write {
+            builder.push(What::Broker { node: HERE, event: Event::NoRoom });
+        }
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+        builder.wait_ms(100);
+        if is_full_at_write != is_full_at_stop {
+            let event = if is_full_at_stop { Event::NoRoom } else { Event::RoomAgain };
+            builder.push(What::Broker { node: HERE, event });
+        }
+        builder.goes_down(NodeDown::Stopped, &[]);
+        builder.starts();
+        knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
+        assert_eq!(builder.verdict(42).violation().is_none(), is_full_at_write && is_full_at_stop);
+    }
+}
+
+#[test]
 fn a_member_that_is_left_behind_is_found() {
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
