@@ -16,6 +16,7 @@ use broker_core::{
 };
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// The first byte of PUBACK.
@@ -305,6 +306,15 @@ impl Nodes {
             self.settle();
         }
         self.now = end;
+    }
+
+    /// The unacknowledged positions of the hub queue that the leader of `shard` keeps for `gateway`.
+    pub(crate) fn hub_queue(&self, shard: ShardId, gateway: NodeId) -> Range<u64> {
+        let id = self.nodes[&gateway].stream_view(shard).expect("the node is a member").gateway;
+        let leader = self.nodes[&self.leaders()[&shard]].internals().expect("the node is a member");
+        let view = leader.leader_view(shard, gateway).expect("the node leads the shard");
+        let hub = view.state.hub(id).expect("the gateway has subscribed");
+        hub.base().0..hub.tail().0
     }
 
     pub(crate) fn may_stop(&self, node: u32) -> bool {

@@ -42,6 +42,32 @@ fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() 
 }
 
 #[test]
+fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
+    let mut nodes = elected(6);
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+    let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
+    let session_leader = leaders[&placement.session_shard("c")];
+    let shard = placement.all().find(|shard| leaders[shard] != session_leader).expect("all nodes lead");
+    let topic_leader = leaders[&shard];
+    let gateway = NodeId(6 - session_leader.0 - topic_leader.0);
+    nodes.connect(gateway);
+    nodes.publish_retained(gateway, shard);
+    nodes.settle();
+    // The lease with the session's shard expires while the SUBSCRIBE to `#` is unanswered. The lease
+    // with the topic's shard stays valid.
+    nodes.unlink(gateway, session_leader);
+    nodes.advance(Duration::from_secs(5));
+    nodes.unlink(gateway, topic_leader);
+    nodes.send(gateway, b"\x82\x06\0\x01\0\x01#\x01");
+    nodes.advance(Duration::from_millis(3_500));
+    assert!(nodes.events.iter().any(|(_, event)| matches!(event, Event::Disconnected { .. })));
+    nodes.link(gateway, session_leader);
+    nodes.link(gateway, topic_leader);
+    nodes.advance(Duration::from_secs(5));
+    assert_eq!(nodes.hub_queue(shard, gateway), 1..1, "the retained message was queued and released");
+}
+
+#[test]
 fn a_disconnect_that_cannot_be_committed_is_not_answered_with_a_second_connack() {
     let mut nodes = elected(1);
     let gateway = NodeId(1);

@@ -121,6 +121,7 @@ impl ShardClient {
                 "delays its hub queue for subscriptions that are answered; it counts {awaited} in shard {shard}"
             ));
         }
+        stream.audit_tags(shard)?;
         let sent = stream.requests.tickets().filter_map(|ticket| match ticket {
             OnAnswer::Publish { unlogged_id, .. } => *unlogged_id,
             _ => None,

@@ -114,6 +114,21 @@ impl ShardClient {
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) {
+        self.consume_hub_queue(shard, (from, tag), out);
+        gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
+        self.stream(shard).beginning.insert((from, tag), (conn, filter));
+        self.advance_hub_subscriptions(shard, gateway);
+    }
+
+    /// Starts to consume the hub queue of `shard` if this is its first subscription, and schedules the
+    /// removal of the subscription's `tag` at position `from`. Both are needed even if the subscriber
+    /// has disconnected, because the shard keeps every queued message until the gateway reports it.
+    pub(super) fn consume_hub_queue(
+        &mut self,
+        shard: ShardId,
+        (from, tag): (Position, u64),
+        out: &mut Vec<OutgoingFrame>,
+    ) {
         let stream = self.stream(shard);
         audit!(stream.audit_hub_position(shard, from));
         stream.tags_end.insert((from, tag));
@@ -123,9 +138,6 @@ impl ShardClient {
                 self.request_hub_feed(shard, out);
             }
         }
-        gateway.hub_activate(conn, &filter, shard, DeliveryPath::Passing);
-        self.stream(shard).beginning.insert((from, tag), (conn, filter));
-        self.advance_hub_subscriptions(shard, gateway);
     }
 
     /// Activates the pending subscriptions and completes the pending UNSUBSCRIBEs of clean

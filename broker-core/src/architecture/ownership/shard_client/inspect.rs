@@ -1,12 +1,14 @@
 //! Lists the outstanding work of the shard client, for the simulator's state monitor.
 
 use super::ShardClient;
-use super::stream::RequestStream;
+use super::gather::GatherPart;
+use super::stream::{OnAnswer, RequestStream, Tag};
 use crate::architecture::inspect::StreamView;
 use crate::base::ids::{Position, ShardId, Term};
 use crate::gateway::Gateway;
 use crate::shard::{Attachment, GatewayId};
 use crate::topic::TopicFilter;
+use std::collections::BTreeSet;
 
 impl RequestStream {
     /// Checks that the gateway learns the hub queue position `from`, at which a subscription starts, before
@@ -16,6 +18,25 @@ impl RequestStream {
             Err(format!(
                 "consumes the hub queue of shard {shard} before a subscription is answered; the subscription starts \
                  at position {from}, but the gateway is at position {next}"
+            ))
+        })
+    }
+
+    /// Checks that each tag belongs to a subscription that is unanswered, or whose start position in the hub
+    /// queue is not yet reached. Any other tag is never removed.
+    pub(super) fn audit_tags(&self, shard: ShardId) -> Result<(), String> {
+        if self.tags.is_empty() {
+            return Ok(());
+        }
+        let unanswered = self.requests.tickets().filter_map(|ticket| match ticket {
+            OnAnswer::Part { part: GatherPart::HubSubscribe { tag, .. }, .. } => Some(*tag),
+            _ => None,
+        });
+        let pending: BTreeSet<u64> = unanswered.chain(self.tags_end.iter().map(|(_, tag)| *tag)).collect();
+        self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, Tag { conn, .. })| {
+            Err(format!(
+                "keeps the retained-message tag of an answered subscription; it belongs to connection {conn} in \
+                 shard {shard}"
             ))
         })
     }
@@ -101,7 +122,19 @@ impl ShardClient {
 
 #[cfg(test)]
 mod tests {
-    use super::{GatewayId, Position, RequestStream, ShardId};
+    use super::{GatewayId, Position, RequestStream, ShardId, Tag};
+    use crate::base::ids::ConnId;
+    use crate::codec::packet::QoS;
+
+    #[test]
+    fn the_tag_of_an_answered_subscription_must_be_scheduled_for_removal() {
+        let mut stream = RequestStream::new(GatewayId::default());
+        let tag = Tag { conn: ConnId(1), qos: QoS::AtMostOnce, no_local: false, subscription_id: None };
+        stream.tags.insert(7, tag);
+        assert!(stream.audit_tags(ShardId(0)).is_err());
+        stream.tags_end.insert((Position(3), 7));
+        assert_eq!(stream.audit_tags(ShardId(0)), Ok(()));
+    }
 
     #[test]
     fn a_subscription_must_not_start_at_a_consumed_position() {

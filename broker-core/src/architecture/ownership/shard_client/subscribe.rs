@@ -143,7 +143,14 @@ impl ShardClient {
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let Some(gather) = self.gathers.get_mut(number) else { return };
+        let Some(gather) = self.gathers.get_mut(number) else {
+            // The acknowledgement was abandoned, but this shard has applied the subscription.
+            if let (GatherPart::HubSubscribe { tag, .. }, Verdict::Hearing { from }) = (part, verdict) {
+                self.consume_hub_queue(shard, (from, tag), out);
+                self.advance_hub_subscriptions(shard, gateway);
+            }
+            return;
+        };
         let (conn, session) = (gather.conn(), gather.session());
         match (part, verdict) {
             (GatherPart::Release, Verdict::Released { known }) => gather.released(known),
