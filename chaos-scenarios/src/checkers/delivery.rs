@@ -46,7 +46,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - For a shared subscription, a reason recorded for any client counts, with two limits.
 ///   `SessionEnded` counts only for QoS 2 in a group with a QoS 2 member. `NotAuthorized` counts
 ///   against a member that may always read only for such QoS 2 at a client that connected more than
-///   once, or in runs with older programs.
+///   once, or at a node below feature level 3.
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",

@@ -4,12 +4,11 @@
 use super::publishes::Published;
 use super::subscriptions::Sub;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
-use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::DropReason;
 use broker_core::ids::ConnId;
-use sim::history::{Qos, Tag};
-use sim::scenario::FaultKind;
+use broker_core::{FeatureLevel, TopicName};
+use sim::history::{Qos, Tag, What};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -175,8 +174,8 @@ fn debt(
 /// message stays with its member. A QoS 1 message goes to another member instead. \[MQTT-4.8.2-5\]
 ///
 /// Another member's lack of the right is no reason if this member `may_always_read` the topic. There
-/// are two exceptions: QoS 2 that an earlier connection of that member may have received, and runs
-/// with programs that cannot pass a message on.
+/// are two exceptions: QoS 2 that an earlier connection of that member may have received, and a drop
+/// below feature level 3, where a shard cannot reassign a message.
 fn any_reason(
     model: &Model<'_>,
     message: &Published<'_>,
@@ -185,20 +184,29 @@ fn any_reason(
 ) -> Option<(RecordIndex, DropReason)> {
     let with_qos2 = |other: &Sub<'_>| other.filter == sub.filter && other.options.qos == Qos::ExactlyOnce;
     let stays = message.qos == Qos::ExactlyOnce && model.subs.iter().flatten().any(with_qos2);
-    let has_old_programs =
-        model.ground.windows.iter().any(|window| matches!(window.kind, FaultKind::Upgrade { .. }));
     let has_reconnected = |client_id: Option<&str>| {
         client_id.and_then(|client_id| model.by_client_id.get(client_id)).is_some_and(|conns| conns.len() > 1)
     };
-    let counts = |client_id, reason| match reason {
+    let counts = |client_id, place, reason| match reason {
         DropReason::SessionEnded => stays,
         DropReason::NotAuthorized => {
-            !may_always_read || has_old_programs || (stays && has_reconnected(client_id))
+            !may_always_read || (stays && has_reconnected(client_id)) || is_below_level_3(model, place)
         }
         _ => true,
     };
     let mut recorded = model.drops.iter().filter(|((_, dropped), _)| *dropped == message.tag);
     recorded.find_map(|((client_id, _), list)| {
-        list.iter().copied().find(|(_, reason)| counts(*client_id, *reason))
+        list.iter().copied().find(|(place, reason)| counts(*client_id, *place, *reason))
     })
+}
+
+/// Whether the node that recorded the event at `place` was below feature level 3. A member uses the
+/// level that it last reported, which is 1 in a new cluster. Any other node uses its build's level.
+fn is_below_level_3(model: &Model<'_>, place: RecordIndex) -> bool {
+    let What::Broker { node, .. } = model.record(place).what else { return false };
+    let reported = model.history.records[..place].iter().rev().find_map(|record| match record.what {
+        What::Cluster { node: reporter, level, .. } if reporter == node => Some(level),
+        _ => None,
+    });
+    reported.unwrap_or_else(|| model.ground.program(node, model.at(place))) < FeatureLevel::new(3)
 }

@@ -1,6 +1,10 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS1, QOS2};
+use broker_core::FeatureLevel;
 use broker_core::event::DropReason;
-use sim::history::{ClientNo, Closer, Connect, NodeDown, Qos};
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use sim::history::{ClientNo, Closer, Connect, NodeDown, Qos, What};
+use sim::scenario::{AccessAction, AccessList, AccessRule};
 
 const GROUP: &str = "$share/g/t";
 
@@ -114,4 +118,24 @@ fn a_member_that_ended_excuses_the_loss_of_qos_2_only() {
     builder.drops(bob, message, DropReason::SessionEnded);
     builder.ends();
     assert_eq!(builder.violation(1).message, Some(message));
+}
+
+#[test]
+fn an_unauthorized_member_excuses_a_loss_only_below_level_3() {
+    for level in [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::NEWEST] {
+        let (mut builder, [alice, bob, _]) = a_group(QOS1);
+        let (action, filter) = (AccessAction::Subscribe, "t".to_owned());
+        let rules = vec![AccessRule { client: Some(bob), allow: false, action, filter }];
+        builder.scenario.acl.push(AccessList { from: Instant::ZERO, rules, otherwise: true });
+        let report = |level| What::Cluster { node: NodeId(1), level, members: vec![NodeId(1)] };
+        builder.push(report(level));
+        let message = builder.says(alice, "t", QOS1);
+        builder.drops(bob, message, DropReason::NotAuthorized);
+        builder.push(report(FeatureLevel::NEWEST));
+        builder.ends();
+        match level == FeatureLevel::NEWEST {
+            true => assert_eq!(builder.violation(1).message, Some(message)),
+            false => builder.holds(&[1, 2]),
+        }
+    }
 }
