@@ -90,3 +90,45 @@ fn puback_does_not_wait_for_earlier_lazy_write() {
     let timeline = harness.timeline();
     assert!(timeline.contains("PUBACK id=2") && timeline.contains("PUBACK id=3"), "{timeline}");
 }
+
+/// Returns how many syncs a resumed client waits for a message that is queued behind `oversized`
+/// messages above its Maximum Packet Size. If `were_sent`, its previous connection received them all.
+fn syncs_behind(oversized: u32, were_sent: bool) -> u32 {
+    let mut harness = Harness::new();
+    harness.connect("pub", clean("p"));
+    harness.connect("sub", durable("s", 600));
+    harness.send("sub", subscribe("t", QOS1));
+    if !were_sent {
+        harness.lose("sub");
+    }
+    for _ in 0..oversized {
+        let payload = "a payload that is longer than the 64 bytes which the subscriber accepts";
+        harness.send("pub", publish("t", payload, QOS1, 1));
+    }
+    harness.send("pub", publish("t", "small", QOS1, 1));
+    if were_sent {
+        if oversized > 2 {
+            // Leaves a completed position between the oversized messages.
+            harness.send("sub", Packet::PubAck(ack(id(1))));
+        }
+        harness.lose("sub");
+    }
+    harness.timeline();
+    harness.disk_is_fast = false;
+    let mut connect = durable("s", 600);
+    connect.properties.packet_bytes_max = 64.try_into().ok();
+    harness.connect("sub", connect);
+    let mut syncs = 0;
+    while !harness.timeline().contains("sub < PUBLISH t=small") {
+        assert!(harness.sync_if_urgent(), "delivery stalled after {syncs} syncs");
+        syncs += 1;
+    }
+    syncs
+}
+
+#[test]
+fn consecutive_undeliverable_messages_are_dropped_in_one_commit() {
+    for were_sent in [false, true] {
+        assert_eq!(syncs_behind(6, were_sent), syncs_behind(1, were_sent), "{were_sent}");
+    }
+}

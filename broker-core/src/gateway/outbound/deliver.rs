@@ -17,6 +17,7 @@ use crate::gateway::topic_alias::TopicEncoding;
 use crate::message::Message;
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
+use crate::shard::queue::Queued;
 use crate::shard::state::read::Pending;
 use crate::shard::{DeliveryStep, Participant, ShardSet, ShardState};
 use crate::view::Direction;
@@ -231,11 +232,7 @@ impl Client<'_> {
                 }
                 Pending::Message { queued, message, maybe_sent } => {
                     let packet = cursor.window.next_id();
-                    let options = DeliveryOptions {
-                        qos: queued.qos,
-                        retain: queued.retain,
-                        ids: &queued.subscription_ids,
-                    };
+                    let options = queued_options(queued);
                     if let Err(reason) = self.write(message, options, Some(packet), maybe_sent) {
                         self.record_drop(message, reason);
                         let first = DeliveryStep::of_unsendable(queued, reason, maybe_sent);
@@ -249,12 +246,12 @@ impl Client<'_> {
         }
     }
 
-    /// Proposes to drop the message at `position` and any undeliverable messages that directly
-    /// follow it. No later message is sent until the drop is durable. If a crash lost the drop,
-    /// these messages would be queued again and could reach the client after later ones.
+    /// Proposes to drop the message at `position` and all others before the next deliverable one.
+    /// No later message is sent until the drop is durable. If a crash lost the drop, these messages
+    /// would be queued again and could reach the client after later ones. One entry drops them all,
+    /// or the client would wait for one commit per message.
     ///
-    /// `first` is the step to record for the message at `position`, which may have been sent on an
-    /// earlier connection. The following messages were never sent.
+    /// `first` is the step to record for the message at `position`.
     fn drop_from(
         &mut self,
         shard: ShardId,
@@ -263,11 +260,15 @@ impl Client<'_> {
         queue: &impl QueueSlice,
     ) {
         let (mut next, mut dropped) = (position.next(), vec![(position, first)]);
-        while let Some(Pending::Message { queued, message, maybe_sent: false }) = queue.pending(next)
-            && let Err(reason) = self.admit(message, false)
-        {
-            self.record_drop(message, reason);
-            dropped.push((next, DeliveryStep::of_unsendable(queued, reason, false)));
+        // The packet size does not depend on the value of the identifier.
+        let id = self.connected().cursors.get_mut(shard).map(|cursor| cursor.window.next_id());
+        while let Some(pending) = queue.pending(next) {
+            if let Pending::Message { queued, message, maybe_sent } = pending {
+                let head = head(message, queued_options(queued), id, maybe_sent, self.shared.wall);
+                let Err(reason) = self.sendable_as(message, &head, maybe_sent) else { break };
+                self.record_drop(message, reason);
+                dropped.push((next, DeliveryStep::of_unsendable(queued, reason, maybe_sent)));
+            }
             next = next.next();
         }
         let receipt = Some(Receipt::new(self.id, ResponseKind::Next(shard)));
@@ -349,15 +350,14 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Appends a PUBLISH to the send buffer. If the message cannot be sent to this client, returns the
-    /// drop reason and changes nothing.
-    fn write(
-        &mut self,
+    /// Returns the encoding in which a message can be sent to this client, or the drop reason.
+    #[inline]
+    fn sendable_as(
+        &self,
         message: &Message,
-        options: DeliveryOptions<'_>,
-        id: Option<PacketId>,
+        head: &PublishHead<'_>,
         maybe_sent: bool,
-    ) -> Result<(), DropReason> {
+    ) -> Result<(Version, TopicEncoding), DropReason> {
         self.admit(message, maybe_sent)?;
         let ConnState::Open(connected) = &self.conn.state else { return Err(DropReason::SessionEnded) };
         let version = connected.version;
@@ -365,7 +365,6 @@ impl Client<'_> {
             Version::V3 => TopicEncoding::Plain,
             Version::V5 => connected.cold.aliases_out.name(&message.topic),
         };
-        let head = head(message, options, id, maybe_sent, self.shared.wall);
         let max = self.conn.packet_bytes_max;
         let fits = |encoding| head.with_topic_encoding(encoding).fits(version, max);
         let always_fits = max == u32::MAX && message.payload.len() <= ALWAYS_FITS_PAYLOAD_BYTES;
@@ -376,6 +375,20 @@ impl Client<'_> {
             _ if fits(TopicEncoding::Plain) => TopicEncoding::Plain,
             _ => return Err(DropReason::PacketTooLarge), // [MQTT-3.1.2-25]
         };
+        Ok((version, encoding))
+    }
+
+    /// Appends a PUBLISH to the send buffer. If the message cannot be sent to this client, returns the
+    /// drop reason and changes nothing.
+    fn write(
+        &mut self,
+        message: &Message,
+        options: DeliveryOptions<'_>,
+        id: Option<PacketId>,
+        maybe_sent: bool,
+    ) -> Result<(), DropReason> {
+        let head = head(message, options, id, maybe_sent, self.shared.wall);
+        let (version, encoding) = self.sendable_as(message, &head, maybe_sent)?;
         self.mark_dirty();
         if let TopicEncoding::Introduce(alias) = encoding {
             self.connected().cold.aliases_out.introduce(&message.topic, alias);
@@ -425,6 +438,10 @@ pub fn drop_event(client_id: Option<ByteString>, message: &Message, reason: Drop
         payload: message.payload.clone(),
         reason,
     }
+}
+
+fn queued_options(queued: &Queued) -> DeliveryOptions<'_> {
+    DeliveryOptions { qos: queued.qos, retain: queued.retain, ids: &queued.subscription_ids }
 }
 
 fn head<'a>(
