@@ -52,6 +52,11 @@ impl Streams {
                 Producer::Gateway(gateway) if stamp.sequence == 1 && self.is_newer(gateway) => {
                     SequenceCheck::First(gateway)
                 }
+                // The first request was lost, for example because it arrived between two terms of
+                // this leader. The gateway still has that request, and no lease has expired.
+                Producer::Gateway(gateway) if stamp.answered <= 1 && self.is_newer(gateway) => {
+                    SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 })
+                }
                 Producer::Gateway(_) => SequenceCheck::Skip(Verdict::UnknownProducer),
             };
         };
@@ -149,7 +154,6 @@ mod tests {
     #[test]
     fn request_is_applied_once_and_in_order() {
         let (mut streams, first) = (Streams::default(), gateway(1, 0));
-        assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(Verdict::UnknownProducer));
         assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::First(first));
         streams.applied(stamp(first, 1, 0), response(101));
         assert_eq!(
@@ -163,6 +167,24 @@ mod tests {
         assert_eq!(streams.check_sequence(stamp(first, 1, 0)), SequenceCheck::Skip(Verdict::AnsweredBefore));
         assert_eq!(streams.check_sequence(stamp(first, 2, 0)), SequenceCheck::Skip(response(102).verdict));
         assert_eq!(streams.last_sequence(Producer::Gateway(first)), 3);
+    }
+
+    #[test]
+    fn lost_first_request_is_requested_again() {
+        let mut streams = Streams::default();
+        for new in [gateway(1, 0), gateway(1, 1), gateway(2, 0)] {
+            assert_eq!(
+                streams.check_sequence(stamp(new, 2, 1)),
+                SequenceCheck::Skip(Verdict::OutOfTurn { expected: 1 })
+            );
+            assert_eq!(
+                streams.check_sequence(stamp(new, 3, 2)),
+                SequenceCheck::Skip(Verdict::UnknownProducer),
+                "a gateway cannot resend an answered request"
+            );
+            assert_eq!(streams.check_sequence(stamp(new, 1, 1)), SequenceCheck::First(new));
+            streams.applied(stamp(new, 1, 1), response(1));
+        }
     }
 
     #[test]

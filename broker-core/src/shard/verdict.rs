@@ -62,7 +62,7 @@ pub enum Verdict {
         expected: u64,
     },
     /// The request was rejected because of its sender: the shard has dropped the sender, or does
-    /// not know it and this is not its first request, or the sender may not request this operation.
+    /// not know it although it has received responses, or the sender may not request this operation.
     /// Nothing changed.
     UnknownProducer,
     /// The request is a duplicate, and its response is no longer cached because the sender has
