@@ -3,6 +3,7 @@
 
 mod fencing;
 mod qos0_order;
+mod session_queries;
 mod vouching;
 
 use crate::nodes::{Nodes, SHARDS};

@@ -9,9 +9,10 @@ use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
-use broker_core::{Availability, TopicName};
+use broker_core::{Availability, FeatureLevel, TopicName};
 use sim::history::{Closer, Connect, Packet, Qos, Version, What};
 use sim::scenario::{Architecture, FaultKind};
+use std::collections::BTreeMap;
 
 /// A single node closes connections after its log has made no progress for this long.
 const LOG_STALL: Duration = Duration::from_secs(10);
@@ -55,7 +56,7 @@ const UNAVAILABLE_IN_V311: [u8; 5] = [0x88, 0x89, 0x8B, 0x97, 0x9C];
 
 /// The reason codes of DISCONNECT.
 const DISCONNECTS: [Rule; 11] = [
-    (0x8E, "another CONNECT with the client identifier", |end| end.has_rival()),
+    (0x8E, "another CONNECT with the client identifier", |end| end.has_rival() || end.has_stale_query()),
     (0x82, "a protocol violation by the client", |end| end.has_violated_protocol()),
     (0x83, "a partition under a policy that refuses requests", |end| {
         refuses_in_partition(end.cx, end.period)
@@ -240,6 +241,42 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
                 What::PeerDown { node, peer } if *node == other.node && known == Some(*peer) => known = None,
                 What::NodeDown { node, .. } if *node == other.node => known = None,
                 _ => {}
+            }
+        }
+        false
+    }
+
+    /// Whether the connection's own session query can have reached a node in a later term of its
+    /// leadership. Below feature level 3, a query names no term.
+    fn has_stale_query(&self) -> bool {
+        let (model, conn) = (self.cx.model, self.conn);
+        let (Architecture::Ownership { shards, .. }, Some(client_id)) =
+            (model.scenario.architecture, conn.client_id())
+        else {
+            return false;
+        };
+        let session_shard = Placement::new(shards).session_shard(client_id);
+        let handshake = conn.opened..conn.accepted().unwrap_or(self.place);
+        let (mut known, mut omits_term, mut queried) = (None, false, BTreeMap::new());
+        for (place, record) in model.history.records[..self.place].iter().enumerate() {
+            match &record.what {
+                What::Cluster { node, level, .. } if *node == conn.node => {
+                    omits_term = *level <= FeatureLevel::OWNED_SESSIONS;
+                }
+                What::Broker { node, event: Event::LeaderKnown { shard, leader, term } }
+                    if *node == conn.node && *shard == session_shard =>
+                {
+                    known = Some((*leader, *term));
+                }
+                What::Broker { node, event: Event::Leading { shard, term } }
+                    if *shard == session_shard && queried.get(node).is_some_and(|earlier| earlier < term) =>
+                {
+                    return true;
+                }
+                _ => {}
+            }
+            if let Some((leader, term)) = known.filter(|_| omits_term && handshake.contains(&place)) {
+                queried.entry(leader).or_insert(term);
             }
         }
         false

@@ -73,6 +73,8 @@ pub(super) const NACK_JUSTIFIED: Checker = Checker {
 /// - A CONNECT that was unanswered, timed out or redirected can cause a takeover until the nodes have
 ///   settled, because its session query may be in transit. In `des`, this requires that its node was
 ///   linked to a leader of the session's shard while the connection was open.
+/// - Below feature level 3, a takeover by the connection's own session query, if the queried node has
+///   become the leader again since.
 /// - A keep-alive timeout of a client that kept sending, if another CONNECT of the client was pending
 ///   during a fault: a connection is not read during its takeover.
 /// - 0x95 if the client's Maximum Packet Size is below 64 bytes, because a response may not fit.

@@ -4,6 +4,7 @@ use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessa
 use super::frame_view::{rejected_frame, rejected_raft_message};
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
+use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::architecture::ownership::{Ownership, disk_space};
 use crate::base::ids::{NodeId, ShardId, Term};
@@ -68,7 +69,7 @@ impl Ownership {
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
         for OutgoingFrame { to, frame } in &*frames {
-            probe!(frame.view().map(|frame| Probe::FrameSent {
+            probe!(frame.view(self.placement).map(|frame| Probe::FrameSent {
                 to: *to,
                 is_link_up: *to == self.node || self.up.contains(to),
                 frame
@@ -91,7 +92,7 @@ impl Ownership {
         frame: Frame,
         gateway: &mut Gateway,
     ) {
-        probe!(frame.view().map(|frame| Probe::FrameReceived { from, frame }));
+        probe!(frame.view(self.placement).map(|frame| Probe::FrameReceived { from, frame }));
         let mut out = self.take_frame_buffer();
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
@@ -262,6 +263,16 @@ impl Ownership {
             }
             Frame::Status(status) => self.on_status(from, status),
             Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
+            Frame::AskSessionInTerm { term, client_id, claim } => {
+                let shard = self.placement.session_shard(&client_id);
+                let serving = self.replicas.get(shard).and_then(ShardReplica::serving_since);
+                // The gateway repeats a pending query when it learns of the new term.
+                let is_stale = serving.is_some_and(|serving| serving != Term(term));
+                if !is_stale {
+                    let query = Frame::AskSessionAs { shard, client_id, claim };
+                    self.on_leader_frame(from, query, (now, wall), &mut out);
+                }
+            }
             frame => self.on_leader_frame(from, frame, (now, wall), &mut out),
         }
         self.send(out, gateway);

@@ -230,6 +230,10 @@ pub(in crate::architecture::ownership) enum Frame {
     /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
     /// and another leader may have delivered later messages meanwhile.
     VolatileInTerm { shard: ShardId, term: u64, session: Attachment, wall: WallTime, message: Rc<Message> },
+    /// An `AskSessionAs` for the leader of `term` only, in the shard of `client_id`. A node may lead
+    /// again when a delayed query arrives, and another leader may have attached the querying
+    /// connection meanwhile. The query would then close that connection.
+    AskSessionInTerm { term: u64, client_id: ByteString, claim: Claim },
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -365,12 +369,14 @@ impl Frame {
             | Frame::Disk(_)
             | Frame::Status(_)
             | Frame::VolatilePushFrom { .. }
-            | Frame::VolatileInTerm { .. } => FeatureLevel::THIRD,
+            | Frame::VolatileInTerm { .. }
+            | Frame::AskSessionInTerm { .. } => FeatureLevel::THIRD,
             _ => FeatureLevel::FIRST,
         }
     }
 
-    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader.
+    /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader, and
+    /// for `AskSessionInTerm`, which the receiver first converts to `AskSessionAs`.
     pub(in crate::architecture::ownership) fn shard(&self) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }

@@ -3,6 +3,7 @@
 use super::frame::Frame;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::gateway::outbound::queue_cache::Pushed;
+use crate::membership::Placement;
 use crate::message::Message;
 use crate::probe::{FrameView, ItemView, Probe};
 use crate::raft::{self, StepError};
@@ -30,7 +31,7 @@ pub(super) fn rejected_frame(from: NodeId, frame: Option<&Frame>) -> Probe {
 
 impl Frame {
     /// `None` for frames that concern no client, such as Raft messages.
-    pub(super) fn view(&self) -> Option<Box<FrameView>> {
+    pub(super) fn view(&self, placement: Placement) -> Option<Box<FrameView>> {
         let of = |kind, shard: &ShardId| FrameView { kind, shard: Some(*shard), ..FrameView::default() };
         let item = |message: &Rc<Message>, position, unlogged_id| ItemView {
             message: message.clone(),
@@ -103,6 +104,10 @@ impl Frame {
             }
             Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("AskSession", shard) }
+            }
+            Frame::AskSessionInTerm { client_id, .. } => {
+                let shard = placement.session_shard(client_id);
+                FrameView { client_id: Some(client_id.clone()), ..of("AskSession", &shard) }
             }
             Frame::SessionIs { shard, client_id, .. } | Frame::SessionIsTo { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }

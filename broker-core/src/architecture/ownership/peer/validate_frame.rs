@@ -86,6 +86,7 @@ impl Frame {
             Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
             Frame::Directory(directory) => is_valid_directory(directory),
             Frame::Cluster(_)
+            | Frame::AskSessionInTerm { .. }
             | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }

@@ -70,12 +70,14 @@ impl ShardClient {
 
     fn query_session(&mut self, client_id: &ByteString, claim: &Claim, out: &mut Vec<OutgoingFrame>) {
         let shard = self.placement.session_shard(client_id);
-        if let Some(to) = self.stream(shard).requests.leader() {
+        if let (Some(to), term) = self.stream(shard).requests.leadership() {
             let client_id = client_id.clone();
             let frame = if self.level < FeatureLevel::OWNED_SESSIONS {
                 Frame::AskSession { shard, client_id }
-            } else {
+            } else if self.level < FeatureLevel::THIRD {
                 Frame::AskSessionAs { shard, client_id, claim: claim.clone() }
+            } else {
+                Frame::AskSessionInTerm { term, client_id, claim: claim.clone() }
             };
             out.push(OutgoingFrame { to, frame });
         }

@@ -1,7 +1,9 @@
-//! Refusals that depend on the cluster's feature level.
+//! Refusals and closes that depend on the cluster's feature level.
 
-use super::{NACKS, NODE, QOS2, cluster, holds};
+use super::{CLOSES, NACKS, NODE, QOS2, cluster, disconnect, holds};
 use broker_core::FeatureLevel;
+use broker_core::event::Event;
+use broker_core::ids::NodeId;
 use sim::history::{Ack, Closer, Packet, What};
 
 #[test]
@@ -18,5 +20,24 @@ fn a_resend_releases_its_packet_identifier_only_at_level_1() {
         run.sends(client, Packet::PubRel(Ack::ok(3)));
         run.got(client, Packet::PubComp(Ack { id: 3, reason: 0x92 }));
         assert_eq!(holds(&run, NACKS), level == FeatureLevel::FIRST);
+    }
+}
+
+#[test]
+fn a_connection_is_taken_over_by_its_own_query_only_below_level_3_and_after_a_reelection() {
+    let (old, new) = (FeatureLevel::OWNED_SESSIONS, FeatureLevel::NEWEST);
+    for (level, next_leader, is_justified) in [(old, 2, true), (old, 3, false), (new, 2, false)] {
+        let mut run = cluster();
+        run.push(What::Cluster { node: NODE, level, members: vec![NODE] });
+        for shard in run.scenario.leaders().into_keys() {
+            let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
+            run.push(What::Broker { node: NODE, event });
+        }
+        let client = run.durable("client");
+        for shard in run.scenario.leaders().into_keys() {
+            run.push(What::Broker { node: NodeId(next_leader), event: Event::Leading { shard, term: 4 } });
+        }
+        disconnect(&mut run, client, 0x8E);
+        assert_eq!(holds(&run, CLOSES), is_justified, "{level:?} {next_leader}");
     }
 }

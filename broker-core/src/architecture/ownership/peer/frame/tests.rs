@@ -58,6 +58,7 @@ fn frame_encodings_are_stable() {
         targets: Vec::new(),
     };
     let volatile = Frame::VolatileInTerm { shard: SHARD, term: 2, session, wall, message: message.clone() };
+    let query = Frame::AskSessionInTerm { term: 2, client_id: client_id(), claim: claim.clone() };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
@@ -103,6 +104,7 @@ fn frame_encodings_are_stable() {
         ),
         ("VolatilePushFrom", push),
         ("VolatileInTerm", volatile),
+        ("AskSessionInTerm", query),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     check_golden_nested::<Pushed>("Pushed", &[]);
