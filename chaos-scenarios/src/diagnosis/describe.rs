@@ -30,7 +30,7 @@ pub(super) fn variant(value: &impl Debug) -> String {
 }
 
 /// The name of an operation, with its meaning if the name is not an MQTT term.
-pub(super) fn operation(op: &Op) -> String {
+pub(crate) fn operation(op: &Op) -> String {
     match op {
         Op::Attach(attach) | Op::AttachAs { attach, .. } => {
             let start = if attach.clean_start { "with Clean Start" } else { "without Clean Start" };

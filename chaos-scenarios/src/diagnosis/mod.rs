@@ -28,6 +28,8 @@ use sim::history::Tag;
 use sim::scenario::{Architecture, Scenario};
 use sim::{Opener, ProbeRecord, RunOptions, TraceHash, panics};
 
+pub(crate) use describe::operation as describe_operation;
+
 /// The number of violations of a run that are examined, in the order of their rank.
 const VIOLATIONS_MAX: usize = 4;
 

@@ -109,6 +109,11 @@ impl Testbed {
         self.now
     }
 
+    /// The running nodes.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = (NodeId, &Node)> {
+        self.hosts.iter().enumerate().filter_map(|(index, host)| Some((node_id(index), host.node.as_ref()?)))
+    }
+
     /// Opens a client connection to the node with index `host`.
     pub(super) fn open(&mut self, host: usize, version: Version) -> ConnId {
         self.last_conn += 1;

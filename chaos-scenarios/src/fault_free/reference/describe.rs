@@ -1,7 +1,9 @@
 //! One-line descriptions of packets, for transcripts and violation messages.
 
+use crate::fault_free::testbed::Observation;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{ConnAckProperties, Packet, Publish, RetainHandling, SubscribeFilter};
+use broker_core::time::Instant;
 use std::fmt::Debug;
 
 /// The value of a field that is not set. Descriptions omit such fields.
@@ -63,6 +65,14 @@ pub(super) fn packet(packet: &Packet) -> String {
         Packet::PingReq | Packet::PingResp | Packet::Auth(_) => String::new(),
     };
     format!("{}{details}", packet.packet_type().name())
+}
+
+pub(super) fn event(observation: &Observation) -> String {
+    observation.packet.as_ref().map_or_else(|| "the close of its connection".to_owned(), |(it, _)| packet(it))
+}
+
+pub(super) fn seconds(at: Instant) -> String {
+    format!("{:7.3} s", at.as_millis() as f64 / 1_000.0)
 }
 
 pub(super) fn publish(publish: &Publish) -> String {

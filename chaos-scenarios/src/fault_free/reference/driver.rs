@@ -4,9 +4,11 @@
 //! is idle, and its packets are matched with the model. The model is nondeterministic, so the driver
 //! keeps every model state that explains the packets so far. A mismatch leaves no such state.
 
+use super::cause::Inspector;
 use super::choices::Choices;
 use super::client::{Client, tag};
-use super::describe;
+use super::describe::{self, event, seconds};
+use super::journal::Journal;
 use super::model::Model;
 use super::queue::TOLERANCE_MS;
 use super::quota::{self, Quota};
@@ -49,15 +51,18 @@ pub(super) struct Driver<'a> {
     /// Whether a client has acknowledged a delivery within the last [`PROGRESS_MS`].
     has_recent_ack: bool,
     transcript: Option<&'a mut Vec<String>>,
+    inspector: Option<Inspector>,
 }
 
 impl<'a> Driver<'a> {
-    /// Runs `script`, and appends all packets to `transcript` if there is one.
+    /// Runs `script`, and appends all packets to `transcript` if there is one. An `inspector` appends the
+    /// cause to a mismatch.
     pub(super) fn run(
         architecture: Architecture,
         seed: u64,
         script: &Script,
         transcript: Option<&'a mut Vec<String>>,
+        inspector: Option<Inspector>,
     ) -> Result<(), Stop> {
         let (deployment, quota) = (&script.deployment, script.deployment.quota);
         let mut limits = deployment.limits.clone();
@@ -82,7 +87,8 @@ impl<'a> Driver<'a> {
             separate_nodes: policy(architecture).is_some(),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
         };
-        let sessions = Sessions::new(testbed.now().as_millis(), differences, quota);
+        let mut sessions = Sessions::new(testbed.now().as_millis(), differences, quota);
+        sessions.journal = if inspector.is_some() { Journal::enabled() } else { Journal::default() };
         let states = vec![Model::new(config.limits.clone(), sessions)];
         let (clients, unreleased) = (BTreeMap::new(), BTreeMap::new());
         let mut driver = Driver {
@@ -95,6 +101,7 @@ impl<'a> Driver<'a> {
             serial: 0,
             has_recent_ack: false,
             transcript,
+            inspector,
         };
         let result = script.operations.iter().try_for_each(|operation| driver.perform(operation));
         let result = result.and_then(|()| driver.audit());
@@ -355,6 +362,7 @@ impl<'a> Driver<'a> {
     fn finish(&mut self) -> Result<(), Stop> {
         loop {
             self.testbed.settle();
+            self.inspector.iter_mut().for_each(|it| it.begin_round(&self.testbed, &mut self.states));
             let observations = self.receive()?;
             self.match_round(&observations)?;
             let closed = observations.iter().filter(|observation| observation.packet.is_none());
@@ -388,7 +396,7 @@ impl<'a> Driver<'a> {
 
     /// Keeps the model states that explain a round. If none does, reports the state that got furthest.
     fn match_round(&mut self, observations: &[Observation]) -> Result<(), Stop> {
-        let mut states = Vec::new();
+        let (mut states, inspector) = (Vec::new(), self.inspector.as_ref());
         let mut furthest: Option<(usize, String)> = None;
         for state in &self.states {
             let outcomes = Choices::explore(|choices| {
@@ -396,11 +404,16 @@ impl<'a> Driver<'a> {
                 for (index, observation) in observations.iter().enumerate() {
                     let packet = observation.packet.as_ref().map(|(packet, _)| packet);
                     let result = model.observe(observation.conn, packet, observation.at.as_millis(), choices);
-                    result.map_err(|objection| (index, self.unexpected(observation, &objection)))?;
+                    result.map_err(|objection| {
+                        let cause =
+                            inspector.map(|it| it.explain_unexpected(&model, observation.conn, packet));
+                        (index, self.unexpected(observation, &objection) + &cause.unwrap_or_default())
+                    })?;
                 }
-                model.check_idle().map(|()| model).map_err(|(conn, missing)| {
-                    (observations.len(), format!("{} did not receive {missing}", self.name(conn)))
-                })
+                let Err((conn, missing)) = model.check_idle() else { return Ok(model) };
+                let cause = inspector.map(|it| it.explain_missing(&model, conn, &self.testbed));
+                let (name, cause) = (self.name(conn), cause.unwrap_or_default());
+                Err((observations.len(), format!("{name} did not receive {missing}{cause}")))
             });
             for (count, outcome) in outcomes.enumerate() {
                 match outcome {
@@ -477,13 +490,4 @@ fn insert(states: &mut Vec<Model>, model: Model) -> Result<(), Stop> {
         states.push(model);
     }
     if states.len() > STATES_MAX { Err(Stop::TooManyStates) } else { Ok(()) }
-}
-
-fn event(observation: &Observation) -> String {
-    let packet = observation.packet.as_ref();
-    packet.map_or_else(|| "the close of its connection".to_owned(), |(packet, _)| describe::packet(packet))
-}
-
-fn seconds(at: Instant) -> String {
-    format!("{:7.3} s", at.as_millis() as f64 / 1_000.0)
 }

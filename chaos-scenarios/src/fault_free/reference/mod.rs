@@ -6,19 +6,24 @@
 //! | `quota` | the low limit that a script reaches |
 //! | `driver`, `client` | run the operations on the broker and the model |
 //! | `model`, `sessions`, `queue` | the model |
+//! | `journal`, `requests`, `cause` | explain a mismatch |
 //! | `choices` | enumerates the choices that MQTT leaves to the broker |
 
+mod cause;
 mod choices;
 mod client;
 mod describe;
 mod driver;
+mod journal;
 mod model;
 mod queue;
 mod quota;
+mod requests;
 mod script;
 mod sessions;
 
 use super::Report;
+use cause::Inspector;
 use driver::{Driver, Stop};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -33,7 +38,7 @@ const SHRINK_RUNS_MAX: u32 = 4_000;
 /// remaining operations are simplified too, and a script that passes also has a transcript.
 pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Report {
     let run = |script: &Script, transcript: Option<&mut Vec<String>>| match guarded(|| {
-        Driver::run(architecture, seed, script, transcript)
+        Driver::run(architecture, seed, script, transcript, None)
     }) {
         Ok(Ok(()) | Err(Stop::TooManyStates)) => None,
         Ok(Err(Stop::Mismatch(mismatch))) => Some(mismatch),
@@ -58,8 +63,20 @@ pub(super) fn check(architecture: Architecture, seed: u64, verbose: bool) -> Rep
     let mismatch = run(&script, Some(&mut lines));
     let steps: Vec<&str> = script.operations.iter().flat_map(step_names).collect();
     let quota = script.deployment.quota.map(|quota| format!(", only with {quota}")).unwrap_or_default();
-    let violation = mismatch.map(|mismatch| format!("{mismatch}{quota} (after: {})", steps.join(", ")));
+    let violation = mismatch.map(|mismatch| {
+        let cause = diagnose(architecture, seed, &script, &mismatch).unwrap_or_default();
+        format!("{mismatch}{quota} (after: {}){cause}", steps.join(", "))
+    });
     Report { lines, violation }
+}
+
+/// Reruns a failed script with an inspector, and returns the suffix that explains its `mismatch`.
+fn diagnose(architecture: Architecture, seed: u64, script: &Script, mismatch: &str) -> Option<String> {
+    match guarded(|| Driver::run(architecture, seed, script, None, Some(Inspector::install()))) {
+        Ok(Err(Stop::Mismatch(explained))) => explained.strip_prefix(mismatch).map(str::to_owned),
+        // The script panics, or the rerun differs. The verdict then has no cause.
+        _ => None,
+    }
 }
 
 /// Returns the simplest failing script that proptest finds.

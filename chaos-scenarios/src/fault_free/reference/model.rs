@@ -6,7 +6,9 @@
 
 use super::choices::Choices;
 use super::describe;
-use super::queue::{Message, Receiver};
+use super::journal::{MessageKey, Note};
+use super::queue::{Message, Receiver, Stage};
+use super::requests;
 use super::sessions::{Sessions, Subscription, shared_filter};
 use broker_core::codec::packet::{
     Ack, ConnAck, ConnAckProperties, Connect, Disconnect, Packet, PayloadFormat, Publish, QoS, SubAck,
@@ -66,7 +68,9 @@ impl Model {
         };
         let overrides_keep_alive =
             limits.keep_alive_max_s > 0 && !(1..=limits.keep_alive_max_s).contains(&connect.keep_alive_s);
-        if let Some(reason) = self.refusal(node, connect, overrides_keep_alive) {
+        let refusal = self.refusal(node, connect, overrides_keep_alive);
+        requests::note_connect(&mut self.sessions, conn, connect, refusal);
+        if let Some(reason) = refusal {
             let reason = match reason {
                 ReasonCode::QuotaExceeded if is_v3 => Some(ReasonCode::ServerUnavailable),
                 // MQTT 3.1.1 has no return code for an invalid will.
@@ -136,8 +140,22 @@ impl Model {
         self.connections[&conn].client_id.as_ref().is_some_and(|id| self.sessions.is_subscribed(id, filter))
     }
 
+    /// The key of the session of an open connection.
+    pub(super) fn client_id(&self, conn: ConnId) -> Option<&ByteString> {
+        self.connections.get(&conn)?.client_id.as_ref()
+    }
+
+    /// The message that [`Model::check_idle`] has reported as missing on `conn`, if it was a message.
+    pub(super) fn owed_message(&self, conn: ConnId) -> Option<MessageKey> {
+        self.connections.get(&conn).filter(|connection| connection.responses.is_empty())?;
+        let deliveries = &self.sessions.all().get(self.client_id(conn)?)?.queue.deliveries;
+        let owed = deliveries.iter().find(|it| matches!(it.stage, Stage::Queued | Stage::Received))?;
+        Some(MessageKey::new(&owed.message.packet.topic, &owed.message.packet.payload))
+    }
+
     /// Handles the loss of a connection.
     pub(super) fn close(&mut self, conn: ConnId, choices: &mut Choices) {
+        self.sessions.journal.request(|| format!("the loss of connection {conn}"));
         if let Some(client_id) = self.connections.remove(&conn).and_then(|connection| connection.client_id) {
             self.sessions.detach(&client_id, choices);
         }
@@ -148,6 +166,7 @@ impl Model {
         let connection = self.connection(conn);
         let Some(client_id) = connection.client_id.clone() else { return };
         let version = connection.receiver.version;
+        requests::note_packet(&mut self.sessions, &client_id, packet);
         if encoded_len(version, packet) > self.limits.packet_bytes_max as usize {
             return self.evict(conn, ReasonCode::PacketTooLarge, choices);
         }
@@ -202,6 +221,7 @@ impl Model {
                 return None;
             }
         }
+        self.sessions.note(|| Note::message(&packet, format!("connection {conn} published it")));
         let unreleased_id = packet.id.filter(|_| packet.qos == QoS::ExactlyOnce);
         let reason = if self.exceeds_topic_limits(&packet.topic) {
             ReasonCode::TopicNameInvalid
@@ -211,19 +231,26 @@ impl Model {
             ReasonCode::NotAuthorized
         } else if unreleased_id.is_some_and(|id| self.sessions.get(client_id).unreleased.contains(&id)) {
             // A resend is acknowledged, and not delivered again. [MQTT-4.3.3-10]
+            self.sessions.note(|| Note::message(&packet, "that QoS 2 resend was not routed [MQTT-4.3.3-10]"));
             ReasonCode::NoMatchingSubscribers
         } else if !self.sessions.may_retain(&packet, choices) {
             // MQTT 3.1.1 has no negative acknowledgement, so its client does not learn of the drop.
             ReasonCode::QuotaExceeded
         } else {
             self.sessions.get(client_id).unreleased.extend(unreleased_id);
-            let message =
-                Message { publisher: client_id.clone(), published_ms: self.sessions.now_ms, packet };
+            let message = Message {
+                publisher: client_id.clone(),
+                published_ms: self.sessions.now_ms,
+                packet: packet.clone(),
+            };
             match self.sessions.publish(&Rc::new(message), choices) {
                 true => ReasonCode::Success,
                 false => ReasonCode::NoMatchingSubscribers,
             }
         };
+        if reason.is_error() {
+            self.sessions.note(|| Note::message(&packet, format!("it was refused with {reason:?}")));
+        }
         let ack = Ack::new(publish.id?, reason);
         Some(if publish.qos == QoS::AtLeastOnce { Packet::PubAck(ack) } else { Packet::PubRec(ack) })
     }
@@ -281,8 +308,11 @@ impl Model {
             self.sessions.get(client_id).expiry_s = expiry_s.min(self.limits.session_expiry_max_s);
         }
         // [MQTT-3.14.4-3]
-        if packet.reason == ReasonCode::NORMAL_DISCONNECTION {
-            self.sessions.get(client_id).will = None;
+        if packet.reason == ReasonCode::NORMAL_DISCONNECTION
+            && let Some(will) = self.sessions.get(client_id).will.take()
+        {
+            let text = "a normal DISCONNECT, which discards the will [MQTT-3.14.4-3]";
+            self.sessions.note(|| Note::will_removed(&will, text));
         }
         self.connection(conn).client_id = None;
         self.sessions.detach(client_id, choices);
@@ -323,7 +353,12 @@ impl Model {
         let client_id = connection.client_id.as_ref().filter(|_| is_accepted);
         match (packet, client_id.map(|client_id| &mut self.sessions.get(client_id).queue)) {
             (Packet::Publish(publish), Some(queue)) => {
-                queue.on_publish(publish, connection.receiver, at_ms, choices)
+                queue.on_publish(publish, connection.receiver, at_ms, choices)?;
+                if let Some(client_id) = client_id {
+                    let note = || Note::copy(publish, client_id, format!("connection {conn} received it"));
+                    self.sessions.journal.note(at_ms, note);
+                }
+                Ok(())
             }
             (Packet::PubRel(ack), Some(queue)) => queue.on_release(ack, connection.receiver),
             _ => {
@@ -345,13 +380,12 @@ impl Model {
 
     /// Checks that an idle broker owes nothing. The error names a connection and its missing event.
     pub(super) fn check_idle(&mut self) -> Result<(), (ConnId, String)> {
-        let now_ms = self.sessions.now_ms;
         self.connections.iter().try_for_each(|(conn, connection)| {
             let result = match (connection.responses.first(), &connection.client_id) {
                 (Some(response), _) => Err(describe::packet(response)),
                 (None, None) => Err("the close of its connection".to_owned()),
                 (None, Some(client_id)) => {
-                    self.sessions.get(client_id).queue.check_drained(connection.receiver, now_ms)
+                    requests::check_drained(&mut self.sessions, client_id, connection.receiver)
                 }
             };
             result.map_err(|missing| (*conn, missing))

@@ -127,6 +127,17 @@ impl Delivery {
         self.optional || self.is_expired(now_ms, -(TOLERANCE_MS as i64)) || self.is_too_large(receiver)
     }
 
+    /// The reason why a copy that [`Queue::check_drained`] has removed was not owed.
+    pub(super) fn drop_reason(&self, receiver: Receiver, now_ms: u64) -> &'static str {
+        if self.is_too_large(receiver) {
+            "it exceeded the client's Maximum Packet Size [MQTT-3.1.2-25]"
+        } else if self.is_expired(now_ms, -(TOLERANCE_MS as i64)) {
+            "it expired [MQTT-3.3.2-5]"
+        } else {
+            "it was optional, and the idle broker had not sent it"
+        }
+    }
+
     /// Whether the client may hold the identifier of this copy, so that only PUBREL can drop the copy.
     fn needs_release(&self) -> bool {
         self.qos == QoS::ExactlyOnce && self.id.is_some()

@@ -1,6 +1,7 @@
 //! The model of the broker's durable state: sessions, wills, retained messages and routing.
 
 use super::choices::Choices;
+use super::journal::{Journal, Note};
 use super::queue::{Delivery, Message, Queue, Stage, TOLERANCE_MS};
 use super::quota::{self, Quota};
 use broker_core::codec::packet::{
@@ -71,11 +72,22 @@ pub(super) struct Sessions {
     quota: Option<Quota>,
     by_client: BTreeMap<ByteString, Session>,
     retained: BTreeMap<ByteString, Rc<Message>>,
+    pub(super) journal: Journal,
 }
 
 impl Sessions {
     pub(super) fn new(now_ms: u64, differences: Differences, quota: Option<Quota>) -> Self {
-        Sessions { now_ms, differences, quota, by_client: BTreeMap::new(), retained: BTreeMap::new() }
+        let (by_client, retained) = (BTreeMap::new(), BTreeMap::new());
+        Sessions { now_ms, differences, quota, by_client, retained, journal: Journal::default() }
+    }
+
+    pub(super) fn note(&mut self, note: impl FnOnce() -> Note) {
+        self.journal.note(self.now_ms, note);
+    }
+
+    /// All sessions, by their client identifiers.
+    pub(super) fn all(&self) -> &BTreeMap<ByteString, Session> {
+        &self.by_client
     }
 
     pub(super) fn get(&mut self, client_id: &ByteString) -> &mut Session {
@@ -168,7 +180,12 @@ impl Sessions {
         let present = self.by_client.contains_key(client_id);
         let session = self.by_client.entry(client_id.clone()).or_default();
         // A delayed will of the previous connection is cancelled. [MQTT-3.1.3-9]
-        session.will = connect.will.clone().map(Rc::new);
+        if let Some(will) = std::mem::replace(&mut session.will, connect.will.clone().map(Rc::new)) {
+            let kind = if connect.will.is_some() { "with another will" } else { "without a will" };
+            let rule = "which cancels the previous connection's delayed will [MQTT-3.1.3-9]";
+            let note = || Note::will_removed(&will, format!("a CONNECT {kind} resumed the session, {rule}"));
+            self.journal.note(self.now_ms, note);
+        }
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
         session.scope = if self.differences.separate_nodes { node } else { 0 };
         present
@@ -213,6 +230,7 @@ impl Sessions {
         }
         let Some(session) = self.by_client.remove(client_id) else { return };
         for delivery in session.queue.deliveries {
+            self.note(|| Note::copy(&delivery.message.packet, client_id, "the session ended with its queue"));
             // Another member gets an unacknowledged message, except for QoS 2 that was sent.
             // [MQTT-4.8.2-4, -5]
             let may_move = match delivery.qos {
@@ -230,6 +248,7 @@ impl Sessions {
     }
 
     fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut Choices) {
+        self.note(|| Note::will_removed(will, "the will became due for publication [MQTT-3.1.2-8]"));
         let source = will.properties.clone();
         let extras = PublishExtras {
             response_topic: source.response_topic,
@@ -259,10 +278,24 @@ impl Sessions {
             RetainHandling::IfNew => is_new,
             RetainHandling::Never => false,
         };
-        if !sends_retained || shared_filter(filter).is_some() {
+        let inner = shared_filter(filter);
+        let retained = self.retained.values().filter(|it| matches(inner.unwrap_or(filter), &it.packet.topic));
+        for message in retained.clone() {
+            let outcome = match new.options.retain_handling {
+                _ if inner.is_some() => "skipped it, because it is shared",
+                RetainHandling::Never => "skipped it, because of Retain Handling 2",
+                RetainHandling::IfNew if !is_new => {
+                    "skipped it, because it existed and has Retain Handling 1"
+                }
+                _ if new.options.no_local && message.publisher == *client_id => "has No Local",
+                _ => "queued it as a retained message",
+            };
+            let text = || format!("the subscription to '{filter}' {outcome}");
+            self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text()));
+        }
+        if !sends_retained || inner.is_some() {
             return;
         }
-        let retained = self.retained.values().filter(|message| matches(filter, &message.packet.topic));
         let copies: Vec<_> = retained.filter_map(|message| copy_for(message, &[new])).collect();
         for copy in copies {
             // [MQTT-3.8.3-3] In a federation, only the node that took the publish knows the publisher.
@@ -277,10 +310,13 @@ impl Sessions {
     pub(super) fn publish(&mut self, message: &Rc<Message>, choices: &mut Choices) -> bool {
         let Publish { topic, retain, payload, .. } = &message.packet;
         // [MQTT-3.3.1-5, -6, -7]
-        if *retain && payload.is_empty() {
-            self.retained.remove(topic);
-        } else if *retain {
+        if *retain && let Some(old) = self.retained.remove(topic) {
+            let verb = if payload.is_empty() { "deleted" } else { "replaced" };
+            self.note(|| Note::message(&old.packet, format!("a later retained message {verb} it")));
+        }
+        if *retain && !payload.is_empty() {
             self.retained.insert(topic.clone(), Rc::clone(message));
+            self.note(|| Note::message(&message.packet, "it became the topic's retained message"));
         }
         let origin = self.get(&message.publisher).scope;
         let is_confined = self.differences.local_dollar_topics && topic.starts_with('$');
@@ -308,6 +344,11 @@ impl Sessions {
                         && quota.is_exceeded_by(messages + 1, bytes + quota::size(&message.packet))
                 });
                 is_wanted |= (overflows || session.push(copy)) && session.scope == origin;
+                let text = if overflows { "the session's full queue dropped it" } else { "it was queued" };
+                self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text));
+            } else {
+                let text = || unrouted(session, topic);
+                self.journal.note(self.now_ms, || Note::copy(&message.packet, client_id, text()));
             }
         }
         for (group, scope) in &groups {
@@ -337,9 +378,22 @@ impl Sessions {
         });
         let candidates: Vec<&ByteString> = candidates.map(|(client_id, _)| client_id).collect();
         let client_id = (*choices.pick(&candidates)?).clone();
+        self.note(|| Note::message(&message.packet, format!("'{group}' may have chosen '{client_id}'")));
         let member = self.get(&client_id);
         let copy = copy_for(message, &[member.subscriptions[group]])?;
         Some((member, Delivery { group: Some(group.clone()), ..copy }))
+    }
+}
+
+/// The reason why the non-shared subscriptions of `session` select no message of `topic`.
+fn unrouted(session: &Session, topic: &str) -> String {
+    let filters = session.subscriptions.keys().filter(|filter| shared_filter(filter).is_none());
+    match filters.clone().find(|filter| matches(filter, topic)) {
+        Some(filter) => format!("No Local excluded it from the subscription to '{filter}' [MQTT-3.8.3-3]"),
+        None => {
+            let filters: Vec<&str> = filters.map(|filter| &**filter).collect();
+            format!("none of the session's non-shared subscriptions {filters:?} selected it")
+        }
     }
 }
 

@@ -1,0 +1,225 @@
+//! Explains a mismatch from the model's journal and the broker's internals.
+//!
+//! A failed script runs once more with an [`Inspector`], which records the core's probes and reads the
+//! state of the idle nodes in every round. It reports observations only, and never changes a verdict.
+
+use super::journal::MessageKey;
+use super::model::Model;
+use crate::checkers::CAUSE_SEPARATOR;
+use crate::diagnosis::describe_operation;
+use crate::fault_free::testbed::Testbed;
+use broker_core::codec::packet::Packet;
+use broker_core::ids::{ConnId, Index, ShardId};
+use broker_core::internal::inspect::StateView;
+use broker_core::internal::markers::{self, BuggifyPoint, Hooks, Installed, Marker};
+use broker_core::internal::probe::Probe;
+use broker_core::internal::shard::{GatewayId, Op, ShardState};
+use broker_core::{Broker, TopicFilter};
+use std::any::Any;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// A list in an explanation shows this many items.
+const ITEMS_MAX: usize = 4;
+
+/// Collects the probes that an [`Inspector`] reads.
+#[derive(Default)]
+struct Recorder(RefCell<Vec<Probe>>);
+
+impl Hooks for Recorder {
+    fn reach(&self, _: Marker) {}
+
+    fn buggify(&self, _: BuggifyPoint) -> bool {
+        false
+    }
+
+    fn is_recording(&self) -> bool {
+        true
+    }
+
+    fn record(&self, probe: Box<dyn Any>) {
+        if let Ok(probe) = probe.downcast::<Probe>()
+            && matches!(*probe, Probe::Proposed { is_accepted: true, .. } | Probe::LeaseLost { .. })
+        {
+            self.0.borrow_mut().push(*probe);
+        }
+    }
+}
+
+/// The requests with which a gateway has changed a shard's reference count of one filter.
+#[derive(Clone, Copy, Debug, Default)]
+struct References {
+    acquired: usize,
+    released: usize,
+}
+
+impl References {
+    /// Describes the error, unless one reference is left for each of the gateway's `subscribers`. The
+    /// result is the predicate of a sentence about the node.
+    fn imbalance(self, shard: ShardId, filter: &str, subscribers: usize) -> Option<String> {
+        let References { acquired, released } = self;
+        let error = match acquired.cmp(&(released + subscribers)) {
+            std::cmp::Ordering::Equal => return None,
+            std::cmp::Ordering::Less => "released a reference that it did not own, or failed to acquire one",
+            std::cmp::Ordering::Greater => "leaked a reference",
+        };
+        let error = if released > acquired { "released a reference that it did not own" } else { error };
+        Some(format!(
+            "{error} in shard {shard}'s count of the subscribers of '{filter}' (it acquired {acquired} and \
+             released {released}, and {subscribers} of its clean sessions subscribe)"
+        ))
+    }
+}
+
+/// The broker's side of an explanation.
+pub(super) struct Inspector {
+    recorder: Rc<Recorder>,
+    _installed: Installed,
+    /// The sequence numbers of the gateways' requests so far, which identify a retransmission.
+    proposed: BTreeSet<(GatewayId, ShardId, u64)>,
+    references: BTreeMap<(GatewayId, ShardId), BTreeMap<TopicFilter, References>>,
+    /// A lost lease drops references without a request, so the counts then prove nothing.
+    has_lost_lease: bool,
+    /// The wrong reference count, as of the round in which it became wrong.
+    imbalance: Option<String>,
+    /// The gateways' requests to the shards in the current round.
+    operations: Vec<String>,
+}
+
+impl Inspector {
+    /// Records the probes of this thread until the inspector is dropped.
+    pub(super) fn install() -> Self {
+        let recorder = Rc::new(Recorder::default());
+        Inspector {
+            _installed: markers::install(recorder.clone()),
+            recorder,
+            proposed: BTreeSet::new(),
+            references: BTreeMap::new(),
+            has_lost_lease: false,
+            imbalance: None,
+            operations: Vec::new(),
+        }
+    }
+
+    /// Reads the idle broker, before its packets are matched with the model `states`.
+    pub(super) fn begin_round(&mut self, testbed: &Testbed, states: &mut [Model]) {
+        self.operations.clear();
+        self.recorder.0.take().into_iter().for_each(|probe| self.count(probe));
+        let wills = stored_wills(testbed);
+        states.iter_mut().for_each(|model| model.sessions.journal.begin_round(&wills));
+        let requests = states.first().map(|model| list(model.sessions.journal.requests()));
+        let earlier = self.imbalance.take();
+        self.imbalance = self.find_imbalance(testbed).map(|imbalance| {
+            earlier.unwrap_or_else(|| format!("{imbalance} when it handled {}", requests.unwrap_or_default()))
+        });
+    }
+
+    fn count(&mut self, probe: Probe) {
+        let Probe::Proposed { shard, entry, .. } = probe else {
+            self.has_lost_lease = true;
+            return;
+        };
+        let Some(stamp) = entry.stamp else { return };
+        let Some(gateway) = stamp.producer.gateway() else { return };
+        if !self.proposed.insert((gateway, shard, stamp.sequence)) {
+            return;
+        }
+        let operation = describe_operation(&entry.op);
+        self.operations.push(format!("node {} to shard {shard} ({operation})", gateway.node));
+        let references = self.references.entry((gateway, shard)).or_default();
+        match entry.op {
+            Op::Hear { filter, .. } => references.entry(filter).or_default().acquired += 1,
+            Op::Unhear { filter } => references.entry(filter).or_default().released += 1,
+            _ => {}
+        }
+    }
+
+    /// Compares the references of each gateway without an unanswered request with its clean sessions.
+    fn find_imbalance(&self, testbed: &Testbed) -> Option<String> {
+        self.references.iter().filter(|_| !self.has_lost_lease).find_map(|((gateway, shard), references)| {
+            let internals = testbed.nodes().find(|(id, _)| *id == gateway.node)?.1.internals()?;
+            internals.answered_requests(*shard)?;
+            let (_, filters) = internals.gateway_at(*shard).filter(|(current, _)| current == gateway)?;
+            references.iter().find_map(|(filter, references)| {
+                let subscribers = filters.iter().filter(|held| **held == filter).count();
+                let imbalance = references.imbalance(*shard, filter.as_str(), subscribers)?;
+                Some(format!("the gateway of node {} {imbalance}", gateway.node))
+            })
+        })
+    }
+
+    /// The suffix of the violation for a `packet` that `model` rejects, or for a rejected close.
+    pub(super) fn explain_unexpected(&self, model: &Model, conn: ConnId, packet: Option<&Packet>) -> String {
+        let message = match packet {
+            Some(Packet::Publish(publish)) => Some(MessageKey::new(&publish.topic, &publish.payload)),
+            _ => None,
+        };
+        self.explain(model, conn, message.as_ref(), None)
+    }
+
+    /// The suffix of the violation for the first packet that `model` still owes to `conn`.
+    pub(super) fn explain_missing(&self, model: &Model, conn: ConnId, testbed: &Testbed) -> String {
+        let node = testbed.nodes().find(|(_, node)| node.connected().iter().any(|it| it.conn == conn));
+        let pending = node.map(|(id, node)| (id, node.outstanding_work())).filter(|(_, it)| !it.is_empty());
+        let pending = pending.map(|(id, work)| format!("still pending at node {id}: {}", list(&work)));
+        self.explain(model, conn, model.owed_message(conn).as_ref(), pending)
+    }
+
+    fn explain(
+        &self,
+        model: &Model,
+        conn: ConnId,
+        message: Option<&MessageKey>,
+        pending: Option<String>,
+    ) -> String {
+        let journal = &model.sessions.journal;
+        let mut parts: Vec<String> = self.imbalance.iter().cloned().collect();
+        if let Some(message) = message {
+            parts.extend(journal.stale_will(message));
+            parts.push(journal.history(message, model.client_id(conn)));
+        } else {
+            let requests = list(journal.requests());
+            if !parts.iter().any(|part| part.ends_with(&requests)) {
+                parts.push(format!("the broker was handling {requests}"));
+            }
+            if !self.operations.is_empty() {
+                parts.push(format!("this caused the requests {}", list(&self.operations)));
+            }
+        }
+        parts.extend(pending);
+        format!("{CAUSE_SEPARATOR}{}", parts.join("; "))
+    }
+}
+
+/// The wills in the most advanced replica of each shard, with their locations.
+fn stored_wills(testbed: &Testbed) -> Vec<(MessageKey, String)> {
+    let mut newest: BTreeMap<ShardId, (Index, &ShardState)> = BTreeMap::new();
+    for internals in testbed.nodes().filter_map(|(_, node)| node.internals()) {
+        internals.visit_replicas(&mut |replica| {
+            if let StateView::Shard(state) = replica.state
+                && newest.get(&replica.group).is_none_or(|(applied, _)| *applied < replica.applied)
+            {
+                newest.insert(replica.group, (replica.applied, state));
+            }
+        });
+    }
+    let records = newest.iter().flat_map(|(shard, (_, state))| state.sessions().map(move |it| (shard, it)));
+    let wills = records.filter_map(|(shard, record)| {
+        let message = &record.will.as_ref()?.message;
+        let location = format!("shard {shard}'s record of the session '{}'", record.client_id);
+        Some((MessageKey::new(message.topic.as_str(), &message.payload), location))
+    });
+    wills.collect()
+}
+
+fn list(items: &[String]) -> String {
+    match items.split_at_checked(ITEMS_MAX) {
+        Some((shown, rest)) if !rest.is_empty() => format!("{}, and {} more", shown.join(", "), rest.len()),
+        _ if items.is_empty() => "no request".to_owned(),
+        _ => items.join(", "),
+    }
+}
+
+#[cfg(test)]
+mod tests;
