@@ -7,6 +7,7 @@
 use crate::auth::Permissions;
 use crate::base::ids::{ConnId, Incarnation, Index, NodeId, PacketId, Position, ShardId, Term};
 use crate::base::time::WallTime;
+use crate::codec::ReasonCode;
 use crate::message::Message;
 use crate::shard::{Attachment, Entry, GatewayId, Op, Reassignment, UnloggedPublishId, Verdict};
 use bytes::Bytes;
@@ -47,6 +48,19 @@ pub enum Probe {
     PublishAccepted { conn: ConnId, message: Rc<Message>, wall: WallTime },
     /// The gateway has treated a QoS 2 PUBLISH as a retransmission.
     PublishRepeated { conn: ConnId, id: PacketId, payload: Bytes },
+    /// The gateway has refused, dropped or deferred a PUBLISH. `action` is a verb, and `reason` a clause.
+    PublishStopped { payload: Bytes, action: &'static str, reason: &'static str },
+    /// The gateway sends PUBACK or PUBREC for the result `reason`, which MQTT 3.1.1 does not transmit.
+    PublishAnswered { conn: ConnId, id: PacketId, reason: ReasonCode },
+    /// The node has handled a leader's announcement of `term`. `before` and `after` are the leader and
+    /// the term that the node has recorded for the group.
+    LeaderAnnounced {
+        group: ShardId,
+        from: NodeId,
+        term: u64,
+        before: (Option<NodeId>, u64),
+        after: (Option<NodeId>, u64),
+    },
     /// The node has sent a frame, possibly to itself. A frame is discarded if the link is down.
     FrameSent { to: NodeId, is_link_up: bool, frame: Box<FrameView> },
     /// The node handles a frame.
@@ -72,6 +86,12 @@ pub enum Probe {
     LeaseLost { shard: ShardId, closed: Vec<ConnId> },
 }
 
+impl Probe {
+    pub(crate) fn stopped(payload: &Bytes, action: &'static str, reason: &'static str) -> Self {
+        Probe::PublishStopped { payload: payload.clone(), action, reason }
+    }
+}
+
 impl From<Reassignment> for Option<Probe> {
     fn from(Reassignment { message, to }: Reassignment) -> Self {
         Some(Probe::Reassigned { message, to })
@@ -89,6 +109,8 @@ pub struct FrameView {
     pub gateway: Option<GatewayId>,
     /// The connection that the frame concerns.
     pub session: Option<Attachment>,
+    /// The connections that a gateway reports as open.
+    pub open_connections: Vec<Attachment>,
     /// The client identifier of a session query or of its answer.
     pub client_id: Option<ByteString>,
     /// The sequence number of a request or an outbox operation, or the position that a feed starts at.

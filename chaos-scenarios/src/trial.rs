@@ -152,8 +152,10 @@ impl Trial {
     /// Without a diagnosis, nothing changes.
     #[doc(hidden)]
     pub fn diagnose(&mut self, scenario: &Scenario, opener: &dyn Opener) -> Option<Diagnosis> {
-        // A violation in the internal state already names its cause.
-        let first = self.finding().map(|violated| violated.number).filter(|it| !state::is_safety(*it))?;
+        // A violation in the internal state already names its cause, unless it involves two nodes.
+        let needs_cause =
+            |it: &&ViolatedInvariant| !state::is_safety(it.number) || diagnosis::is_disagreement(&it.because);
+        let first = self.finding().filter(needs_cause)?.number;
         let ranked = self.ranked().into_iter().flatten();
         let violations: Vec<_> = ranked.map(|violated| (violated.name, &violated.because)).collect();
         let diagnosis = diagnosis::diagnose(scenario, opener, self.trace, &violations)?;

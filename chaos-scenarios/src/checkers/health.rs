@@ -32,7 +32,7 @@ pub(super) const TRUE_HEALTH: Checker = Checker {
 };
 
 /// A silent link is given up after 3 s, and the simulator's sample may be 0.7 s old.
-const LAG_MAX: Duration = Duration::from_secs(4);
+pub(crate) const LAG_MAX: Duration = Duration::from_secs(4);
 
 /// The first wrong report that outlasts [`LAG_MAX`].
 fn lasting_error(model: &Model<'_>) -> Option<Violation> {

@@ -34,6 +34,7 @@ pub(crate) mod history_builder;
 #[doc(hidden)]
 pub use crate::compat::checkers::*;
 
+pub(crate) use health::LAG_MAX as HEALTH_LAG_MAX;
 pub(crate) use messages::add_context;
 
 use crate::model::{Model, RecordIndex};

@@ -2,6 +2,7 @@
 
 use super::describe::{Time, carrier, operation, variant};
 use super::evidence::{Applied, Connection, Evidence, Hop, Routing, is};
+use super::gateways::admission;
 use super::{queues, requests, routes, sessions};
 use broker_core::ids::{ConnId, NodeId, PacketId};
 use broker_core::internal::probe::Probe;
@@ -62,7 +63,8 @@ fn not_routed(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
             )),
             Verdict::Duplicate => held_identifier(evidence, tag, applied),
             _ => {
-                Some(format!("{applied} did not accept {tag}: its verdict is {}", variant(&applied.verdict)))
+                let (verdict, answer) = (variant(&applied.verdict), admission::answer(evidence, tag));
+                Some(format!("{applied} did not accept {tag}: its verdict is {verdict}{answer}"))
             }
         };
     }
@@ -79,13 +81,17 @@ fn not_routed(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
             ))
         ));
     }
+    if let Some(cause) = admission::stopped(evidence, tag) {
+        return Some(cause);
+    }
     if let Some(accepted) = evidence.accepted.iter().rfind(|accepted| is(accepted.message, tag)) {
         return Some(format!(
             "the publisher's gateway on node {} accepted {tag} on connection {} at {}, but sent it to no \
-             shard",
+             shard{}",
             accepted.node,
             accepted.conn,
-            Time(accepted.at)
+            Time(accepted.at),
+            admission::answer(evidence, tag)
         ));
     }
     evidence.probes.iter().find_map(|record| match &record.probe {

@@ -7,6 +7,7 @@
 mod delivery;
 mod describe;
 mod evidence;
+mod gateways;
 mod loss;
 mod path;
 mod queues;
@@ -19,11 +20,14 @@ mod sessions;
 mod tests;
 mod writes;
 
+pub(crate) use gateways::disagreement::is_disagreement;
+
 use crate::checkers::Violation;
 use crate::model::Model;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
 use evidence::Evidence;
+use gateways::{disagreement, leaders};
 use sim::history::Tag;
 use sim::scenario::{Architecture, Scenario};
 use sim::{Opener, ProbeRecord, RunOptions, TraceHash, panics};
@@ -74,10 +78,14 @@ enum Question {
     Refused,
     /// Why was the frame rejected?
     Rejected,
+    /// Why does the node report a wrong leader?
+    WrongLeader,
+    /// Why do a gateway and a leader disagree?
+    Disagreement,
 }
 
 /// The invariants that have a diagnosis. The others name the faulty mechanism in their own message.
-const QUESTIONS: [(Question, &[&str]); 14] = [
+const QUESTIONS: [(Question, &[&str]); 16] = [
     (
         Question::Lost,
         &[
@@ -119,6 +127,8 @@ const QUESTIONS: [(Question, &[&str]); 14] = [
     (Question::Stuck, &["Converges", "NoLeak"]),
     (Question::Refused, &["RefusalJustified", "NackJustified", "CloseJustified"]),
     (Question::Rejected, &["Understood"]),
+    (Question::WrongLeader, &["TrueHealth"]),
+    (Question::Disagreement, &["StateConsistent"]),
 ];
 
 /// Diagnoses the run of `scenario` whose hash is `trace`. `violations` are the names and the violations
@@ -171,8 +181,10 @@ fn explain(
     violation: &Violation,
     question: Question,
 ) -> Option<Diagnosis> {
-    let is_deadline =
-        matches!(question, Question::Late | Question::Unanswered | Question::Stuck | Question::Refused);
+    let is_deadline = matches!(
+        question,
+        Question::Late | Question::Unanswered | Question::Stuck | Question::Refused | Question::Disagreement
+    );
     let count = probes.partition_point(|record| !is_deadline || record.at <= violation.at);
     let evidence = &Evidence::new(model, &probes[..count], placement);
     // A violation names its client and its second message only in its text.
@@ -201,7 +213,10 @@ fn explain(
         Question::Stuck => requests::unanswered(evidence, violation),
         Question::Refused => refusals::explain(evidence, violation),
         Question::Rejected => requests::rejected(evidence),
+        Question::WrongLeader => return leaders::misreported(evidence, violation),
+        Question::Disagreement => return disagreement::explain(evidence, violation),
     }?;
+    let cause = cause + &leaders::earlier_regression(evidence, violation.at);
     let steps = match (question, tag, client) {
         (Question::Unanswered | Question::Stuck | Question::Rejected | Question::Window, ..)
         | (_, None, None) => Vec::new(),

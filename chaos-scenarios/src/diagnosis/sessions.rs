@@ -2,6 +2,7 @@
 
 use super::describe::{Time, millis_between, seconds};
 use super::evidence::{Applied, Connection, Evidence, Hop, is};
+use super::gateways::disagreement;
 use super::requests;
 use crate::checkers::Violation;
 use broker_core::ids::{ConnId, ShardId};
@@ -266,6 +267,9 @@ pub(super) fn takeover(evidence: &Evidence<'_>, client_id: &str, violation: &Vio
     let old = cited.filter(|it| it.client_id == client_id).min_by_key(|it| it.session)?;
     let (shard, node) = (old.session.incarnation.shard(), old.node);
     let superseding = evidence.end_of(shard, 0, |state| is_attached(state, old))?;
+    if let Some(cause) = disagreement::unreconciled(evidence, old, superseding) {
+        return Some(cause);
+    }
     let is_notice = |hop: &&Hop<'_>| hop.frame.kind == "Evicted" && hop.frame.session == Some(old.session);
     let later = |hop: &&Hop<'_>| hop.node == node && hop.order > superseding.order;
     let closed_at = evidence.model.conns.get(&old.conn)?.closed.map(|(_, at, _)| at);

@@ -25,6 +25,7 @@ use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
 use crate::gateway::stats::client_errors::detect_other_protocol;
 use crate::message::Message;
+use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::Attachment;
 use crate::topic::TopicName;
@@ -242,6 +243,11 @@ impl Gateway {
         if let Some(id) = receipt.as_ref().and_then(Receipt::publish_id) {
             connected.cold.refusals.retract(id);
         }
+        probe!(Probe::stopped(
+            &message.payload,
+            "deferred",
+            "the refusal of an earlier publish was undecided"
+        ));
         connected.order.hold_again(Intent::Publish {
             conn,
             session,
@@ -260,6 +266,7 @@ impl Gateway {
         if message.qos == QoS::AtMostOnce || !connected.cold.refusals.blocks(&message.topic) {
             return true;
         }
+        probe!(Probe::stopped(&message.payload, "dropped", "it would have overtaken a refused publish"));
         connected.cold.refusals.set_closing();
         self.close_after_pending(conn, CloseCause::Resend);
         false

@@ -169,6 +169,7 @@ impl Client<'_> {
         topic: &TopicName,
         reason: ReasonCode,
     ) -> Result<(), ConnRefusal> {
+        probe!(Probe::stopped(&publish.payload, "refused", describe_invalid_message(reason)));
         let version = self.connected().version;
         let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
         if version == Version::V3 || publish.id.is_none() {
@@ -193,6 +194,7 @@ impl Client<'_> {
     /// Refuses a publish because memory is exhausted. An MQTT 3.1.1 publisher of QoS 1 or 2 is
     /// disconnected instead, because its acknowledgements cannot carry an error.
     fn refuse_for_memory(&mut self, publish: &Publish, topic: &TopicName) -> Result<(), ConnRefusal> {
+        probe!(Probe::stopped(&publish.payload, "refused", "the node had reached its memory limit"));
         if publish.id.is_some() && self.connected().version == Version::V3 {
             return Err(ConnRefusal::limit(MEMORY_LIMIT, ReasonCode::QuotaExceeded));
         }

@@ -117,7 +117,13 @@ impl Ownership {
                     }
                 }
             }
-            Frame::Leads { shard, term } => self.on_leads(from, shard, term, gateway, &mut out),
+            Frame::Leads { shard, term } => {
+                let known =
+                    |node: &Self| if shard == META { node.meta_leader } else { node.leader_of(shard) };
+                let before = known(self);
+                self.on_leads(from, shard, term, gateway, &mut out);
+                probe!(Probe::LeaderAnnounced { group: shard, from, term, before, after: known(self) });
+            }
             Frame::Answer { shard, gateway: addressee, sequence, verdict } => {
                 self.shard_client.on_answer(shard, addressee, sequence, verdict, gateway, &mut out);
             }

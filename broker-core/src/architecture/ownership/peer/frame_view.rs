@@ -113,7 +113,9 @@ impl Frame {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
             }
             Frame::Leads { shard, term } => FrameView { number: Some(*term), ..of("Leads", shard) },
-            Frame::Holds { shard, .. } => of("Holds", shard),
+            Frame::Holds { shard, sessions } => {
+                FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
+            }
             Frame::Renew { shard, .. } => of("Renew", shard),
             Frame::Renewed { shard, .. } => of("Renewed", shard),
             Frame::Evicted { session } => of("Evicted", &session.incarnation.shard()),

@@ -15,6 +15,7 @@ use crate::gateway::Gateway;
 use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::message::Message;
+use crate::probe::Probe;
 use crate::replication::Receipt;
 use crate::shard::{Attachment, Op, Publish};
 use std::rc::Rc;
@@ -34,6 +35,7 @@ impl ShardClient {
     ) {
         let shard = self.placement.topic_shard(&message.topic);
         if self.clients.get(&conn).is_none_or(|client| client.is_cut_off) {
+            probe!(Probe::stopped(&message.payload, "dropped", "its connection was being closed"));
             return;
         }
         if self.is_refused(shard, &message, gateway.now()) {
@@ -201,6 +203,7 @@ impl ShardClient {
         message: &Message,
         gateway: &mut Gateway,
     ) {
+        probe!(Probe::stopped(&message.payload, "refused", "the replicas of its shard had no disk space"));
         let Some(receipt) = receipt else {
             return gateway.event(drop_event(None, message, DropReason::NoRoom));
         };
