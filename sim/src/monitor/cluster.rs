@@ -1,17 +1,18 @@
 //! Checks the members of a cluster against Raft's invariants and against each other.
 
+use super::appends::Appends;
 use super::difference::Difference;
-use super::group::{Commit, GroupHistory, describe, group_name};
+use super::group::{Commit, GroupHistory, describe, group_name, names_group};
 use super::image::{Image, ReplicaImage, describe_vote};
 use super::journal::position;
 use super::prefixes::{Cut, RecordKind};
 use super::reference::State;
-use super::replica::{Origin, ReplicaTracker};
+use super::replica::{Origin, ReplicaTracker, check_applied};
 use super::snapshots::SnapshotCheck;
 use super::{elections, membership};
 use crate::history::StateInvariant::{
     DurableBeforeSend, DurableCommit, ElectionSafety, LogMatching, MembershipAgrees, RecoveryComplete,
-    StateConsistent,
+    SnapshotRestores, StateConsistent,
 };
 use crate::history::StateViolation;
 use broker_core::Output;
@@ -57,6 +58,12 @@ struct Member {
     next_raft_check: Instant,
 }
 
+impl Member {
+    fn appends(&self, group: ShardId) -> Appends<'_> {
+        Appends { group, records: &self.records, synced: self.durable.records }
+    }
+}
+
 impl Cluster {
     pub(super) fn new(placement: Placement) -> Self {
         Cluster {
@@ -83,7 +90,11 @@ impl Cluster {
                 let invariant = if problem.starts_with("forgets") { ElectionSafety } else { LogMatching };
                 StateViolation::new(
                     invariant,
-                    format!("a WAL record of node {node} for {} {problem}", group_name(*group)),
+                    format!(
+                        "a WAL record of node {node} for {} {problem}; its LSN is {}",
+                        group_name(*group),
+                        image.records
+                    ),
                 )
             })?;
             let Some(history) = self.groups.get_mut(group) else { continue };
@@ -204,14 +215,10 @@ impl Cluster {
             elections::check_quorum_of_votes(node, term, before, history)?;
         }
         if replica.applied != before {
-            check_applied(
-                node,
-                before,
-                replica.applied,
-                raft,
-                member.durable.replicas.get(&replica.group),
-                history,
-            )?;
+            let appends =
+                Appends { group: replica.group, records: &member.records, synced: member.durable.records };
+            let durable = member.durable.replicas.get(&replica.group);
+            check_applied(node, before, replica.applied, raft, durable, appends, history)?;
             tracker.advance(replica.applied);
         }
         let is_due = tracker.is_due();
@@ -235,19 +242,20 @@ impl Cluster {
             return Err(StateViolation::new(LogMatching, message));
         }
         let expected = history.configuration_at(index);
-        let counted = with_state.then(|| raft.quorum_members());
-        if let Some(found) = counted.iter().chain([raft.members()]).find(|found| *found != expected) {
-            let (expected, found) = (describe(expected), describe(found));
-            let message = format!(
-                "the Raft membership of {name} on node {node} differs from the committed log; at index {index}, \
-                 expected {expected}, found {found}"
-            );
-            return Err(StateViolation::new(MembershipAgrees, message));
+        let tracker = self.members.entry(node).or_default().trackers.entry(replica.group).or_default();
+        if raft.members() != expected || (with_state && raft.quorum_members() != *expected) {
+            return Err(membership::divergence(
+                node,
+                index,
+                [raft.members(), &raft.quorum_members()],
+                tracker,
+                history,
+            ));
         }
+        tracker.on_members_agree(index);
         if !with_state {
             return Ok(());
         }
-        let tracker = self.members.entry(node).or_default().trackers.entry(replica.group).or_default();
         tracker.compare(node, replica, &mut history.reference)
     }
 
@@ -306,6 +314,39 @@ impl Cluster {
             }
         }
         Ok(())
+    }
+
+    /// Puts the cause before a `violation` of the logs on disk, if a WAL record has a wrong index. `replicas`
+    /// are those of `node`. The records of other nodes are compared with the committed log.
+    pub(super) fn explain(
+        &self,
+        violation: StateViolation,
+        node: NodeId,
+        replicas: &[ReplicaView<'_>],
+    ) -> StateViolation {
+        let StateViolation { invariant, message } = &violation;
+        if !matches!(
+            invariant,
+            LogMatching | DurableCommit | DurableBeforeSend | SnapshotRestores | RecoveryComplete
+        ) {
+            return violation;
+        }
+        for (writer, member) in &self.members {
+            for (group, history) in self.groups.iter().filter(|(group, _)| names_group(message, **group)) {
+                let replica = replicas.iter().find(|replica| *writer == node && replica.group == *group);
+                let raft = replica.and_then(|replica| replica.raft);
+                let last = raft.map_or(history.reference.last(), RaftView::last);
+                let term_at = |index| raft.and_then(|raft| raft.term_at(index)).or(history.term_at(index));
+                let Some(record) = member.appends(*group).find_wrong_index(last, term_at) else { continue };
+                let message = format!(
+                    "node {writer} writes a WAL record of {} with a wrong first index, so its WAL does not replay to \
+                     the log that Raft appended; {record}; the failed check: {message}",
+                    history.reference.name
+                );
+                return StateViolation::new(*invariant, message);
+            }
+        }
+        violation
     }
 
     /// Handles a record that creates a replica or replaces its state.
@@ -430,38 +471,4 @@ impl Cluster {
         }
         check.member(&decoded, snapshotted, &mut self.groups)
     }
-}
-
-/// Checks the entries that a replica has applied since the index `before`, and adds them to `history`.
-fn check_applied(
-    node: NodeId,
-    before: Index,
-    applied: Index,
-    raft: RaftView<'_>,
-    durable: Option<&ReplicaImage>,
-    history: &mut GroupHistory,
-) -> Checked {
-    let (name, commit) = (&history.reference.name, raft.commit());
-    if !(before..=commit).contains(&applied) {
-        let message = format!(
-            "node {node} applies entries of {name} out of order; it went from index {before} to {applied}, and its commit \
-             index is {commit}"
-        );
-        return Err(StateViolation::new(LogMatching, message));
-    }
-    let is_durable = |image: &&ReplicaImage| match raft.term_at(applied) {
-        Some(term) => image.holds(applied, term),
-        None => applied <= image.last(),
-    };
-    let Some(image) = durable.filter(is_durable) else {
-        let message = format!(
-            "node {node} applies an entry of {name} that is not on its disk; it applied index {applied}, and its synced log \
-             ends at {}",
-            durable.map_or(Index(0), ReplicaImage::last)
-        );
-        return Err(StateViolation::new(DurableCommit, message));
-    };
-    let indexes = (before.max(image.base).0 + 1..=applied.0).map(Index);
-    let mut entries = indexes.filter_map(|index| Some((index, image.term_at(index)?)));
-    entries.try_for_each(|(index, term)| history.on_applied(node, index, term))
 }

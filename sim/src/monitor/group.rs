@@ -208,6 +208,14 @@ pub(super) fn group_name(group: ShardId) -> String {
     if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
 }
 
+/// Whether `message` has the name of `group`.
+pub(super) fn names_group(message: &str, group: ShardId) -> bool {
+    message
+        .split(&group_name(group))
+        .skip(1)
+        .any(|rest| !rest.starts_with(|next: char| next.is_ascii_digit()))
+}
+
 /// Describes a configuration on one line.
 pub(super) fn describe(configuration: &Configuration) -> String {
     let Configuration { voters, outgoing, learners, epoch } = configuration;

@@ -1,13 +1,15 @@
-//! Checks promotions of learners, and each new version of the directory.
+//! Checks promotions of learners and each new version of the directory, and explains a replica's wrong
+//! membership.
 //!
 //! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
 //! transition. The rules here are independent of that code.
 
 use super::group::{GroupHistory, describe, group_name};
+use super::replica::{ReplicaTracker, Transition};
 use crate::history::StateInvariant::MembershipAgrees;
 use crate::history::StateViolation;
 use broker_core::ids::{Index, NodeId, ShardId};
-use broker_core::internal::replication::configuration::{MemberStep, Reconfigure};
+use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry};
 use broker_core::membership::{Assignment, Directory, MemberState};
 use std::collections::BTreeMap;
@@ -42,6 +44,58 @@ pub(super) fn check_promotions(
         }
     }
     Ok(())
+}
+
+/// The violation of a replica whose membership at `index` differs from the committed log. The replica writes
+/// `stored` into snapshots, and raft-rs counts quorums with `counted`.
+pub(super) fn divergence(
+    node: NodeId,
+    index: Index,
+    [stored, counted]: [&Configuration; 2],
+    tracker: &ReplicaTracker,
+    history: &GroupHistory,
+) -> StateViolation {
+    let (name, expected) = (&history.reference.name, history.configuration_at(index));
+    // raft-rs knows no epoch.
+    let same_nodes =
+        |a: &Configuration, b: &Configuration| Configuration { epoch: b.epoch, ..a.clone() } == *b;
+    let (found, agreed, copies) = if stored == expected {
+        (
+            counted,
+            tracker.state_agreed,
+            "only the membership in raft-rs is wrong, not the one in the log storage",
+        )
+    } else if same_nodes(counted, expected) {
+        (
+            stored,
+            tracker.members_agreed,
+            "only the membership in the log storage is wrong, not the nodes in raft-rs",
+        )
+    } else {
+        (stored, tracker.members_agreed, "both the log storage and raft-rs have a wrong membership")
+    };
+    let Transition { kind, installed, steps } = tracker.transition(agreed, index);
+    let is_kept = match agreed {
+        Some(agreed) => {
+            let previous = history.configuration_at(agreed.index);
+            if stored == expected { same_nodes(found, previous) } else { found == previous }
+        }
+        // A replica that joins a group has no members until its first snapshot.
+        None => installed.is_some() && same_nodes(found, &Configuration::default()),
+    };
+    let summary = if is_kept {
+        format!("node {node} keeps its previous Raft membership of {name} after {kind}")
+    } else {
+        format!("the Raft membership of {name} on node {node} differs from the committed log after {kind}")
+    };
+    // Each snapshot is compared with the log before it is installed.
+    let is_in_snapshot = installed.is_some_and(|base| history.configuration_at(base) == expected);
+    let snapshot = if is_in_snapshot { "; the snapshot carries the expected membership" } else { "" };
+    let (expected, found) = (describe(expected), describe(found));
+    let message = format!(
+        "{summary}; at index {index}, expected {expected}, found {found}; {steps}{snapshot}; {copies}"
+    );
+    StateViolation::new(MembershipAgrees, message)
 }
 
 /// Checks a new version of the directory against the Raft `groups`, and against an `earlier` version.

@@ -6,11 +6,12 @@
 //! `progress` looks for stuck work after the heal. `prefixes` tries restarts from torn writes.
 //! `crash_points` tries power losses within the WAL's operations. `elections` and `membership` check
 //! votes, promotions and the directory. `gateways` compares the subscriptions of a gateway with the shards.
-//! `links` compares a gateway with the leaders.
+//! `links` compares a gateway with the leaders. `appends` explains a violation from the WAL records.
 //!
 //! The monitor changes nothing and draws no random numbers of the run. It records its first violation in
 //! the history and then stops, because later violations are consequences.
 
+mod appends;
 mod cluster;
 mod crash_points;
 mod difference;
@@ -234,51 +235,10 @@ impl Monitor {
     ) {
         let now = context.core_now();
         self.check(context, |monitor| {
-            let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
-            monitor.journals.entry(node).or_default().durable = durable;
-            if let Some(cluster) = &mut monitor.cluster {
-                cluster.on_synced(node, durable)?;
-            }
-            for output in outputs {
-                monitor.links.on_output(node, output);
-                match output {
-                    Output::Persist { records, .. } => {
-                        records.iter().try_for_each(|record| monitor.on_record(node, record))?;
-                    }
-                    Output::Snapshot(snapshot) => {
-                        monitor.journals.entry(node).or_default().push_snapshot(snapshot);
-                    }
-                    _ => {}
-                }
-            }
-            let (journal, mut result) = (&monitor.journals[&node], Ok(()));
-            internals.visit_replicas(&mut |replica| {
-                if result.is_ok() {
-                    result = match (&mut monitor.cluster, monitor.standalones.get_mut(&node)) {
-                        (_, Some(standalone)) => standalone.on_turn(outputs, journal, replica),
-                        (Some(cluster), None) => cluster.on_replica(node, replica),
-                        (None, None) => Ok(()),
-                    };
-                }
-            });
-            result?;
-            if let Some(cluster) = &mut monitor.cluster
-                && cluster.is_raft_check_due(node, now, RAFT_STATE_INTERVAL)
-            {
-                let mut replicas = core_of(broker).map(replicas_of).unwrap_or_default().into_iter();
-                replicas.try_for_each(|replica| elections::check_volatile_state(node, replica))?;
-            }
-            let (Some(cluster), Some(directory)) = (&mut monitor.cluster, broker.directory()) else {
-                return Ok(());
-            };
-            outputs.iter().try_for_each(|output| cluster.on_output(node, output))?;
-            cluster.on_directory(node, directory)?;
-            if now >= monitor.next_cross_shard_check {
-                monitor.next_cross_shard_check = now + CROSS_SHARD_INTERVAL;
-                cluster.check_across_shards()?;
-                core_of(broker).map_or(Ok(()), |core| gateways::check_subscriptions(cluster, node, core))?;
-            }
-            Ok(())
+            monitor.check_turn(now, node, broker, outputs, durable).map_err(|violation| {
+                let Some(cluster) = &monitor.cluster else { return violation };
+                cluster.explain(violation, node, &core_of(broker).map(replicas_of).unwrap_or_default())
+            })
         });
     }
 
@@ -339,6 +299,61 @@ impl Monitor {
     /// Compares all replicas at the end of the run.
     pub(crate) fn finish(&mut self, context: &mut SimContext, running: &[RunningNode<'_>]) {
         self.check(context, |monitor| monitor.compare_all(running));
+    }
+
+    fn check_turn(
+        &mut self,
+        now: Instant,
+        node: NodeId,
+        broker: &dyn Broker,
+        outputs: &[Output],
+        durable: Lsn,
+    ) -> Checked {
+        let Some(internals) = core_of(broker).and_then(Node::internals) else { return Ok(()) };
+        self.journals.entry(node).or_default().durable = durable;
+        if let Some(cluster) = &mut self.cluster {
+            cluster.on_synced(node, durable)?;
+        }
+        for output in outputs {
+            self.links.on_output(node, output);
+            match output {
+                Output::Persist { records, .. } => {
+                    records.iter().try_for_each(|record| self.on_record(node, record))?;
+                }
+                Output::Snapshot(snapshot) => {
+                    self.journals.entry(node).or_default().push_snapshot(snapshot);
+                }
+                _ => {}
+            }
+        }
+        let (journal, mut result) = (&self.journals[&node], Ok(()));
+        internals.visit_replicas(&mut |replica| {
+            if result.is_ok() {
+                result = match (&mut self.cluster, self.standalones.get_mut(&node)) {
+                    (_, Some(standalone)) => standalone.on_turn(outputs, journal, replica),
+                    (Some(cluster), None) => cluster.on_replica(node, replica),
+                    (None, None) => Ok(()),
+                };
+            }
+        });
+        result?;
+        if let Some(cluster) = &mut self.cluster
+            && cluster.is_raft_check_due(node, now, RAFT_STATE_INTERVAL)
+        {
+            let mut replicas = core_of(broker).map(replicas_of).unwrap_or_default().into_iter();
+            replicas.try_for_each(|replica| elections::check_volatile_state(node, replica))?;
+        }
+        let (Some(cluster), Some(directory)) = (&mut self.cluster, broker.directory()) else {
+            return Ok(());
+        };
+        outputs.iter().try_for_each(|output| cluster.on_output(node, output))?;
+        cluster.on_directory(node, directory)?;
+        if now >= self.next_cross_shard_check {
+            self.next_cross_shard_check = now + CROSS_SHARD_INTERVAL;
+            cluster.check_across_shards()?;
+            core_of(broker).map_or(Ok(()), |core| gateways::check_subscriptions(cluster, node, core))?;
+        }
+        Ok(())
     }
 
     /// Notes a record that `node` is about to write, and may try a restart that has lost this record.

@@ -73,6 +73,14 @@ impl Hooks for NoHooks {
     }
 }
 
+/// The place in the log at which a state occurs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Occurrence {
+    /// The state before the first entry.
+    Initial,
+    At(Index),
+}
+
 /// The committed commands of one state machine, and its states at some indexes.
 #[derive(Debug)]
 pub(super) struct Reference {
@@ -143,6 +151,25 @@ impl Reference {
             }
             _ => unreachable!("a group has one kind of state"),
         })
+    }
+
+    /// Finds the index nearest to `near` whose state equals `found` in every field. Replays the whole log, so
+    /// it is only for the explanation of a violation.
+    pub(super) fn locate(&self, found: StateView<'_>, near: Index) -> Option<Occurrence> {
+        let equals = |state: &State| match (state.view(), found) {
+            (StateView::Shard(state), StateView::Shard(found)) => state.first_difference(found).is_none(),
+            (StateView::Meta(state), StateView::Meta(found)) => state == found,
+            _ => false,
+        };
+        let (first, mut state) = self.initial.clone();
+        if equals(&state) {
+            return Some(Occurrence::Initial);
+        }
+        let indexes = (first.0 + 1..).zip(&self.commands).map_while(|(index, command)| {
+            panics::guarded(|| state.replay(command.iter())).ok()?.ok()?;
+            Some(equals(&state).then_some(index))
+        });
+        indexes.flatten().min_by_key(|index| index.abs_diff(near.0)).map(|index| Occurrence::At(Index(index)))
     }
 
     /// Finds the entry that made the state inconsistent. The state at `sound` is consistent, and the

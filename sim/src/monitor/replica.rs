@@ -1,9 +1,12 @@
 //! Follows one replica, and compares its state with the reference.
 
-use super::reference::Reference;
+use super::appends::Appends;
+use super::group::GroupHistory;
+use super::image::ReplicaImage;
+use super::reference::{Occurrence, Reference};
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::ids::{Index, NodeId, Term};
-use broker_core::internal::inspect::{ReplicaView, StateView};
+use broker_core::internal::inspect::{RaftView, ReplicaView, StateView};
 use std::fmt;
 
 /// A replica is compared after this many entries, plus [`ENTRIES_PER_ITEM`] for each session and
@@ -33,6 +36,24 @@ impl fmt::Display for Origin {
     }
 }
 
+/// A comparison that a replica has passed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Agreement {
+    pub(super) index: Index,
+    origin: Origin,
+}
+
+/// The steps of a replica between its last passed comparison and a failed one.
+#[derive(Debug)]
+pub(super) struct Transition {
+    /// The kind of the first step, such as "a restart".
+    pub(super) kind: &'static str,
+    /// The index of the leader's snapshot, if the first step installed one.
+    pub(super) installed: Option<Index>,
+    /// The steps with their indexes, as a sentence.
+    pub(super) steps: String,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ReplicaTracker {
     pub(super) applied: Index,
@@ -45,6 +66,10 @@ pub(super) struct ReplicaTracker {
     compare_at: Index,
     /// The end of the log that the replica replays after its restart.
     replay_end: Index,
+    /// The last passed comparison of the state, and of the membership with which raft-rs counts quorums.
+    pub(super) state_agreed: Option<Agreement>,
+    /// The last passed comparison of the membership that the replica stores.
+    pub(super) members_agreed: Option<Agreement>,
 }
 
 impl ReplicaTracker {
@@ -67,6 +92,41 @@ impl ReplicaTracker {
         self.applied >= self.compare_at
     }
 
+    /// Notes that the stored membership is correct at `index`.
+    pub(super) fn on_members_agree(&mut self, index: Index) {
+        self.members_agreed = Some(Agreement { index, origin: self.origin });
+    }
+
+    /// The steps that took the replica from the comparison `agreed` to `index`.
+    pub(super) fn transition(&self, agreed: Option<Agreement>, index: Index) -> Transition {
+        const APPLYING: &str = "applying entries";
+        let origin = self.origin;
+        if let Some(Agreement { index: agreed, .. }) = agreed.filter(|agreed| agreed.origin == origin) {
+            let kind = if agreed < index { APPLYING } else { "a change without an entry" };
+            let steps = format!("the replica {origin}, and still agreed at index {agreed}");
+            return Transition { kind, installed: None, steps };
+        }
+        let (kind, installed, from) = match origin {
+            Origin::Log => {
+                return Transition {
+                    kind: APPLYING,
+                    installed: None,
+                    steps: format!("the replica {origin}"),
+                };
+            }
+            Origin::Restart(from) => ("a restart", None, from),
+            Origin::Install(from) => ("installing a leader's snapshot", Some(from), from),
+        };
+        let since = if from < index { format!("the entries up to {index}") } else { "no entry".to_owned() };
+        let before =
+            agreed.map_or_else(String::new, |agreed| format!("agreed at index {}, then ", agreed.index));
+        Transition {
+            kind,
+            installed,
+            steps: format!("the replica {before}{origin}, and has applied {since} since"),
+        }
+    }
+
     /// Compares the replica's state with the reference at the same index.
     pub(super) fn compare(
         &mut self,
@@ -74,7 +134,7 @@ impl ReplicaTracker {
         replica: ReplicaView<'_>,
         reference: &mut Reference,
     ) -> Result<(), StateViolation> {
-        let (index, origin) = (replica.applied, self.origin);
+        let index = replica.applied;
         let (sessions, messages) = match replica.state {
             StateView::Shard(state) => state.counts(),
             StateView::Meta(_) => (0, 0),
@@ -84,12 +144,57 @@ impl ReplicaTracker {
         if index < self.replay_end {
             self.compare_at = self.compare_at.min(self.replay_end);
         }
-        let Some(difference) = reference.compare(index, replica.state)? else { return Ok(()) };
+        let Some(difference) = reference.compare(index, replica.state)? else {
+            self.state_agreed = Some(Agreement { index, origin: self.origin });
+            return Ok(());
+        };
+        let Transition { kind, steps, .. } = self.transition(self.state_agreed, index);
+        let note = match reference.locate(replica.state, index) {
+            Some(Occurrence::At(actual)) => format!("; every field equals the state at index {actual}"),
+            Some(Occurrence::Initial) => "; every field equals the initial state".to_owned(),
+            None => String::new(),
+        };
         let message = format!(
-            "the state of {} on node {node} differs from a replay of the log in `{}`; at index {index}, {}; the \
-             replica {origin}",
+            "the state of {} on node {node} differs from a replay of the log in `{}` after {kind}; at index {index}, \
+             {}; {steps}{note}",
             reference.name, difference.field, difference.values
         );
         Err(StateViolation::new(StateInvariant::ReplicasAgree, message))
     }
+}
+
+/// Checks the entries that a replica has applied since the index `before`, and adds them to `history`.
+pub(super) fn check_applied(
+    node: NodeId,
+    before: Index,
+    applied: Index,
+    raft: RaftView<'_>,
+    durable: Option<&ReplicaImage>,
+    appends: Appends<'_>,
+    history: &mut GroupHistory,
+) -> Result<(), StateViolation> {
+    let (name, commit) = (&history.reference.name, raft.commit());
+    if !(before..=commit).contains(&applied) {
+        let message = format!(
+            "node {node} applies entries of {name} out of order; it went from index {before} to {applied}, and its commit \
+             index is {commit}"
+        );
+        return Err(StateViolation::new(StateInvariant::LogMatching, message));
+    }
+    let is_durable = |image: &&ReplicaImage| match raft.term_at(applied) {
+        Some(term) => image.holds(applied, term),
+        None => applied <= image.last(),
+    };
+    let Some(image) = durable.filter(is_durable) else {
+        let message = format!(
+            "node {node} applies an entry of {name} that is not on its disk; it applied index {applied}, and its synced log \
+             ends at {}; {}",
+            durable.map_or(Index(0), ReplicaImage::last),
+            appends.explain_absence(applied, raft.term_at(applied))
+        );
+        return Err(StateViolation::new(StateInvariant::DurableCommit, message));
+    };
+    let indexes = (before.max(image.base).0 + 1..=applied.0).map(Index);
+    let mut entries = indexes.filter_map(|index| Some((index, image.term_at(index)?)));
+    entries.try_for_each(|(index, term)| history.on_applied(node, index, term))
 }

@@ -4,7 +4,7 @@
 use super::difference::Difference;
 use super::group::{GroupHistory, describe, group_name};
 use super::image::Image;
-use super::reference::{Reference, State};
+use super::reference::{Occurrence, Reference, State};
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::ids::{Index, ShardId};
 use broker_core::internal::inspect::MemberSnapshot;
@@ -31,6 +31,12 @@ impl SnapshotCheck {
     ) -> Result<(), StateViolation> {
         if index > reference.last() {
             let (name, last) = (&reference.name, reference.last());
+            let restored = State::restore(group, self.placement, chunks).ok();
+            if let Some(Occurrence::At(actual)) =
+                restored.and_then(|state| reference.locate(state.view(), index))
+            {
+                return Err(self.wrong_index(name, index, actual));
+            }
             return Err(self.violation(format!(
                 "covers unapplied entries of {name}; it is at index {index}, the log at {last}"
             )));
@@ -40,13 +46,30 @@ impl SnapshotCheck {
         let restored = State::restore(group, self.placement, chunks).map_err(|error| {
             self.violation(format!("cannot be restored for {}; at index {index}: {error}", reference.name))
         })?;
-        match reference.compare(index, restored.view())? {
-            None => Ok(()),
-            Some(Difference { field, values }) => Err(self.violation(format!(
-                "does not restore `{field}` of {}; at index {index}, {values}",
-                reference.name
-            ))),
-        }
+        let Some(Difference { field, values }) = reference.compare(index, restored.view())? else {
+            return Ok(());
+        };
+        let name = &reference.name;
+        let note = match reference.locate(restored.view(), index) {
+            Some(Occurrence::At(actual)) => return Err(self.wrong_index(name, index, actual)),
+            Some(Occurrence::Initial) => "it restores the initial state",
+            None => "the restored state occurs at no other index either",
+        };
+        Err(self
+            .violation(format!("does not restore `{field}` of {name}; at index {index}, {values}; {note}")))
+    }
+
+    /// The violation of a snapshot that claims the index `claimed`, and holds the state at `actual`.
+    fn wrong_index(&self, name: &str, claimed: Index, actual: Index) -> StateViolation {
+        let (relation, effect) = if actual < claimed {
+            ("ahead of", format!("never applies the entries {} to {claimed}", actual.next()))
+        } else {
+            ("behind", format!("applies the entries {} to {actual} twice", claimed.next()))
+        };
+        self.violation(format!(
+            "is labelled with an index {relation} the state of {name} that it holds; it claims index {claimed}, but \
+             every field equals the state at index {actual}, so a replica that continues from it {effect}"
+        ))
     }
 
     /// Checks the state, the term and the membership of a Raft snapshot.

@@ -1,9 +1,11 @@
 //! Runs scenarios on cores with a faulty wrapper, and feeds single checks with faulty data.
 
 use super::difference::Difference;
-use super::group::{GroupHistory, reconfigured};
+use super::group::{GroupHistory, names_group, reconfigured};
 use super::journal::Journal;
+use super::membership;
 use super::reference::State;
+use super::replica::{Origin, ReplicaTracker};
 use crate::history::{Qos, StateInvariant, StateViolation, Subscription, Version, What};
 use crate::scenario::{Action, ClientSpec, FaultKind, PublishSpec, Scenario, When};
 use crate::{Opener, Production, RunOptions};
@@ -28,6 +30,8 @@ enum Bug {
     EmptyRestore,
     /// Every snapshot holds the empty state.
     EmptySnapshot,
+    /// Every snapshot claims one record fewer than its state includes.
+    EarlySnapshotIndex,
     /// Snapshots are never stored.
     NoSnapshot,
     /// Node 3 ignores the Raft messages of shard 0.
@@ -75,6 +79,9 @@ impl Broker for Faulty {
                 }
                 (Output::Snapshot(snapshot), Bug::EmptySnapshot) => {
                     snapshot.chunks = ShardState::standalone().snapshot();
+                }
+                (Output::Snapshot(snapshot), Bug::EarlySnapshotIndex) => {
+                    snapshot.upto = Lsn(snapshot.upto.0.saturating_sub(1));
                 }
                 _ => {}
             }
@@ -149,7 +156,13 @@ fn a_short_replay_is_found_at_the_restart() {
 
 #[test]
 fn a_wrong_restore_names_the_field_and_the_origin_of_the_state() {
-    let phrases = ["on node 1 differs", " in `", "expected `", "restarted from its snapshot at index"];
+    let phrases = [
+        "on node 1 differs",
+        " in `",
+        "after a restart",
+        "expected `",
+        "restarted from its snapshot at index",
+    ];
     assert_finds(finding(&single_node(), Bug::EmptyRestore), StateInvariant::ReplicasAgree, &phrases);
 }
 
@@ -162,6 +175,45 @@ fn a_wrong_snapshot_is_found_without_a_restart() {
         StateInvariant::SnapshotRestores,
         &["restore `time`"],
     );
+}
+
+#[test]
+fn a_snapshot_of_another_index_is_not_blamed_on_a_field() {
+    let mut scenario = single_node();
+    scenario.faults.clear();
+    let phrases = ["is labelled with an index behind the state", "twice"];
+    assert_finds(finding(&scenario, Bug::EarlySnapshotIndex), StateInvariant::SnapshotRestores, &phrases);
+}
+
+#[test]
+fn a_wrong_membership_names_the_transition_and_the_wrong_copy() {
+    let (node, state) = (NodeId(1), State::Shard(Box::new(ShardState::standalone())));
+    let base = SnapshotMeta::of_new_group(&[node, NodeId(2)]);
+    let history = GroupHistory::new(ShardId(0), &base, state);
+    let (right, wrong, empty) =
+        (&base.members, &Configuration::of(&[node]), &SnapshotMeta::of_joining().members);
+    let check = |tracker: &ReplicaTracker, copies: [&Configuration; 2], phrases: &[&str]| {
+        let found = membership::divergence(node, tracker.applied, copies, tracker, &history);
+        assert_finds(Some(found), StateInvariant::MembershipAgrees, phrases);
+    };
+    let mut tracker = ReplicaTracker::new(Origin::Log, Index(0), Index(0));
+    tracker.installing = Some(Index(5));
+    tracker.advance(Index(5));
+    let kept = "keeps its previous Raft membership of shard 0 after installing a leader's snapshot";
+    check(&tracker, [empty, right], &[kept, "applied no entry", "only the membership in the log storage"]);
+
+    tracker.on_members_agree(Index(5));
+    tracker.advance(Index(7));
+    check(&tracker, [wrong, wrong], &["log after applying entries", "still agreed at index 5", "both"]);
+
+    let restarted = ReplicaTracker::new(Origin::Restart(Index(5)), Index(5), Index(5));
+    check(&restarted, [right, wrong], &["log after a restart", "only the membership in raft-rs"]);
+}
+
+#[test]
+fn a_group_is_not_named_by_a_longer_number() {
+    assert!(names_group("shard 12 and shard 1", ShardId(1)));
+    assert!(!names_group("an entry of shard 12", ShardId(1)));
 }
 
 #[test]

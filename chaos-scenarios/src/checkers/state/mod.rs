@@ -7,6 +7,8 @@ mod tests;
 use super::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::Event;
+use broker_core::ids::ShardId;
+use broker_core::membership::META;
 use sim::history::{StateInvariant, What};
 
 /// The number of the first checker in this module.
@@ -156,18 +158,32 @@ fn finding(model: &Model<'_>, invariant: StateInvariant) -> Verdict {
     let records = &model.history.records;
     Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.what {
         What::StateViolation(violation) if violation.invariant == invariant => {
-            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].what));
+            let groups = named_groups(&violation.message);
+            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].what, &groups));
             Some(Violation::at(model, index, violation.message.clone()).after(context.take(CONTEXT_RECORDS)))
         }
         _ => None,
     }))
 }
 
-fn is_context(what: &What) -> bool {
-    matches!(
-        what,
-        What::NodeDown { .. }
-            | What::LogRead { .. }
-            | What::Broker { event: Event::Leading { .. } | Event::StateTaken { .. }, .. }
-    )
+/// The Raft groups that `message` names.
+fn named_groups(message: &str) -> Vec<ShardId> {
+    let numbers = message
+        .split("shard ")
+        .skip(1)
+        .filter_map(|rest| rest.split(|next: char| !next.is_ascii_digit()).next());
+    let shards = numbers.filter_map(|number| number.parse().ok()).map(ShardId);
+    shards.chain(message.contains("the meta group").then_some(META)).collect()
+}
+
+/// Whether `what` is a crash, a restart, or an election or a snapshot transfer in one of `groups`. All groups
+/// count if `groups` is empty.
+fn is_context(what: &What, groups: &[ShardId]) -> bool {
+    match what {
+        What::NodeDown { .. } | What::LogRead { .. } => true,
+        What::Broker { event: Event::Leading { shard, .. } | Event::StateTaken { shard, .. }, .. } => {
+            groups.is_empty() || groups.contains(shard)
+        }
+        _ => false,
+    }
 }

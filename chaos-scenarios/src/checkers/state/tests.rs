@@ -1,10 +1,12 @@
 //! Tests how the state monitor's findings are reported and ranked.
 
-use super::{NO_LEAK, REPLICAS_AGREE};
+use super::{NO_LEAK, REPLICAS_AGREE, named_groups};
 use crate::checkers::history_builder::HistoryBuilder;
 use crate::checkers::{ALL, CONVERGES, Violation};
 use crate::families;
 use crate::trial::{Ending, Trial, ViolatedInvariant};
+use broker_core::ids::ShardId;
+use broker_core::membership::META;
 use broker_core::time::Instant;
 use sim::history::{StateInvariant, StateViolation, What};
 
@@ -74,4 +76,10 @@ fn a_cause_keeps_the_field_and_omits_the_values() {
 #[test]
 fn a_leak_is_a_liveness_failure() {
     assert_eq!(trial(&[(NO_LEAK.number, "", 0)]).ending(), Ending::Liveness);
+}
+
+#[test]
+fn the_groups_of_a_finding_are_read_from_its_message() {
+    assert_eq!(named_groups("shard 12; the shard of the meta group"), [ShardId(12), META]);
+    assert_eq!(named_groups("node 1 loses synced records"), []);
 }
