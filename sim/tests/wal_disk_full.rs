@@ -1,7 +1,7 @@
 //! The WAL on a disk that is temporarily full. Queued writes are appended later, in order, and no
 //! synced record is lost.
 
-use crate::support::wal::{Model, OPTIONS};
+use crate::support::wal::{Model, OPTIONS, append, open, sync};
 use broker_core::ids::WriteId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
@@ -173,4 +173,23 @@ fn the_reserve_survives_another_program_and_a_restart() {
         appended += 1_000;
     }
     assert!(appended > 4 * OPTIONS.segment_bytes, "only {appended} bytes found space");
+}
+
+#[test]
+fn a_small_snapshot_fits_after_the_log_has_used_half_of_the_reserve_file() {
+    const CAPACITY_BYTES: u64 = 128 << 10;
+    let disk = SimDisk::new(Rng::from_seed(1).fork("disk"));
+    disk.set_capacity(Some(CAPACITY_BYTES));
+    let mut model = Model::default();
+    let mut wal = open(&disk, &mut model).unwrap();
+    // The reserve file is as long as four segments.
+    while wal.disk_space().bytes > 2 * OPTIONS.segment_bytes {
+        append(&mut wal, &mut model, 1, 100);
+    }
+    sync(&mut wal, &mut model);
+    wal.store_snapshot(&model.snapshot(model.last())).expect("the snapshot is smaller than the unused space");
+    let space = wal.disk_space();
+    assert!(space.bytes > CAPACITY_BYTES / 2, "the snapshot did not free the log: {space:?}");
+    drop(wal);
+    open(&disk, &mut model).unwrap();
 }

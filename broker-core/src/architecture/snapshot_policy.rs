@@ -101,11 +101,12 @@ impl SnapshotPolicy {
         let space = disk_quota.space();
         if disk_quota.is_short() || self.was_discarded {
             // Take a snapshot before the log of client acknowledgements uses up the disk space that
-            // the snapshot needs. Also take one when the state has halved, to reclaim disk space
-            // soon.
-            let is_urgent =
-                log_bytes * URGENT_SHARE > space.reserve || 2 * self.cost(state_bytes()) < self.last_bytes;
-            return (is_urgent && !self.was_discarded) || now.saturating_since(ended_at) >= self.pause();
+            // the snapshot needs, unless the last snapshot was already too large.
+            let is_urgent = log_bytes * URGENT_SHARE > space.reserve && !self.was_discarded;
+            // A state that has halved may fit now, but no longer after the pause, because the log
+            // keeps growing. All such attempts together cost less than the first snapshot.
+            let has_halved = 2 * self.cost(state_bytes()) < self.last_bytes;
+            return is_urgent || has_halved || now.saturating_since(ended_at) >= self.pause();
         }
         log_bytes >= space.unreserved().max(space.reserve / WORTHWHILE_SHARE) || buggify!(EarlySnapshot)
     }
@@ -259,6 +260,30 @@ mod tests {
                 && !snapshots.needs_record(0, &disk_quota, at(60_000)),
             "two snapshots are enough"
         );
+    }
+
+    #[test]
+    fn a_full_disk_takes_a_snapshot_before_the_log_has_used_its_margin() {
+        let (mut snapshots, mut disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        disk_quota.set(DiskSpace { bytes: 100, reserve: 160 });
+        assert!(!snapshots.is_due(10, || 0, &disk_quota, Instant::ZERO));
+        assert!(snapshots.is_due(11, || 0, &disk_quota, Instant::ZERO));
+    }
+
+    #[test]
+    fn a_discarded_snapshot_is_retried_as_soon_as_the_state_has_halved() {
+        let (mut snapshots, mut disk_quota) = (SnapshotPolicy::new(1_000, 0), DiskQuota::default());
+        disk_quota.set(DiskSpace { bytes: 100, reserve: 160 });
+        let due = |snapshots: &mut SnapshotPolicy, state_bytes: u64| {
+            snapshots.is_due(50, || state_bytes, &disk_quota, Instant::ZERO)
+        };
+        take(&mut snapshots, 400, 400);
+        snapshots.end(false);
+        assert!(!due(&mut snapshots, 200) && due(&mut snapshots, 199));
+        take(&mut snapshots, 199, 199);
+        snapshots.end(false);
+        assert!(!due(&mut snapshots, 199), "the same state is retried only after the pause");
+        assert!(due(&mut snapshots, 99));
     }
 
     #[test]

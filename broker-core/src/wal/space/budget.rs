@@ -9,7 +9,7 @@
 //!   ├─ snapshots, segments ─┼─── growth, twice ───┼─ next snapshot + 25 % ─┼─ reserve file ─┤
 //! ```
 //! The reserve file is preallocated, so another program that fills the disk cannot take its space.
-//! It becomes a segment when no other segment can be created.
+//! When no other segment can be created, it becomes a segment or is split into short ones.
 
 use super::{Space, Spare};
 use crate::wal::capacity::DiskSpace;

@@ -153,6 +153,9 @@ impl Space {
             disk.remove(&self.spares.remove(place).name)?;
             self.refresh_free_space(disk);
         }
+        if fitting.is_none() {
+            self.split_reserve(disk, least)?;
+        }
         if self.last_refusal.is_none()
             && let Some(spare) = self.create_spare(disk, needed)?
         {
@@ -160,6 +163,21 @@ impl Space {
         }
         let spare = fitting.map(|place| self.spares.remove(place));
         Ok(spare.or_else(|| self.reserve.take_if(|reserve| reserve.bytes >= needed)))
+    }
+
+    /// Deletes the reserve file if a segment of `least` bytes needs a part of its space. As one long
+    /// segment, the file would withhold its unwritten space from the snapshot that frees the log.
+    ///
+    /// The log always leaves free space for a small snapshot. If that space is gone, another program
+    /// is filling the disk and would take the file's space too, so the file is kept.
+    fn split_reserve<D: Disk>(&mut self, disk: &mut D, least: u64) -> Result<(), DiskError> {
+        let must_split = self.last_refusal.is_none() && self.has_free(0) && !self.has_free(least);
+        let bytes_min = least + self.segment_bytes_min();
+        if let Some(reserve) = self.reserve.take_if(|reserve| must_split && reserve.bytes >= bytes_min) {
+            disk.remove(&reserve.name)?;
+            self.refresh_free_space(disk);
+        }
+        Ok(())
     }
 
     /// Preallocates the next segment if the disk has space, so that an append need not wait for it.
