@@ -74,6 +74,11 @@ impl SharedBuild {
         Some(Subject { chaos: self.chaos.clone(), switch, baseline: self.chaos.clone() })
     }
 
+    /// Whether the patch of `bug` applies, but changes more than function bodies.
+    pub(crate) fn needs_own_build(&self, bug: &SeededBug) -> bool {
+        !self.switches.contains_key(&bug.name) && !self.rejected.contains_key(&bug.name)
+    }
+
     /// The program with `bug`, which is built on its own if it has no switch. The inner error says that the patch does not
     /// apply or does not compile.
     pub(crate) fn subject(&self, bug: &SeededBug) -> Result<std::result::Result<Subject, String>> {

@@ -47,8 +47,8 @@ These options measure the search alone. They skip the judge tests and exclude --
   --general         run only the general scenario families (`swarm` in their names), and list the
                     named families that catch no further bug; omits the campaign's fault-free
                     checks and latency percentiles
-  --sample N        check N bugs that were caught within 500 seeds when last measured: first with
-                    the scenario family that caught them, then with the whole campaign
+  --sample N        check N bugs of the shared build that were caught within 500 seeds when last
+                    measured: first with the family that caught them, then with the whole campaign
   --sample-key KEY  selects the sample (default: the current commit)";
 
 const PAGE: &str = "docs/reference/seeded-bugs.md";
@@ -80,9 +80,15 @@ fn run(args: &[String]) -> Result<()> {
         return type_check::run(&settings.options.select(|_| true)?);
     }
     let recorded = Recorded::read(&Page::open(PAGE)?)?;
-    let bugs = settings.select(&recorded)?;
+    let mut bugs = settings.select(&recorded)?;
     let runs_judges = !settings.is_search_only();
     let build = SharedBuild::new(&bugs, runs_judges && bugs.iter().any(|bug| bug.judge.is_some()))?;
+    if let Some(size) = settings.sample {
+        // A bug without a switch needs its own build, which would make the duration depend on the sample.
+        // A patch that does not apply stays, and fails the check.
+        bugs.retain(|bug| !build.needs_own_build(bug));
+        bugs = settings.draw_sample(bugs, size)?;
+    }
     let plan = Plan::new(&settings, &recorded, &build.chaos)?;
 
     let measure = |bug| {
@@ -169,10 +175,15 @@ impl Settings {
         if self.cluster {
             bugs.iter_mut().for_each(|bug| bug.kind = Kind::Cluster);
         }
-        let Some(size) = self.sample else { return Ok(bugs) };
-        bugs.retain(|bug| recorded.is_caught_quickly(&bug.name));
+        bugs.retain(|bug| self.sample.is_none() || recorded.is_caught_quickly(&bug.name));
+        Ok(bugs)
+    }
+
+    fn draw_sample(&self, bugs: Vec<SeededBug>, size: usize) -> Result<Vec<SeededBug>> {
         if bugs.is_empty() {
-            return Err(Error::Usage(format!("{PAGE} lists none of these bugs as caught quickly")));
+            return Err(Error::Usage(format!(
+                "none of these bugs has a switch and is caught quickly according to {PAGE}"
+            )));
         }
         let key = self.sample_key.clone().map_or_else(sample::commit, Ok)?;
         println!(
