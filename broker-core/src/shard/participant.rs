@@ -441,7 +441,11 @@ impl Participants {
                 participant.routes.iter().filter(|(filter, _)| filter.share().is_none())
             {
                 routes += 1;
-                assert_eq!(self.routes.get(filter, session), Some(subscription), "route of {filter}");
+                assert_eq!(
+                    self.routes.get(filter, session),
+                    Some(subscription),
+                    "{client}: the route index entry of the non-shared subscription to {filter}, which the session still holds"
+                );
             }
         }
         assert_eq!(self.routes.len(), routes, "number of routes");

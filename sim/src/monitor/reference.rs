@@ -16,6 +16,8 @@ use std::rc::Rc;
 
 /// The number of recent states that are kept, so that a lagging replica needs no full replay.
 const CHECKPOINTS_MAX: usize = 8;
+/// The maximum length of a value in a message, in characters.
+const VALUE_CHARS_MAX: usize = 240;
 
 /// An owned state of a shard or of the meta group.
 #[derive(Clone, Debug)]
@@ -181,7 +183,10 @@ impl Reference {
         let first = (sound.0 + 1..).zip(commands).find_map(|(index, command)| {
             state.replay(command.iter()).ok()?;
             let assertion = failed_assertion(&state)?;
-            Some((index, operation_name(command.as_ref()?), assertion))
+            let command = command.as_ref()?;
+            let entry = local::decode_entry(command).ok()?;
+            let assertion = format!("{assertion}; the entry is `{}`", abbreviate(&format!("{:?}", entry.op)));
+            Some((index, operation_name(command), assertion))
         });
         let (index, operation, assertion) = first.unwrap_or((unsound.0, "unknown".to_owned(), assertion));
         let name = &self.name;
@@ -202,13 +207,48 @@ pub(super) fn operation_name(command: &[u8]) -> String {
     text.chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
-/// The assertion of [`ShardState::check`] that `state` fails, without the compared values.
+/// The assertion of [`ShardState::check`] that `state` fails.
 fn failed_assertion(state: &State) -> Option<String> {
     let State::Shard(state) = state else { return None };
-    let panic = panics::guarded(|| state.check()).err()?;
-    let line = panic.lines().next().unwrap_or_default();
-    Some(match line.strip_prefix("assertion `left == right` failed: ") {
-        Some(subject) => format!("mismatch in: {subject}"),
-        None => line.to_owned(),
-    })
+    panics::guarded(|| state.check()).err().map(|panic| describe_assertion(&panic))
+}
+
+/// Puts the panic message of an assertion on one line. `assert_eq!` must have the found value on its left.
+fn describe_assertion(panic: &str) -> String {
+    let mut lines = panic.lines();
+    let first = lines.next().unwrap_or_default();
+    let Some(subject) = first.strip_prefix("assertion `left == right` failed: ") else {
+        return first.to_owned();
+    };
+    let mut value = |side| {
+        let text = lines.next().and_then(|line| line.trim_start().strip_prefix(side)).unwrap_or_default();
+        abbreviate(text.rsplit_once(", at ").map_or(text, |(value, _location)| value))
+    };
+    let (found, expected) = (value("left: "), value("right: "));
+    format!("mismatch in: {subject}; expected `{expected}`, found `{found}`")
+}
+
+fn abbreviate(text: &str) -> String {
+    match text.char_indices().nth(VALUE_CHARS_MAX) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_comparison_shows_both_values() {
+        let long = "ü".repeat(VALUE_CHARS_MAX);
+        let panic = panics::guarded(|| assert_eq!(None, Some(&long), "route")).unwrap_err();
+        let cut = "ü".repeat(VALUE_CHARS_MAX - "Some(\"".len());
+        assert_eq!(
+            describe_assertion(&panic),
+            format!("mismatch in: route; expected `Some(\"{cut}...`, found `None`")
+        );
+        let panic = panics::guarded(|| assert_eq!([1], [2], "count")).unwrap_err();
+        assert_eq!(describe_assertion(&panic), "mismatch in: count; expected `[2]`, found `[1]`");
+    }
 }

@@ -77,7 +77,7 @@ fn check_session(record: &SessionRecord, context: &ShardContext, participants: &
     assert_eq!(record.incarnation.shard(), context.shard, "{client}: the session ID is from another shard");
     for filter in record.subscriptions.keys() {
         let shards = record.consuming.union(context.shards_of(filter));
-        assert_eq!(shards, record.consuming, "{client}: {filter} matches on a shard that is not consumed");
+        assert_eq!(record.consuming, shards, "{client}: {filter} matches on a shard that is not consumed");
     }
     if record.gateway.is_some() {
         assert_eq!(
@@ -111,7 +111,10 @@ fn check_local_participant(
 ) {
     let client = &participant.client_id;
     let record = sessions.get(session).expect("a session's end removes the participant on its home shard");
-    assert!(record.involved_shards().contains(context.shard), "{client}: the record omits its home shard");
+    assert!(
+        record.involved_shards().contains(context.shard),
+        "{client}: the home shard holds the session's queue, but is missing from its `consuming` and `touched` shards"
+    );
     assert!(participant.epoch <= record.epoch, "{client}: the participant's epoch is ahead of the session's");
     assert!(
         record.durable || participant.inbound.is_empty(),
