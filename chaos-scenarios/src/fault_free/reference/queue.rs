@@ -59,6 +59,8 @@ pub(super) struct Delivery {
     pub(super) group: Option<ByteString>,
     /// Whether the copy keeps its place among the messages of its topic.
     pub(super) ordered: bool,
+    /// For a live copy of a QoS 0 publish, the topic's retained message when the copy was routed.
+    pub(super) older_retained: Option<Rc<Message>>,
     /// Whether the broker may have dropped the copy already.
     pub(super) optional: bool,
     pub(super) stage: Stage,
@@ -143,13 +145,15 @@ impl Delivery {
         self.qos == QoS::ExactlyOnce && self.id.is_some()
     }
 
-    /// [MQTT-4.6.0-5, -6]
+    /// [MQTT-4.6.0-5, -6] order messages by their publication. So a QoS 0 publish, which a SUBSCRIBE
+    /// does not wait for, may follow that subscription's copy of an older retained message.
     fn precedes(&self, later: &Delivery) -> bool {
         (self.ordered && later.ordered)
             && (self.qos, &self.group) == (later.qos, &later.group)
             && self.message.packet.topic == later.message.packet.topic
             && self.message.packet.qos == later.message.packet.qos
             && self.message != later.message
+            && !(later.retain && self.older_retained.as_ref() == Some(&later.message))
     }
 }
 
@@ -317,6 +321,7 @@ mod tests {
             subscription_ids: Vec::new(),
             group: None,
             ordered: true,
+            older_retained: None,
             optional: false,
             stage,
             id: PacketId::new(id),

@@ -318,6 +318,8 @@ impl Sessions {
             self.retained.insert(topic.clone(), Rc::clone(message));
             self.note(|| Note::message(&message.packet, "it became the topic's retained message"));
         }
+        let older_retained = self.retained.get(topic).filter(|_| message.packet.qos == QoS::AtMostOnce);
+        let older_retained = older_retained.cloned();
         let origin = self.get(&message.publisher).scope;
         let is_confined = self.differences.local_dollar_topics && topic.starts_with('$');
         let mut groups = BTreeSet::new();
@@ -337,7 +339,8 @@ impl Sessions {
                     None => matching.extend((matches(filter, topic) && !is_local).then_some(*subscription)),
                 }
             }
-            if let Some(copy) = copy_for(message, &matching) {
+            if let Some(mut copy) = copy_for(message, &matching) {
+                copy.older_retained.clone_from(&older_retained);
                 let overflows = queue_quota.is_some_and(|quota| {
                     let (messages, bytes) = session.queue.backlog();
                     copy.qos != QoS::AtMostOnce
@@ -411,6 +414,7 @@ fn copy_for(message: &Rc<Message>, subscriptions: &[Subscription]) -> Option<Del
         subscription_ids,
         group: None,
         ordered: true,
+        older_retained: None,
         optional: false,
         stage: Stage::Queued,
         id: None,
@@ -441,7 +445,32 @@ fn matches(filter: &str, topic: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::matches;
+    use super::super::queue::Receiver;
+    use super::*;
+    use broker_core::codec::packet::Version;
+
+    #[test]
+    fn a_retained_copy_may_pass_only_a_later_qos_0_publish() {
+        let may_arrive_first = |qos, payloads: [&'static str; 2]| {
+            let (client, choices) = (ByteString::from("c"), &mut Choices::default());
+            let subscription = Subscription { options: SubscriptionOptions::default(), id: None };
+            let mut sessions = Sessions::new(0, Differences::default(), None);
+            sessions.by_client.insert(client.clone(), Session::default());
+            sessions.subscribe(&client, &"#".into(), subscription);
+            for payload in payloads {
+                let packet = Publish { qos, retain: payload == "retained", ..Publish::new("a", payload) };
+                let message = Message { publisher: client.clone(), published_ms: 0, packet };
+                sessions.publish(&Rc::new(message), choices);
+            }
+            sessions.subscribe(&client, &"+".into(), subscription);
+            let receiver = Receiver { version: Version::V3, window: 1, packet_bytes_max: usize::MAX };
+            let copy = Publish { retain: true, ..Publish::new("a", "retained") };
+            sessions.get(&client).queue.on_publish(&copy, receiver, 0, choices).is_ok()
+        };
+        assert!(may_arrive_first(QoS::AtMostOnce, ["retained", "live"]));
+        assert!(!may_arrive_first(QoS::AtMostOnce, ["live", "retained"]));
+        assert!(!may_arrive_first(QoS::AtLeastOnce, ["retained", "live"]));
+    }
 
     #[test]
     fn the_examples_of_the_specification_match() {
