@@ -5,6 +5,7 @@
 //! feature `simulation`. A probe changes nothing.
 
 use crate::auth::Permissions;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, Index, NodeId, PacketId, Position, ShardId, Term};
 use crate::base::time::WallTime;
 use crate::codec::ReasonCode;
@@ -67,6 +68,12 @@ pub enum Probe {
     FrameReceived { from: NodeId, frame: Box<FrameView> },
     /// The node has rejected a frame. `frame` is a noun phrase.
     FrameRejected { from: NodeId, frame: String, reason: String },
+    /// The node has sent a frame that the binary of `to` cannot decode. `active` is the cluster's feature
+    /// level in the sender's directory.
+    FrameAboveLevel { to: NodeId, kind: String, required: FeatureLevel, active: FeatureLevel },
+    /// The leader of `shard` handles operation `sequence` of the outbox of shard `from`, which it has
+    /// applied up to `applied`.
+    ForwardHandled { shard: ShardId, from: ShardId, sequence: u64, applied: u64 },
     /// The shard's leader has tried to propose an entry.
     Proposed { shard: ShardId, entry: Box<Entry>, is_accepted: bool },
     /// A replica applies an encoded entry.
@@ -80,6 +87,8 @@ pub enum Probe {
     QueueCached { shard: ShardId, session: Attachment, first: Position, count: u64, next: Position },
     /// The gateway has matched a message against the subscriptions of its clean sessions.
     Matched { message: Rc<Message>, conns: Vec<ConnId> },
+    /// The gateway has put a message into one of a connection's buffers. `buffer` is a noun.
+    Buffered { conn: ConnId, payload: Bytes, buffer: &'static str },
     /// The gateway has written a PUBLISH to a connection's send buffer.
     Written { conn: ConnId, message: Rc<Message>, id: Option<PacketId>, is_resend: bool, wall: WallTime },
     /// The gateway has lost its lease with a shard, and closes the connections `closed`.
@@ -89,6 +98,10 @@ pub enum Probe {
 impl Probe {
     pub(crate) fn stopped(payload: &Bytes, action: &'static str, reason: &'static str) -> Self {
         Probe::PublishStopped { payload: payload.clone(), action, reason }
+    }
+
+    pub(crate) fn buffered(conn: ConnId, message: &Message, buffer: &'static str) -> Self {
+        Probe::Buffered { conn, payload: message.payload.clone(), buffer }
     }
 }
 
@@ -105,6 +118,8 @@ pub struct FrameView {
     pub kind: &'static str,
     /// The shard that the frame concerns.
     pub shard: Option<ShardId>,
+    /// The shard whose leader sends a `Forward` or `Confirmed` frame to the leader of `shard`.
+    pub source: Option<ShardId>,
     /// The gateway that sends the request or receives the answer or the items.
     pub gateway: Option<GatewayId>,
     /// The connection that the frame concerns.

@@ -2,7 +2,7 @@
 
 use super::describe::{Time, carrier};
 use super::evidence::{Applied, Evidence, Hop, Transfer, is};
-use super::routes;
+use super::{buffers, routes};
 use broker_core::ids::ConnId;
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Effect, Op, PeerOp, ShardState};
@@ -227,6 +227,14 @@ pub(super) fn reordered(evidence: &Evidence<'_>, older: Tag, newer: Tag, conn: C
     }
     let source = |tag| evidence.source_of(evidence.writes_of(tag).rfind(|write| write.conn == conn)?);
     let (late, early) = (source(older)?, source(newer)?);
+    if late.order <= early.order
+        && let Some(cause) = buffers::overtaken(evidence, older, newer, conn)
+    {
+        return Some(format!(
+            "{older} reached the gateway on node {} before {newer}, but {cause}",
+            late.node
+        ));
+    }
     let stage = match late.order > early.order {
         true => "the frames arrived in the opposite order",
         false => "the gateway wrote them in the opposite order of their arrival",

@@ -4,11 +4,13 @@
 //! session of the violation through the recorded steps, and names the stage at which its path departs
 //! from the expected one. It reports observations only, and never changes a verdict.
 
+mod buffers;
 mod delivery;
 mod describe;
 mod evidence;
 mod gateways;
 mod loss;
+mod outbox;
 mod path;
 mod queues;
 mod refusals;
@@ -210,7 +212,9 @@ fn explain(
         Question::Unanswered => {
             requests::unanswered(evidence, violation).or_else(|| requests::held_back(evidence, violation))
         }
-        Question::Stuck => requests::unanswered(evidence, violation),
+        Question::Stuck => {
+            outbox::stuck(evidence, violation).or_else(|| requests::unanswered(evidence, violation))
+        }
         Question::Refused => refusals::explain(evidence, violation),
         Question::Rejected => requests::rejected(evidence),
         Question::WrongLeader => return leaders::misreported(evidence, violation),

@@ -1,7 +1,8 @@
 //! Lists the steps of a message or a session, for the report.
 
+use super::buffers;
 use super::describe::{carrier, variant};
-use super::evidence::{Evidence, is};
+use super::evidence::{Connection, Evidence, is};
 use broker_core::ids::NodeId;
 use broker_core::internal::shard::Effect;
 use broker_core::time::Instant;
@@ -58,6 +59,12 @@ pub(super) fn of_messages(
                         format!("{applied} drops {tag}{target}: {}", reason.name()),
                     ));
                 }
+            }
+        }
+        for Connection { node, conn, .. } in own.clone() {
+            for stay in buffers::stays(evidence, tag, *conn) {
+                let text = format!("node {node} puts {tag} into the {} of connection {conn}", stay.buffer);
+                steps.push((stay.order, stay.at, text));
             }
         }
         for write in evidence.writes_of(tag).filter(|write| own.clone().any(|own| own.conn == write.conn)) {

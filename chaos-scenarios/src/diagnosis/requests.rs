@@ -14,11 +14,25 @@ const STUCK_AFTER: Duration = Duration::from_secs(3);
 
 /// The first frame that a node has rejected.
 pub(super) fn rejected(evidence: &Evidence<'_>) -> Option<String> {
-    evidence.probes.iter().find_map(|record| match &record.probe {
-        Probe::FrameRejected { from, frame, reason } => {
-            Some(format!("node {from} sent {frame}, which node {} rejected, because {reason}", record.node))
-        }
-        _ => None,
+    evidence.probes.iter().enumerate().find_map(|(order, record)| {
+        let Probe::FrameRejected { from, frame, reason } = &record.probe else { return None };
+        let mut earlier = evidence.probes_of(*from).rev().filter(|(sent, _)| *sent < order);
+        let gate = earlier.find_map(|(_, sent)| match &sent.probe {
+            Probe::FrameAboveLevel { to, kind, required, active }
+                if *to == record.node && *frame == format!("a {kind} frame") && active < required =>
+            {
+                Some(format!(
+                    "; the sender used this frame while the cluster's feature level in its directory was \
+                     {active}, so its feature gate for the frame does not wait for level {required}"
+                ))
+            }
+            _ => None,
+        });
+        Some(format!(
+            "node {from} sent {frame}, which node {} rejected, because {reason}{}",
+            record.node,
+            gate.unwrap_or_default()
+        ))
     })
 }
 

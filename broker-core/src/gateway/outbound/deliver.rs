@@ -46,6 +46,7 @@ impl Client<'_> {
             let connected = self.connected();
             connected.local_queue_bytes += message.size();
             connected.local_queue.push_back(live.delivery(options));
+            probe!(Probe::buffered(self.id, message, "QoS 1 and 2 queue"));
         } else {
             self.record_drop(message, DropReason::QueueFull);
         }
@@ -66,6 +67,7 @@ impl Client<'_> {
         } else if let Some(buffer) = connected.cold.retained_barrier.buffer_mut(shard) {
             buffer.push_back(live.delivery(options));
             connected.local_queue_bytes += message.size();
+            probe!(Probe::buffered(self.id, message, "retained barrier"));
         }
     }
 
@@ -110,6 +112,7 @@ impl Client<'_> {
             let connected = self.connected();
             connected.local_queue_bytes += live.message().size();
             connected.cold.qos0_backlog.push_back(live.delivery(options));
+            probe!(Probe::buffered(self.id, live.message(), "QoS 0 backlog"));
         } else {
             self.record_drop(live.message(), DropReason::SlowConsumer);
         }

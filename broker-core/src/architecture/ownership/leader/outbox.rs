@@ -5,6 +5,7 @@ use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
+use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::shard::{Entry, Op, PeerOp, Producer, ShardState, Stamp};
 use std::collections::BTreeMap;
@@ -48,6 +49,12 @@ impl ShardLeader {
         (time, now): (WallTime, Instant),
         out: &mut Vec<OutgoingFrame>,
     ) {
+        probe!(Probe::ForwardHandled {
+            shard: self.shard,
+            from,
+            sequence,
+            applied: state.last_sequence(Producer::Shard(from))
+        });
         self.forwarders.insert(from, sender);
         let producer = Producer::Shard(from);
         if state.last_sequence(producer) >= sequence {

@@ -1,7 +1,7 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
-use super::frame_view::{rejected_frame, rejected_raft_message};
+use super::frame_view::{frame_above_level, invalid_frame, rejected_raft_message, undecodable_frame};
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::replica::ShardReplica;
@@ -37,7 +37,11 @@ impl Ownership {
             Ok(_) if !self.up.contains(&peer) => {}
             Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),
             frame => {
-                probe!(rejected_frame(peer, frame.as_ref().ok()));
+                probe!(match &frame {
+                    Ok(frame) => invalid_frame(peer, frame),
+                    Err(_) =>
+                        undecodable_frame(peer, bytes, self.max_level, self.peer_levels.get(&peer).copied()),
+                });
                 gateway.event(Event::PeerFrameRefused { peer });
             }
         }
@@ -74,6 +78,7 @@ impl Ownership {
                 is_link_up: *to == self.node || self.up.contains(to),
                 frame
             }));
+            probe!(frame_above_level(*to, frame, self.peer_levels.get(to).copied(), self.directory.level()));
             if *to == self.node {
                 has_loopback = true;
             } else if self.up.contains(to) {

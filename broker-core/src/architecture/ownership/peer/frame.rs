@@ -345,7 +345,7 @@ impl Frame {
     }
 
     /// The lowest feature level that can decode this frame.
-    fn level(&self) -> FeatureLevel {
+    pub(super) fn level(&self) -> FeatureLevel {
         match self {
             Frame::Request { op, .. } => op.level(),
             Frame::Change { change, .. } => change.level(),

@@ -1,6 +1,7 @@
 //! Converts frames into [`Probe`]s.
 
-use super::frame::Frame;
+use super::frame::{Frame, variant};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::gateway::outbound::queue_cache::Pushed;
 use crate::membership::Placement;
@@ -17,16 +18,55 @@ pub(super) fn rejected_raft_message(from: NodeId, group: ShardId, message: &[u8]
     Probe::FrameRejected { from, frame, reason: error.to_string() }
 }
 
-/// The probe for a frame that has failed validation, or that cannot be decoded.
-pub(super) fn rejected_frame(from: NodeId, frame: Option<&Frame>) -> Probe {
-    let (frame, reason) = match frame {
-        Some(frame) => (
-            format!("a {} frame", super::frame::variant(frame)),
-            "a shard, a counter, a gateway ID or the directory in it is invalid",
-        ),
-        None => ("a frame".to_owned(), "it cannot be decoded at the receiver's feature level"),
+/// The probe for a frame that has failed validation.
+pub(super) fn invalid_frame(from: NodeId, frame: &Frame) -> Probe {
+    let reason = "a shard, a counter, a gateway ID or the directory in it is invalid".to_owned();
+    Probe::FrameRejected { from, frame: format!("a {} frame", kind(frame)), reason }
+}
+
+/// The probe for bytes that this node cannot decode. `receiver` and `sender` are the highest feature
+/// levels of the two binaries.
+pub(super) fn undecodable_frame(
+    from: NodeId,
+    bytes: &[u8],
+    receiver: FeatureLevel,
+    sender: Option<FeatureLevel>,
+) -> Probe {
+    let Ok(frame) = Frame::decode(FeatureLevel::NEWEST, bytes) else {
+        let reason = "it cannot be decoded at any feature level".to_owned();
+        return Probe::FrameRejected { from, frame: format!("a frame of {} bytes", bytes.len()), reason };
     };
-    Probe::FrameRejected { from, frame, reason: reason.to_owned() }
+    let sender = sender.map(|level| format!(" (the sender's supports level {level})")).unwrap_or_default();
+    let reason = format!(
+        "the frame requires feature level {}, and the receiver's binary supports levels up to {receiver}{sender}",
+        frame.level()
+    );
+    Probe::FrameRejected { from, frame: format!("a {} frame", kind(&frame)), reason }
+}
+
+/// The probe for an outgoing frame that requires more than `supported`, the highest feature level of the
+/// receiver's binary. `active` is the cluster's feature level.
+pub(super) fn frame_above_level(
+    to: NodeId,
+    frame: &Frame,
+    supported: Option<FeatureLevel>,
+    active: FeatureLevel,
+) -> Option<Probe> {
+    let required = frame.level();
+    (required > supported?).then(|| Probe::FrameAboveLevel { to, kind: kind(frame), required, active })
+}
+
+/// The name of a frame's variant, with the part of its content that determines its feature level.
+fn kind(frame: &Frame) -> String {
+    let content = match frame {
+        Frame::Request { op, .. } => variant(op),
+        Frame::Forward { op, .. } => variant(op),
+        Frame::Answer { verdict, .. } => variant(verdict),
+        Frame::Change { change, .. } => variant(change),
+        Frame::Volatile { .. } | Frame::VolatileInTerm { .. } => "QoS 0 publish".to_owned(),
+        _ => return variant(frame),
+    };
+    format!("{} ({content})", variant(frame))
 }
 
 impl Frame {
@@ -116,6 +156,12 @@ impl Frame {
             Frame::Holds { shard, sessions } => {
                 FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
             }
+            Frame::Forward { from, to, sequence, .. } => {
+                FrameView { source: Some(*from), number: Some(*sequence), ..of("Forward", to) }
+            }
+            Frame::Confirmed { from, to, upto } => {
+                FrameView { source: Some(*to), number: Some(*upto), ..of("Confirmed", from) }
+            }
             Frame::Renew { shard, .. } => of("Renew", shard),
             Frame::Renewed { shard, .. } => of("Renewed", shard),
             Frame::Evicted { session } => of("Evicted", &session.incarnation.shard()),
@@ -165,5 +211,36 @@ impl Frame {
         {
             view.wall = Some(*wall);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{FeatureLevel, Frame, NodeId, Probe, ShardId, frame_above_level, undecodable_frame};
+
+    const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
+    const THIRD: FeatureLevel = FeatureLevel::THIRD;
+
+    fn query() -> Frame {
+        Frame::Follows { shard: ShardId(0), term: 1, upto: 1 }
+    }
+
+    #[test]
+    fn an_undecodable_frame_is_named_with_the_feature_levels() {
+        let probe = undecodable_frame(NodeId(2), &query().encode(), FeatureLevel::FIRST, Some(THIRD));
+        let Probe::FrameRejected { frame, reason, .. } = probe else { panic!("{probe:?}") };
+        assert_eq!(frame, "a Follows frame");
+        assert_eq!(
+            reason,
+            "the frame requires feature level 2, and the receiver's binary supports levels up to 1 (the \
+             sender's supports level 3)"
+        );
+    }
+
+    #[test]
+    fn only_a_frame_above_the_level_of_its_receiver_is_reported() {
+        let report = |supported| frame_above_level(NodeId(2), &query(), supported, FeatureLevel::FIRST);
+        assert!(report(Some(FeatureLevel::FIRST)).is_some());
+        assert!(report(Some(SECOND)).is_none() && report(None).is_none());
     }
 }
