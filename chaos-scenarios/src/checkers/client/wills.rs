@@ -4,10 +4,12 @@ use crate::checkers::delivery::{CALM, reachable};
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
 use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
+use broker_core::Availability;
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
 use sim::history::{Disconnect, Qos, What};
+use sim::scenario::Architecture;
 
 /// Exemptions:
 /// - Non-durable runs.
@@ -49,6 +51,8 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
 /// - A client that came back later than 1 s plus the clock error before the end of the delay or of
 ///   the session, counted from its last answered request; an uncertain session; a will that came
 ///   before the new CONNACK.
+/// - A client that came back at another federated node while the nodes were disturbed, unless they refuse
+///   connects in a partition: it may have resumed a second session.
 pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     number: 30,
     name: "WillSuppressed",
@@ -300,10 +304,21 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     let next = next.min_by_key(|other| other.accepted())?;
     let (back, back_at, _) = next.connack?;
     // The session must have gone on. When a session ends, its will is published.
-    let goes_on = next.resumed() && model.life_of.get(&next.id) == model.life_of.get(&conn.id);
+    let goes_on = next.resumed()
+        && model.life_of.get(&next.id) == model.life_of.get(&conn.id)
+        && !may_have_second_session(model, conn, next, back_at);
     let margin = model.ground.clock_slack_between(conn.alive_at, back_at) + Duration::from_secs(1);
     let in_time = conn.alive_at + delay > back_at + margin;
     let ended = conn.expiry_s().0;
     let kept = ended == u32::MAX || conn.alive_at + Duration::from_secs(ended.into()) > back_at + margin;
     (goes_on && in_time && kept && seen > back).then_some(("its session went on within the delay", back))
+}
+
+/// Whether `next`, accepted at `back_at`, may have resumed another session than that of `conn`. A federated
+/// node that cannot reach a session begins a second one, and the client may miss that CONNACK.
+fn may_have_second_session(model: &Model<'_>, conn: &Conn<'_>, next: &Conn<'_>, back_at: Instant) -> bool {
+    let Architecture::Federated(federation) = model.scenario.architecture else { return false };
+    federation.apart.register == Availability::Serve
+        && next.node != conn.node
+        && model.ground.disturbed(conn.alive_at, back_at)
 }

@@ -1,3 +1,4 @@
+use crate::architectures;
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -133,6 +134,49 @@ fn the_session_that_goes_on_takes_the_will_back_also_in_a_takeover() {
     builder.join(alice);
     builder.takes(bob, will, 1);
     assert_eq!(builder.violation(30).message, Some(will));
+}
+
+#[test]
+fn only_a_second_session_at_another_federated_node_lets_the_will_be_sent() {
+    // The architecture, the node to which the client returns, whether its first node is down, and
+    // whether the will may be sent.
+    let cases = [
+        ("routes", 2, true, true),
+        ("routes", 2, false, false),
+        ("routes", 1, true, false),
+        ("routes-refusing", 2, true, false),
+        ("ownership", 2, true, false),
+    ];
+    for (name, back_at, is_down, may_be_sent) in cases {
+        let mut builder = HistoryBuilder::of_cluster();
+        builder.scenario.architecture = architectures::find(name).expect("a known architecture").kind;
+        builder.starts();
+        builder.wait_ms(60_000);
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "w", QOS1);
+        builder.leaves(alice, 0);
+        let (tag, will) = builder.will(alice, "w", 60);
+        let connect = Connect { will: Some(will), ..builder.connect_of(alice) };
+        builder.join_as(alice, connect, true);
+        if is_down {
+            builder.goes_down(NodeDown::PowerLost, &[alice, bob]);
+            builder.starts();
+            builder.join(bob);
+        } else {
+            builder.closes(alice, Closer::Network);
+        }
+        let back = builder.join(alice);
+        for record in &mut builder.history.records {
+            if let What::Opened { conn, node, .. } = &mut record.what
+                && *conn == back
+            {
+                *node = NodeId(back_at);
+            }
+        }
+        builder.takes(bob, tag, 1);
+        let holds = builder.verdict(30).violation().is_none();
+        assert_eq!(holds, may_be_sent, "{name}, back at node {back_at}, first node down: {is_down}");
+    }
 }
 
 #[test]
