@@ -5,6 +5,7 @@ use super::fault_timeline::FaultTimeline;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use sim::history::{ClientNo, Closer, ConnAck, Connect, Disconnect, History, Packet, Version, What};
+use sim::scenario::{Direction, FaultKind};
 use std::collections::BTreeMap;
 
 /// The reason codes Server unavailable and Server busy: the cluster found no quorum for the CONNECT
@@ -151,21 +152,21 @@ impl<'a> Conn<'a> {
         pings.zip(answers).last().map(|(ping, _)| ping.at)
     }
 
+    /// Whether a network fault delayed the traffic to the node at any time up to `until`.
+    fn was_delayed_in_transit(&self, ground: &FaultTimeline<'_>, until: Instant) -> bool {
+        let mut active =
+            ground.windows.iter().filter(|window| window.from <= until && self.opened_at <= window.until);
+        active.any(|window| match *window.kind {
+            FaultKind::Latency { client, .. } => client == self.client,
+            FaultKind::Stall { client, direction } => {
+                client == self.client && direction != Direction::ToClient
+            }
+            _ => false,
+        })
+    }
+
     /// When the node had surely noticed the end of the connection and read all its bytes.
     fn noticed_at(&self, ground: &FaultTimeline<'_>) -> Option<Instant> {
-        // A node that goes down loses all its connections, no matter when their clients notice. A
-        // connection that was never answered may have been on its way to the node's next process.
-        let known_at = match (self.connack, self.closed) {
-            (Some((_, answered_at, _)), _) => Some(answered_at),
-            (None, closed) => closed.map(|(_, closed_at, _)| closed_at + ground.healthy_delay()),
-        };
-        let crash = ground.downs.iter().filter(|down| down.node == self.node);
-        let crash = crash.filter(|down| known_at.is_some_and(|known_at| down.at >= known_at));
-        let crashed_at = crash.map(|down| down.at).min();
-        let Some((_, closed_at, by)) = self.closed else { return crashed_at };
-        if by == Closer::Broker {
-            return Some(crashed_at.map_or(closed_at, |crashed_at| crashed_at.min(closed_at)));
-        }
         let quiet = |at: Instant| {
             let mut at = at + ground.healthy_delay();
             while let Some(until) = ground.delayed_until(self.client, self.node, self.opened_at, at) {
@@ -177,6 +178,23 @@ impl<'a> Conn<'a> {
             }
             at
         };
+        // A node that goes down loses all its connections, no matter when their clients notice. A
+        // connection that was never answered may have been on its way to the node's next process,
+        // for as long as the network delayed it.
+        let known_at = match (self.connack, self.closed) {
+            (Some((_, answered_at, _)), _) => Some(answered_at),
+            (None, closed) => closed.map(|(_, closed_at, _)| {
+                let arrived_at = closed_at + ground.healthy_delay();
+                if self.was_delayed_in_transit(ground, arrived_at) { quiet(closed_at) } else { arrived_at }
+            }),
+        };
+        let crash = ground.downs.iter().filter(|down| down.node == self.node);
+        let crash = crash.filter(|down| known_at.is_some_and(|known_at| down.at >= known_at));
+        let crashed_at = crash.map(|down| down.at).min();
+        let Some((_, closed_at, by)) = self.closed else { return crashed_at };
+        if by == Closer::Broker {
+            return Some(crashed_at.map_or(closed_at, |crashed_at| crashed_at.min(closed_at)));
+        }
         let noticed_at = quiet(closed_at);
         let unheard = ground.half_open(self.client, self.opened_at, closed_at + ground.healthy_delay());
         match (crashed_at, unheard) {

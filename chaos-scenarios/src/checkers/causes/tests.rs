@@ -2,6 +2,7 @@
 
 mod leases;
 mod levels;
+mod takeovers;
 
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::{DropReason, Event};

@@ -1,0 +1,26 @@
+//! Takeovers by a CONNECT that its client has abandoned.
+
+use super::{CLOSES, disconnect, holds, single_node};
+use broker_core::limits::Limits;
+use sim::history::{Closer, NodeDown, Version, What};
+use sim::scenario::{ClientSpec, Direction, FaultKind};
+
+#[test]
+fn an_abandoned_connect_outlives_a_restart_only_if_the_network_delays_it() {
+    for (direction, is_justified) in [(Direction::ToBroker, true), (Direction::ToClient, false)] {
+        let mut run = single_node(Limits::default());
+        let client = run.scenario.client(ClientSpec::durable("client", Version::V5));
+        let fault = run.scenario.fault(30_000, 35_000, FaultKind::Stall { client, direction });
+        run.push(What::FaultStarted { fault });
+        run.call(client, run.connect_of(client));
+        run.closes(client, Closer::Client);
+        run.wait_ms(1_000);
+        run.goes_down(NodeDown::PowerLost, &[]);
+        run.starts();
+        run.wait_ms(4_000);
+        run.push(What::FaultEnded { fault });
+        run.join(client);
+        disconnect(&mut run, client, 0x8E);
+        assert_eq!(holds(&run, CLOSES), is_justified, "{direction:?}");
+    }
+}
