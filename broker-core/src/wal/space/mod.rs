@@ -175,6 +175,8 @@ impl Space {
         let bytes_min = least + self.segment_bytes_min();
         if let Some(reserve) = self.reserve.take_if(|reserve| must_split && reserve.bytes >= bytes_min) {
             disk.remove(&reserve.name)?;
+            // A file system may release the space only when the removal is durable.
+            disk.sync_dir()?;
             self.refresh_free_space(disk);
         }
         Ok(())
