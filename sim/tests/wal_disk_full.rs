@@ -12,11 +12,16 @@ use std::rc::Rc;
 
 /// A disk that may refuse overwrites, like a full copy-on-write file system. A prefix of a refused
 /// write may be written nevertheless.
+///
+/// The space of a removed file is free only after a directory sync. The disk panics if the WAL measures or
+/// allocates space before that sync, because the WAL would then refuse a write that fits.
 #[derive(Clone)]
 struct CopyOnWriteDisk {
     disk: SimDisk,
     /// How many bytes the disk still accepts.
     bytes_left: Rc<Cell<usize>>,
+    /// A file that was removed through this handle since its last directory sync.
+    unsynced_removal: Option<String>,
 }
 
 impl Disk for CopyOnWriteDisk {
@@ -24,6 +29,7 @@ impl Disk for CopyOnWriteDisk {
         self.disk.list()
     }
     fn create(&mut self, name: &str, len: u64) -> Result<(), DiskError> {
+        assert_eq!(self.unsynced_removal, None, "{name} is created before a removal is durable");
         self.disk.create(name, len)
     }
     fn len(&mut self, name: &str) -> Result<u64, DiskError> {
@@ -49,12 +55,15 @@ impl Disk for CopyOnWriteDisk {
         self.disk.rename(from, to)
     }
     fn remove(&mut self, name: &str) -> Result<(), DiskError> {
+        self.unsynced_removal = Some(name.to_owned());
         self.disk.remove(name)
     }
     fn sync_dir(&mut self) -> Result<(), DiskError> {
+        self.unsynced_removal = None;
         self.disk.sync_dir()
     }
     fn free_bytes(&mut self) -> Option<u64> {
+        assert_eq!(self.unsynced_removal, None, "free space is measured before a removal is durable");
         self.disk.free_bytes()
     }
 }
@@ -127,6 +136,7 @@ fn no_synced_record_is_lost_with_intermittent_space_and_crashes() {
         let disk = CopyOnWriteDisk {
             disk: SimDisk::new(rng.fork("disk")),
             bytes_left: Rc::new(Cell::new(usize::MAX)),
+            unsynced_removal: None,
         };
         let mut model = Model::default();
         for _ in 0..6 {

@@ -24,7 +24,7 @@ pub trait Disk {
     fn sync(&mut self, name: &str) -> Result<(), DiskError>;
     /// Renames `from` to `to`, replacing `to` if it exists.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError>;
-    /// Removes `name`.
+    /// Removes `name`. The file system may release its space only after [`Disk::sync_dir`].
     fn remove(&mut self, name: &str) -> Result<(), DiskError>;
     /// Makes creations, renames and removals durable (fsync of the directory).
     fn sync_dir(&mut self) -> Result<(), DiskError>;
@@ -66,6 +66,12 @@ impl<D: Disk + ?Sized> Disk for &mut D {
     fn free_bytes(&mut self) -> Option<u64> {
         (**self).free_bytes()
     }
+}
+
+/// Removes `name` and syncs the directory, so that the file's space can be allocated again.
+pub(super) fn remove_durably<D: Disk>(disk: &mut D, name: &str) -> Result<(), DiskError> {
+    disk.remove(name)?;
+    disk.sync_dir()
 }
 
 /// A failed disk operation. It is fatal to the node unless it is a

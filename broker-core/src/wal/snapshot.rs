@@ -4,7 +4,7 @@
 //! chunk's index), data.
 
 use super::data::Snapshot;
-use super::disk::{Disk, DiskError};
+use super::disk::{Disk, DiskError, remove_durably};
 use super::error::WalError;
 use super::header::{HEADER_BYTES, Header, Identity, Kind, u32_at};
 use super::segment::parse_hex;
@@ -91,7 +91,7 @@ pub(super) fn file_bytes(snapshot: &Snapshot) -> u64 {
 /// Removes the temporary file of an unfinished snapshot, if there is one.
 pub(super) fn discard<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     if disk.list()?.iter().any(|name| name == TEMPORARY) {
-        disk.remove(TEMPORARY)?;
+        remove_durably(disk, TEMPORARY)?;
     }
     Ok(())
 }

@@ -5,7 +5,7 @@
 
 use super::Wal;
 use crate::base::ids::Lsn;
-use crate::wal::disk::{Disk, DiskError};
+use crate::wal::disk::{Disk, DiskError, remove_durably};
 use crate::wal::segment::DATA_START;
 use crate::wal::snapshot;
 use crate::wal::snapshot::SnapshotJob;
@@ -44,7 +44,7 @@ impl<D: Disk> Wal<D> {
         let upto = job.upto();
         self.space.temporary_bytes = 0;
         if self.snapshots.last().is_some_and(|newest| *newest >= upto) {
-            return self.disk.remove(snapshot::TEMPORARY);
+            return remove_durably(&mut self.disk, snapshot::TEMPORARY);
         }
         // Sync first: recovery assumes that all records covered by a snapshot with its final file
         // name were durable.

@@ -4,7 +4,7 @@
 use super::{Wal, WalOptions};
 use crate::base::ids::Lsn;
 use crate::wal::data::{Recovered, RecoveryReport};
-use crate::wal::disk::{Disk, DiskError};
+use crate::wal::disk::{Disk, DiskError, remove_durably};
 use crate::wal::error::WalError;
 use crate::wal::header::Identity;
 use crate::wal::recovery;
@@ -156,7 +156,7 @@ fn clean<D: Disk>(
     files: Files,
 ) -> Result<Space, DiskError> {
     if files.temporary {
-        disk.remove(snapshot::TEMPORARY)?;
+        remove_durably(disk, snapshot::TEMPORARY)?;
     }
     let mut space = Space::new(identity, segment_bytes);
     let numbers = files.spares.iter().filter_map(|name| space::spare_number(name));
@@ -164,7 +164,7 @@ fn clean<D: Disk>(
     for name in files.spares {
         let bytes = disk.len(&name)?;
         if let Some(useless) = space.adopt(Spare { name, bytes }) {
-            disk.remove(&useless.name)?;
+            remove_durably(disk, &useless.name)?;
         }
     }
     Ok(space)

@@ -13,7 +13,7 @@
 
 use super::{Space, Spare};
 use crate::wal::capacity::DiskSpace;
-use crate::wal::disk::{Disk, DiskError};
+use crate::wal::disk::{Disk, DiskError, remove_durably};
 use crate::wal::segment::DATA_START;
 
 /// The minimum size of the file reserved for a full disk. If four segments are smaller than this,
@@ -109,7 +109,7 @@ impl Space {
         while free < bytes
             && let Some(spare) = self.spares.pop().or_else(|| self.reserve.take())
         {
-            disk.remove(&spare.name)?;
+            remove_durably(disk, &spare.name)?;
             free += spare.bytes;
         }
         self.free_bytes = Some(free);

@@ -10,7 +10,7 @@
 
 mod budget;
 
-use super::disk::{Disk, DiskError, DiskErrorKind};
+use super::disk::{Disk, DiskError, DiskErrorKind, remove_durably};
 use super::estimate::SnapshotEstimate;
 use super::header::Identity;
 use super::segment::{DATA_START, SECTOR, Segment, parse_hex};
@@ -150,7 +150,7 @@ impl Space {
         if let Some(place) = fitting
             .take_if(|place| must_split && self.spares[*place].bytes >= least + self.segment_bytes_min())
         {
-            disk.remove(&self.spares.remove(place).name)?;
+            remove_durably(disk, &self.spares.remove(place).name)?;
             self.refresh_free_space(disk);
         }
         if fitting.is_none() {
@@ -174,9 +174,7 @@ impl Space {
         let must_split = self.last_refusal.is_none() && self.has_free(0) && !self.has_free(least);
         let bytes_min = least + self.segment_bytes_min();
         if let Some(reserve) = self.reserve.take_if(|reserve| must_split && reserve.bytes >= bytes_min) {
-            disk.remove(&reserve.name)?;
-            // A file system may release the space only when the removal is durable.
-            disk.sync_dir()?;
+            remove_durably(disk, &reserve.name)?;
             self.refresh_free_space(disk);
         }
         Ok(())
