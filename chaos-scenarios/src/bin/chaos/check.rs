@@ -2,12 +2,12 @@
 
 use super::print::{note, print};
 use chaos_scenarios::architectures::{self, Architecture};
-use chaos_scenarios::fault_free::{Check, Report};
+use chaos_scenarios::fault_free::{Check, Kind, Report};
 use chaos_scenarios::trial::{Ending, Trial};
 
 use clap::{Arg, ArgMatches, value_parser};
 use std::process::Command;
-use std::sync::Once;
+use std::sync::{Once, OnceLock};
 
 pub(crate) fn command() -> clap::Command {
     let number = |name: &'static str| Arg::new(name).long(name).value_parser(value_parser!(u64));
@@ -71,11 +71,17 @@ pub(crate) fn architecture(options: &ArgMatches) -> Option<&'static Architecture
 /// Runs the checks that are scheduled after a passing `trial`. The first failure replaces the trial.
 pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial {
     static WARNING: Once = Once::new();
+    // Instruction counts do not depend on the seed, and a campaign has only one architecture.
+    static INSTRUCTIONS: OnceLock<Result<Report, String>> = OnceLock::new();
     if trial.ending() != Ending::Holds {
         return trial;
     }
     for (check, seed) in Check::scheduled(architecture, trial.seed) {
-        match run(check, seed, false) {
+        let result = match check.kind {
+            Kind::Instructions => INSTRUCTIONS.get_or_init(|| run(check, seed, false)).clone(),
+            Kind::Reference | Kind::Cost => run(check, seed, false),
+        };
+        match result {
             Ok(Report { violation: Some(violation), .. }) => return check.failure(seed, violation, trial),
             Ok(_) => {}
             Err(cause) => WARNING.call_once(|| {
