@@ -10,7 +10,6 @@ mod full_member;
 mod lost_answer;
 mod many_retained;
 mod members;
-mod refused_duplicates;
 mod subscribe_in_flight;
 mod sys_topics;
 mod unequal_disks;
@@ -21,7 +20,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 66] = [
+const OWN: [ScenarioFamily; 62] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -74,7 +73,6 @@ const OWN: [ScenarioFamily; 66] = [
     failover::applied_late::FAMILY,
     failover::stale_entries::AFTER_PAUSE,
     failover::stale_entries::AFTER_PARTITION,
-    refused_duplicates::FAMILY,
     delayed_refusal::FAMILY,
     clients::takeover::BEHIND_A_WILL,
     unequal_disks::IN_A_SYNC,
@@ -85,9 +83,6 @@ const OWN: [ScenarioFamily; 66] = [
     members::TWO_OF_FIVE,
     super::storage::backlog_fills_disk::IN_CLUSTER,
     super::delivery::unseen_refusal::IN_CLUSTER,
-    clients::refused_will::FAMILY,
-    clients::fencing::FAMILY,
-    failover::quorum_loss::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

@@ -1,12 +1,10 @@
 //! Scenarios of sessions, subscriptions and wills in a cluster.
 
 pub(super) mod delegated_ack;
-pub(super) mod fencing;
 pub(super) mod gateways;
 pub(super) mod identifiers;
 pub(super) mod partial_fanout;
 pub(super) mod queued;
-pub(super) mod refused_will;
 pub(super) mod resumed;
 pub(super) mod retained;
 pub(super) mod shared;

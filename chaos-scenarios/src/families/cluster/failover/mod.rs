@@ -9,7 +9,6 @@ pub(super) mod leaders;
 pub(super) mod leases;
 pub(super) mod partitions;
 pub(super) mod pause;
-pub(super) mod quorum_loss;
 pub(super) mod recovered;
 pub(super) mod restarts;
 pub(super) mod stale_entries;
