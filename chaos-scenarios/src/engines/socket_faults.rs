@@ -21,6 +21,9 @@ use tokio::time::{Sleep, sleep};
 const WRITE_FAULT_PERCENT: [u64; 3] = [0, 5, 25];
 /// The longest time for which a send buffer stays full.
 const FULL_MS_MAX: u64 = 3;
+/// A task that reads the end of a stream more often than this is in a busy loop. madsim advances its clock by
+/// less than 100 ns for each poll, so the run would seem to hang before a timeout ends the loop.
+const EOF_READS_MAX: u32 = 1_000;
 
 /// The socket faults of one run.
 #[derive(Debug)]
@@ -72,7 +75,14 @@ impl<N> FaultyNet<N> {
     fn stream<S>(&self, inner: S, peer: SocketAddr) -> FaultyStream<S> {
         let hosts = (self.host, peer.ip());
         let times_severed = self.faults.times_severed(hosts);
-        FaultyStream { inner, faults: self.faults.clone(), hosts, times_severed, full_until: None }
+        FaultyStream {
+            inner,
+            faults: self.faults.clone(),
+            hosts,
+            times_severed,
+            full_until: None,
+            eof_reads: 0,
+        }
     }
 }
 
@@ -123,6 +133,8 @@ pub(super) struct FaultyStream<S> {
     times_severed: u64,
     /// Set while the send buffer is full. Like a socket, the timer wakes only the last writer.
     full_until: Option<Pin<Box<Sleep>>>,
+    /// The number of reads that returned the end of the stream.
+    eof_reads: u32,
 }
 
 impl<S> FaultyStream<S> {
@@ -140,7 +152,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for FaultyStream<S> {
         if self.is_half_open() {
             return Poll::Pending;
         }
-        Pin::new(&mut self.inner).poll_read(context, buffer)
+        let capacity = buffer.remaining();
+        ready!(Pin::new(&mut self.inner).poll_read(context, buffer))?;
+        self.eof_reads += u32::from(capacity > 0 && buffer.remaining() == capacity);
+        let (host, peer) = self.hosts;
+        assert!(self.eof_reads <= EOF_READS_MAX, "busy loop: {host} keeps reading from {peer} after EOF");
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -177,7 +194,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for FaultyStream<S> {
 
 #[cfg(all(test, not(madsim)))]
 mod tests {
-    use super::{Context, FaultyStream, IpAddr, Pin, Rc, ReadBuf, SocketFaults};
+    use super::{Context, EOF_READS_MAX, FaultyStream, IpAddr, Pin, Rc, ReadBuf, SocketFaults};
     use std::task::Waker;
     use tokio::io::{AsyncRead as _, AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 
@@ -213,6 +230,17 @@ mod tests {
             far.read_to_end(&mut received).await.unwrap();
             assert_eq!(received, sent);
             assert!(short_writes > 0);
+        });
+    }
+
+    #[test]
+    #[should_panic(expected = "busy loop: 10.0.0.1 keeps reading from 10.0.0.2 after EOF")]
+    fn a_task_that_ignores_eof_fails_the_run() {
+        let (mut near, _) = connect(&SocketFaults::new(0));
+        block_on(async {
+            for _ in 0..=EOF_READS_MAX {
+                assert_eq!(near.read(&mut [0; 8]).await.unwrap(), 0);
+            }
         });
     }
 

@@ -112,12 +112,14 @@ pub(crate) fn chaos_with_assertions() -> Build {
 
 /// `chaos` for frequent changes to the runtime: only crates that are built once are optimised.
 pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
-    let mut build = build("-p chaos-scenarios --bin chaos", "debug/chaos");
+    let mut build = if madsim { chaos_with_assertions() } else { chaos_of_workspace() };
     if madsim {
         build.command.args(["--config", "ci/madsim.toml"]);
     }
-    for package in ["\"*\"", "broker-core", "sim"] {
-        build.command.arg("--config").arg(format!("profile.dev.package.{package}.opt-level=2"));
+    for package in ["real-runtime", "chaos-scenarios"] {
+        for setting in ["opt-level=0", "incremental=true", "codegen-units=256"] {
+            build.command.arg("--config").arg(format!("profile.test.package.{package}.{setting}"));
+        }
     }
     build
 }

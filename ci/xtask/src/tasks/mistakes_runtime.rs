@@ -47,10 +47,8 @@ fn run(args: &[String]) -> Result<()> {
 /// the violated invariants.
 fn first_failure(sandbox: &Sandbox, engine: &str, seeds: u64) -> Result<Option<String>> {
     let madsim = engine == "madsim";
-    let chaos = sandbox.build_into(
-        cargo::chaos_with_unoptimised_runtime(madsim),
-        if madsim { "madsim" } else { "target" },
-    )?;
+    let build = cargo::chaos_with_unoptimised_runtime(madsim);
+    let chaos = if madsim { sandbox.build_into(build, "madsim")? } else { sandbox.build(build)? };
     for (kind, suffix) in [(Kind::Cluster, ""), (Kind::SingleNode, " of one node")] {
         let mut command = campaign::until_failure(&chaos);
         command.args(kind.campaign_options()).args(["--engine", engine, "--seeds", &seeds.to_string()]);
