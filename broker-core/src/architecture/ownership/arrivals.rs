@@ -7,7 +7,8 @@ use crate::base::time::Instant;
 use std::collections::VecDeque;
 
 /// Arrival times of entries that are not applied yet. The time is unknown for entries that were
-/// on disk at the start, or that waited in a socket while the process was suspended.
+/// on disk at the start, that waited in a socket while the process was suspended, or that a
+/// follower received while catching up.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     /// Runs of entries that arrived together, oldest first: the last index of each run, and its
@@ -33,6 +34,12 @@ impl Arrivals {
         self.runs.push_back((last, at));
     }
 
+    /// Discards the arrival times of the entries up to `index`.
+    pub(super) fn invalidate_through(&mut self, index: Index) {
+        while self.runs.pop_front_if(|(end, _)| *end <= index).is_some() {}
+        self.runs.push_front((index, None));
+    }
+
     /// Returns the arrival time of the entry at `index`, and discards earlier runs.
     pub(super) fn take(&mut self, index: Index) -> Option<Instant> {
         while self.runs.pop_front_if(|(end, _)| *end < index).is_some() {}
@@ -56,5 +63,14 @@ mod tests {
         let (old, young) = (Some(at(10)), Some(at(30)));
         assert_eq!(taken, [None, None, old, old, young, young, young]);
         assert_eq!(arrivals.take(Index(9)), None);
+    }
+
+    #[test]
+    fn invalidation_splits_a_run() {
+        let at = Some(Instant::from_millis(10));
+        let mut arrivals = Arrivals::new(Index(3));
+        arrivals.record((Index(4), Index(6)), at);
+        arrivals.invalidate_through(Index(5));
+        assert_eq!([4, 5, 6].map(|index| arrivals.take(Index(index))), [None, None, at]);
     }
 }

@@ -46,6 +46,9 @@ pub(super) struct ShardClock {
     known: Option<(WallTime, Instant)>,
     /// Whether this replica leads.
     leads: bool,
+    /// Whether an entry has set the reference point since the replica started. Until then, the
+    /// estimate depends on the wall clock.
+    is_synchronized: bool,
 }
 
 impl ShardClock {
@@ -85,14 +88,21 @@ impl ShardClock {
         self.leads = false;
     }
 
+    /// Whether the estimate is independent of this node's wall clock.
+    pub(super) fn is_synchronized(&self) -> bool {
+        self.is_synchronized
+    }
+
     /// Updates the clock after an entry has advanced shard time to `applied`. `arrived_at` is the
     /// entry's arrival time, if known.
     pub(super) fn entry(&mut self, arrived_at: Option<Instant>, applied: WallTime, now: Instant) {
+        self.is_synchronized |= arrived_at.is_some();
         match arrived_at {
             Some(arrived_at) if !self.leads => self.known = Some((applied, arrived_at)),
             // On the leader, or if the arrival time is unknown, an entry only moves the clock
             // forward.
-            _ => self.at_least(applied, now),
+            Some(arrived_at) => self.at_least(applied + now.saturating_since(arrived_at), now),
+            None => self.at_least(applied, now),
         }
     }
 
@@ -166,6 +176,16 @@ mod tests {
         let ahead = WallTime::from_millis(1_005_000);
         clock.entry(Some(at_us(500)), ahead, at_us(1_000));
         assert_eq!(clock.time(ahead, at_us(1_001_000), WALL), WallTime::from_millis(1_006_000));
+    }
+
+    #[test]
+    fn new_leader_counts_from_the_arrival_of_an_unapplied_entry() {
+        let mut clock = ShardClock::default();
+        clock.entry(Some(at_us(0)), WALL, at_us(0));
+        clock.on_elected(WALL, at_us(1_000_000), WALL);
+        let fresh = later(WALL, 5_000);
+        clock.entry(Some(at_us(0)), fresh, at_us(1_000_000));
+        assert_eq!(clock.time(fresh, at_us(1_000_000), WALL), later(fresh, 1_000));
     }
 
     #[test]

@@ -21,7 +21,7 @@ use crate::gateway::outbound::deliver::drop_event;
 use crate::membership::{Assignment, Placement};
 use crate::probe::Probe;
 use crate::raft::Reader;
-use crate::raft::{Commit, RaftGroup, Role, StepError, TICK};
+use crate::raft::{Commit, RaftGroup, RaftView, Role, StepError, TICK};
 use crate::replication::local;
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{Replica as StoredReplica, SnapshotMeta};
@@ -265,6 +265,11 @@ impl ShardReplica {
         );
         for run in self.group.take_appended() {
             self.arrivals.record(run, gateway.arrival_time());
+            // Entries that arrive already committed may be old, and must not set a good clock back.
+            let commit = RaftView(&self.group).commit();
+            if self.clock.is_synchronized() && run.0 <= commit {
+                self.arrivals.invalidate_through(commit.min(run.1));
+            }
         }
         self.sync_leader_state(gateway);
         self.track_leadership_transfer(gateway, context, out);

@@ -19,7 +19,7 @@ pub(in crate::families::cluster) const AFTER_PARTITION: ScenarioFamily = Scenari
     "rejoined-follower",
     "a follower takes shard time from the entries that it missed in an idle shard, and messages expire late",
     "ours",
-    after_partition,
+    after_absence,
 )
 .of_one_version();
 
@@ -56,11 +56,13 @@ fn after_pause(seed: u64) -> Scenario {
     builder.ends(READ_MS + 2_000)
 }
 
-fn after_partition(seed: u64) -> Scenario {
+fn after_absence(seed: u64) -> Scenario {
     let mut builder = ScenarioBuilder::on_three_nodes(AFTER_PARTITION.name, seed, &[4, 8]);
     let [follower, lost, _] = write_entries(&mut builder, ABSENT_MS + 500);
     let healed_ms = builder.ms(7_000, 9_000);
-    builder.fault(ABSENT_MS, healed_ms, FaultKind::Isolate { node: follower });
+    let absences = [FaultKind::Isolate { node: follower }, FaultKind::Kill { node: follower }];
+    let absence = builder.rng.pick(&absences).clone();
+    builder.fault(ABSENT_MS, healed_ms, absence);
     builder.fault(healed_ms + 2_500, READ_MS + 1_000, FaultKind::Kill { node: lost });
     builder.ends(READ_MS + 2_000)
 }
