@@ -66,6 +66,8 @@ pub(super) struct Delivery {
     pub(super) stage: Stage,
     /// Set by the first transmission.
     pub(super) id: Option<PacketId>,
+    /// The number of later QoS 1 and 2 deliveries that have ended since the first transmission.
+    pub(super) ended_later: usize,
 }
 
 /// The negotiated limits of the connection that a queue is sent to.
@@ -178,8 +180,31 @@ impl Queue {
             let received = self.deliveries.iter_mut().filter(|delivery| delivery.id == Some(ack.id));
             received.for_each(|delivery| delivery.stage = Stage::Received);
         } else {
-            self.deliveries.retain(|delivery| delivery.id != Some(ack.id));
+            self.end(|delivery| delivery.id == Some(ack.id));
         }
+    }
+
+    /// Removes the deliveries that `has_ended` selects.
+    fn end(&mut self, has_ended: impl Fn(&Delivery) -> bool) {
+        let mut count = 0;
+        for index in (0..self.deliveries.len()).rev() {
+            if has_ended(&self.deliveries[index]) {
+                count += usize::from(self.deliveries.remove(index).qos != QoS::AtMostOnce);
+            } else if self.deliveries[index].id.is_some() {
+                self.deliveries[index].ended_later += count;
+            }
+        }
+    }
+
+    /// The index of the first delivery beyond the span. The broker sends at most two windows and 16
+    /// positions from the oldest unacknowledged delivery on, and ended deliveries keep their positions.
+    fn span_end(&self, receiver: Receiver) -> Option<usize> {
+        let positions = self.deliveries.iter().enumerate().filter(|(_, it)| it.qos != QoS::AtMostOnce);
+        let mut positions =
+            positions.skip_while(|(_, it)| !matches!(it.stage, Stage::Sent | Stage::Released));
+        let (_, oldest) = positions.next()?;
+        let free = (2 * receiver.window + 16).saturating_sub(1 + oldest.ended_later);
+        positions.nth(free).map(|(index, _)| index)
     }
 
     /// Rewinds unacknowledged deliveries, which the next connection gets again. [MQTT-4.4.0-1]
@@ -272,24 +297,27 @@ impl Queue {
         Ok(())
     }
 
-    /// Checks that the broker has sent everything that the window allows.
+    /// Checks that the broker has sent everything that the window and the span allow.
     pub(super) fn check_drained(&mut self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
         let qos2_in_flight =
             self.deliveries.iter().filter(|it| it.qos == QoS::ExactlyOnce && it.stage != Stage::Queued);
-        if self.count(&[Stage::Sent, Stage::Released]) >= receiver.window
-            || (receiver.version == Version::V3 && qos2_in_flight.count() >= QOS2_WINDOW_V3)
-        {
-            // The broker may drop an oversized message now, or keep it for a later connection.
-            for delivery in &mut self.deliveries {
-                delivery.optional |= delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
-            }
-            return Ok(());
+        let is_full = self.count(&[Stage::Sent, Stage::Released]) >= receiver.window
+            || (receiver.version == Version::V3 && qos2_in_flight.count() >= QOS2_WINDOW_V3);
+        let end = if is_full { Some(0) } else { self.span_end(receiver) };
+        let mut blocked = self.deliveries.split_off(end.unwrap_or(self.deliveries.len()));
+        // The broker may drop a blocked, oversized message now, or keep it for a later connection.
+        for delivery in &mut blocked {
+            delivery.optional |= delivery.stage == Stage::Queued && delivery.is_too_large(receiver);
         }
-        self.deliveries.retain(|delivery| {
-            delivery.stage != Stage::Queued
-                || delivery.needs_release()
-                || !delivery.may_be_dropped(receiver, now_ms)
+        self.end(|it| {
+            it.stage == Stage::Queued && !it.needs_release() && it.may_be_dropped(receiver, now_ms)
         });
+        let result = self.check_all_sent(receiver, now_ms);
+        self.deliveries.append(&mut blocked);
+        result
+    }
+
+    fn check_all_sent(&self, receiver: Receiver, now_ms: u64) -> Result<(), String> {
         for delivery in &self.deliveries {
             let packet = || describe::publish(&delivery.packet(receiver.version, now_ms, None));
             match delivery.stage {
@@ -325,7 +353,21 @@ mod tests {
             optional: false,
             stage,
             id: PacketId::new(id),
+            ended_later: 0,
         }
+    }
+
+    #[test]
+    fn a_message_is_owed_only_within_the_span_of_the_oldest_unacknowledged_delivery() {
+        let receiver = Receiver { window: 2, ..UNLIMITED };
+        let is_owed = |dropped: usize| {
+            let mut queue = Queue { deliveries: vec![delivery(1, Stage::Sent)] };
+            queue.deliveries.resize(1 + dropped, Delivery { optional: true, ..delivery(0, Stage::Queued) });
+            queue.check_drained(receiver, 0).unwrap();
+            queue.deliveries.push(delivery(0, Stage::Queued));
+            queue.check_drained(receiver, 0).is_err()
+        };
+        assert_eq!([18, 19].map(is_owed), [true, false]);
     }
 
     #[test]

@@ -418,6 +418,7 @@ fn copy_for(message: &Rc<Message>, subscriptions: &[Subscription]) -> Option<Del
         optional: false,
         stage: Stage::Queued,
         id: None,
+        ended_later: 0,
     })
 }
 
