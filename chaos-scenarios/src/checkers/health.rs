@@ -19,10 +19,13 @@ use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - While a fault delays frames, disks or timers, because the lag has no bound then.
+/// - While a fault delays frames, disks or timers, because the lag has no bound then. Packet loss
+///   delays a frame by up to 6.2 s.
 /// - While a node reports a problem, because a refused link is up but unused. The checker then only
 ///   requires that a refused node reports its problem and is not ready.
 /// - A partial partition below the newest level, where nodes infer leaders from their own links.
+/// - Below feature level 3, a restarted node that is no voter of a group may count the target of a replica
+///   move as a voter. No format of those levels carries the current voters.
 pub(super) const TRUE_HEALTH: Checker = Checker {
     number: 48,
     name: "TrueHealth",
@@ -99,6 +102,7 @@ fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool 
                 | FaultKind::DiskFull { .. }
                 | FaultKind::PeerLatency { .. }
                 | FaultKind::PeerBandwidth { .. }
+                | FaultKind::PacketLoss { .. }
                 | FaultKind::Clog { .. }
         )
     })
@@ -121,6 +125,8 @@ struct Truth<'a> {
     /// The latest term of each group, and its winner while that process runs.
     elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
     levels: BTreeMap<NodeId, FeatureLevel>,
+    /// The nodes that have been down.
+    restarted: BTreeSet<NodeId>,
     /// The report of each running node.
     reports: BTreeMap<NodeId, &'a Health>,
 }
@@ -136,6 +142,7 @@ impl<'a> Truth<'a> {
             What::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
             What::NodeDown { node, .. } => {
                 self.reports.remove(node);
+                self.restarted.insert(*node);
                 self.link_ends.retain(|(end, _)| end != node);
                 self.elected
                     .values_mut()
@@ -191,7 +198,8 @@ impl<'a> Truth<'a> {
                 ));
             }
             leaderless += usize::from(leader.is_none() && group.group != META);
-            let (center, group) = led.unwrap_or((node, group));
+            let (center, actual) = led.unwrap_or((node, group));
+            let group = if self.cannot_know_voters(node, actual) { group } else { actual };
             configured = configured.min(survived_failures(group, |_| true));
             now = now.min(survived_failures(group, |voter| self.is_linked(center, voter)));
         }
@@ -206,6 +214,14 @@ impl<'a> Truth<'a> {
         (reported != Some((configured, now))).then(|| {
             format!("a tolerance of {reported:?}, but it was {configured} as configured and {now} now")
         })
+    }
+
+    /// Whether `node` knows only the directory's assignment of `group`. A move changes the assignment first.
+    fn cannot_know_voters(&self, node: NodeId, group: &GroupHealth) -> bool {
+        self.levels.get(&node).is_some_and(|level| *level <= FeatureLevel::OWNED_SESSIONS)
+            && self.restarted.contains(&node)
+            && !group.voters.contains(&node)
+            && !group.outgoing.contains(&node)
     }
 
     /// The node that leads a group and can commit, with its own view of the group.

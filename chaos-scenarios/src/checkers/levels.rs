@@ -14,8 +14,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - A member that was not listed both before and after the level rose, and the first level that a
 ///   node reports.
 /// - A lower level on a node whose disk was ever wiped or damaged, or after it went down other than
-///   by an orderly stop or by a kill after the write. A full disk delays the write, and an orderly
-///   stop discards a write that still waits for space.
+///   by an orderly stop or by a kill after the write. A full disk or a pause delays the write, and an
+///   orderly stop discards a write that still waits for space.
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",

@@ -2,6 +2,7 @@
 
 use super::{Checker, Violation, if_durable};
 use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
+use broker_core::membership::Placement;
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
@@ -17,8 +18,10 @@ use std::collections::BTreeMap;
 /// - A message that was sent again after the later one, or last sent on another connection that got
 ///   no CONNACK: the broker cannot know the order. It counts nevertheless if both were first sent
 ///   on one connection, unless it expires, a drop of it is on record (refusals by access rules and
-///   retained limits are drops), the subscription was not surely in force, or it has QoS 1 in a
-///   federated architecture.
+///   retained limits are drops), the subscription was not surely in force, Retain As Published
+///   delivered an earlier copy, or it has QoS 1 in a federated architecture.
+/// - Below feature level 3, a QoS 0 publish without RETAIN whose leader was elected again before the
+///   delivery. The formats of those levels name no term, which is a documented limitation.
 pub(super) const ORDER: Checker = Checker {
     number: 15,
     name: "Order",
@@ -53,7 +56,8 @@ fn order(model: &Model<'_>) -> Option<Violation> {
                 Some((other, later))
                     if message.tag.number < later.tag.number
                         && (entirely_before(model, message, later)
-                            || first_sending_counts(model, life, delivery, message, later)) =>
+                            || first_sending_counts(model, life, delivery, message, later))
+                        && !may_be_stale_qos0(model, message, other, delivery) =>
                 {
                     let what = format!(
                         "{} on '{topic}' was delivered after {}, which was sent later",
@@ -79,6 +83,22 @@ struct Ordered<'a> {
     qos: (Qos, Qos),
     /// Whether only messages that were published with RETAIN count.
     only_retained: bool,
+}
+
+/// Whether a reelected leader may have received `message` in a frame of its earlier term. The gateway sent
+/// that frame before the `overtaking` delivery.
+fn may_be_stale_qos0(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    overtaking: &Delivery<'_>,
+    delivery: &Delivery<'_>,
+) -> bool {
+    let Architecture::Ownership { shards, .. } = model.scenario.architecture else { return false };
+    let (sent, shard) = (message.first(), Placement::new(shards).topic_shard(&message.topic));
+    let gateway = model.conns[&sent.conn].node;
+    message.qos == Qos::AtMostOnce
+        && !message.retain
+        && model.may_arrive_in_later_term(gateway, shard, sent.place..overtaking.place, delivery.place)
 }
 
 /// Whether the broker could know that `message` came before `later`. If they came on two
@@ -119,4 +139,19 @@ fn first_sending_counts(
         && message.expiry_s.is_none()
         && (message.qos == Qos::ExactlyOnce || !is_federated)
         && !model.drops.keys().any(|(_, tag)| *tag == message.tag)
+        && !was_delivered_as_published(model, life, delivery, message)
+}
+
+/// Whether a subscription with Retain As Published may have delivered `message` before `delivery`. That
+/// copy looks like a retained message. If a SUBSCRIBE then clears the option, the copy of the resent
+/// message looks like the first live one.
+fn was_delivered_as_published(
+    model: &Model<'_>,
+    life: &SessionLifetime<'_>,
+    delivery: &Delivery<'_>,
+    message: &Published<'_>,
+) -> bool {
+    let mut earlier = model.deliveries_of(life.no).iter().take_while(|copy| copy.place < delivery.place);
+    model.subs_of(life.no).iter().any(|sub| sub.options.retain_as_published && sub.matches(&message.topic))
+        && earlier.any(|copy| copy.retained && copy.tag == delivery.tag)
 }

@@ -275,7 +275,7 @@ impl<'a> FaultTimeline<'a> {
     }
 
     /// When a node had surely handed to its operating system what it decided to write at `at`. Such a write
-    /// waits in the process for the sync that runs.
+    /// waits in the process for the sync that runs, and for the end of a pause.
     pub(crate) fn written_at(&self, node: NodeId, at: Instant) -> Instant {
         let spec = self.scenario.topology.nodes.iter().find(|spec| spec.node == node);
         let extra_ms = self.windows.iter().filter_map(|window| match window.kind {
@@ -284,8 +284,13 @@ impl<'a> FaultTimeline<'a> {
             }
             _ => None,
         });
-        at + Duration::from_micros(spec.map_or(0, |spec| spec.sync_us.max))
-            + Duration::from_millis(extra_ms.sum())
+        let due = at
+            + Duration::from_micros(spec.map_or(0, |spec| spec.sync_us.max))
+            + Duration::from_millis(extra_ms.sum());
+        let pause = self.windows.iter().find(|window| {
+            *window.kind == FaultKind::Pause { node } && window.from <= due && at < window.until
+        });
+        pause.map_or(due, |pause| self.written_at(node, pause.until))
     }
 
     /// By how much the nodes' clocks may be wrong over the whole run, plus the length of all pauses.

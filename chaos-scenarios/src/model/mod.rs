@@ -13,6 +13,7 @@ mod owed;
 mod publishes;
 pub(crate) mod requests;
 mod session_lifetimes;
+mod stale_frames;
 mod subscriptions;
 mod writes;
 

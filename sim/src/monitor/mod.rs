@@ -410,16 +410,24 @@ impl Monitor {
             .iter()
             .flat_map(|(id, core)| replicas_of(core).into_iter().map(|replica| (*id, replica)))
             .collect();
+        let mut awaits_snapshot = false;
         for (group, history) in self.cluster.iter().flat_map(|cluster| &cluster.groups) {
             let members = history.configuration();
             if !members.is_majority(|node| nodes.contains_key(&node)) {
                 return None;
             }
-            for node in nodes.keys().filter(|node| members.contains(**node)) {
+            // Without a quorum, the other replicas cannot learn the commit index from a new leader.
+            let awaited = progress::snapshot_receivers_in_quorum(*group, history, &replicas);
+            awaits_snapshot |= !awaited.is_empty();
+            let can_progress = |node| awaited.is_empty() || awaited.contains(node);
+            for node in nodes.keys().filter(|node| members.contains(**node) && can_progress(*node)) {
                 let replica = replicas.iter().find(|(id, replica)| id == node && replica.group == *group);
                 items.add_replica(*node, replica.map(|(_, replica)| *replica), history);
             }
             items.add_election(*group, history, &replicas);
+        }
+        if awaits_snapshot {
+            return Some(items.only_replication());
         }
         if let Some(cluster) = &self.cluster {
             items.add_rebalancing(cluster, &nodes, &replicas);

@@ -27,6 +27,22 @@ const LEASE: Duration = Duration::from_secs(11);
 /// A replica with its node.
 type NodeReplica<'a> = (NodeId, ReplicaView<'a>);
 
+/// The nodes that are receiving a snapshot of `group`, if the group has no quorum without them.
+pub(super) fn snapshot_receivers_in_quorum(
+    group: ShardId,
+    history: &GroupHistory,
+    replicas: &[NodeReplica<'_>],
+) -> Vec<NodeId> {
+    let (mut receivers, mut others) = (Vec::new(), Vec::new());
+    for (node, replica) in replicas.iter().filter(|(_, replica)| replica.group == group) {
+        let is_receiving = history.configuration().contains(*node)
+            && replica.applied < history.commit.index
+            && replica.raft.is_some_and(|raft| raft.snapshot_pieces() > 0);
+        if is_receiving { receivers.push(*node) } else { others.push(*node) }
+    }
+    if history.configuration().is_majority(|node| others.contains(&node)) { Vec::new() } else { receivers }
+}
+
 /// Outstanding items by description, each with its invariant and its additional time.
 #[derive(Debug, Default)]
 pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
@@ -34,6 +50,12 @@ pub(super) struct Outstanding(BTreeMap<String, (StateInvariant, Duration)>);
 impl Outstanding {
     pub(super) fn add(&mut self, node: NodeId, item: &str) {
         self.0.insert(format!("node {node} keeps {item}"), (NoLeak, Duration::ZERO));
+    }
+
+    /// Keeps only the lagging replicas and the elections.
+    pub(super) fn only_replication(mut self) -> Self {
+        self.0.retain(|_, (invariant, _)| *invariant == ReplicasCatchUp);
+        self
     }
 
     /// Adds the replica of `node` if it is behind the group, or does not exist. A snapshot piece that

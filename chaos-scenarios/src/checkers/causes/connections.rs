@@ -9,10 +9,9 @@ use crate::model::{Conn, RecordIndex};
 use broker_core::event::Event;
 use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
-use broker_core::{Availability, FeatureLevel, TopicName};
+use broker_core::{Availability, TopicName};
 use sim::history::{Closer, Connect, Packet, Qos, Version, What};
 use sim::scenario::{Architecture, FaultKind};
-use std::collections::BTreeMap;
 
 /// A single node closes connections after its log has made no progress for this long.
 const LOG_STALL: Duration = Duration::from_secs(10);
@@ -257,29 +256,7 @@ impl<'c, 'm, 'a> Ending<'c, 'm, 'a> {
         };
         let session_shard = Placement::new(shards).session_shard(client_id);
         let handshake = conn.opened..conn.accepted().unwrap_or(self.place);
-        let (mut known, mut omits_term, mut queried) = (None, false, BTreeMap::new());
-        for (place, record) in model.history.records[..self.place].iter().enumerate() {
-            match &record.what {
-                What::Cluster { node, level, .. } if *node == conn.node => {
-                    omits_term = *level <= FeatureLevel::OWNED_SESSIONS;
-                }
-                What::Broker { node, event: Event::LeaderKnown { shard, leader, term } }
-                    if *node == conn.node && *shard == session_shard =>
-                {
-                    known = Some((*leader, *term));
-                }
-                What::Broker { node, event: Event::Leading { shard, term } }
-                    if *shard == session_shard && queried.get(node).is_some_and(|earlier| earlier < term) =>
-                {
-                    return true;
-                }
-                _ => {}
-            }
-            if let Some((leader, term)) = known.filter(|_| omits_term && handshake.contains(&place)) {
-                queried.entry(leader).or_insert(term);
-            }
-        }
-        false
+        model.may_arrive_in_later_term(conn.node, session_shard, handshake, self.place)
     }
 
     fn has_violated_protocol(&self) -> bool {

@@ -123,6 +123,7 @@ pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
 /// Exemptions:
 /// - The time before the last start or stop of a node or a link.
 /// - Runs in which a disk stays low on space, or a group has no quorum of running members.
+/// - The other replicas of a group whose quorum needs a replica that is receiving a snapshot.
 pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
     number: FIRST + 9,
     name: "ReplicasCatchUp",
@@ -134,6 +135,8 @@ pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
 /// Exemptions:
 /// - Those of `ReplicasCatchUp`.
 /// - The state of a former gateway may stay 11 s longer, for its lease.
+/// - While a group's quorum needs a replica that is receiving a snapshot. `ReplicasCatchUp` requires that
+///   the transfer progresses.
 /// - A replica move whose target is down or is catching up.
 /// - In federated architectures, all but deadlines and compaction.
 pub(super) const NO_LEAK: Checker = Checker {

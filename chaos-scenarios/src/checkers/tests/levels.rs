@@ -1,4 +1,4 @@
-use crate::checkers::history_builder::HistoryBuilder;
+use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
@@ -75,6 +75,23 @@ fn a_level_falls_back_only_where_writes_may_be_lost() {
         knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
         builder.wait_ms(after_ms - 1);
         builder.goes_down(why, &[]);
+        builder.starts();
+        knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
+        assert_eq!(builder.verdict(42).violation().is_none(), may_fall);
+    }
+}
+
+#[test]
+fn a_pause_delays_only_a_pending_write_of_its_own_node() {
+    for (node, before_ms, after_ms, may_fall) in
+        [(HERE, 0, 0, true), (HERE, 10, 0, false), (HERE, 0, 10, false), (ELSEWHERE, 0, 0, false)]
+    {
+        let mut builder = founded();
+        knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
+        builder.wait_ms(before_ms);
+        builder.fault(FaultKind::Pause { node }, 100);
+        builder.wait_ms(after_ms);
+        builder.goes_down(NodeDown::Killed, &[]);
         builder.starts();
         knows(&mut builder, HERE, FeatureLevel::FIRST, &[1, 2, 3]);
         assert_eq!(builder.verdict(42).violation().is_none(), may_fall);
@@ -200,5 +217,30 @@ fn reports_of_a_second_history_are_violations() {
         assert!(builder.verdict(49).violation().is_none());
         builder.push(What::Broker { node: HERE, event });
         assert!(builder.violation(49).what.contains("node 3"));
+    }
+}
+
+#[test]
+fn a_reelection_excuses_reordering_only_for_qos0_below_level_3() {
+    let (old, new) = (FeatureLevel::OWNED_SESSIONS, FeatureLevel::NEWEST);
+    for (level, qos, next_leader, holds) in
+        [(old, QOS0, 2, true), (old, QOS0, 3, false), (old, QOS1, 2, false), (new, QOS0, 2, false)]
+    {
+        let mut builder = HistoryBuilder::of_cluster();
+        knows(&mut builder, HERE, level, &[1, 2, 3]);
+        for shard in builder.scenario.leaders().into_keys() {
+            let event = Event::LeaderKnown { shard, leader: NodeId(2), term: 2 };
+            builder.push(What::Broker { node: HERE, event });
+        }
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes(bob, "t", qos);
+        let [one, two] = [(); 2].map(|()| builder.says(alice, "t", qos));
+        builder.takes(bob, two, 1);
+        for shard in builder.scenario.leaders().into_keys() {
+            builder
+                .push(What::Broker { node: NodeId(next_leader), event: Event::Leading { shard, term: 4 } });
+        }
+        builder.takes(bob, one, 2);
+        assert_eq!(builder.verdict(15).violation().is_none(), holds, "{level:?} {qos:?} {next_leader}");
     }
 }

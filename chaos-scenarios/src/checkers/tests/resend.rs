@@ -1,5 +1,5 @@
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
-use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Tag};
+use sim::history::{Ack, ClientNo, Closer, NodeDown, Packet, Publish, Subscription, Tag};
 
 /// Bob has not answered two messages. He loses his connection and comes back.
 fn bob_is_back() -> (HistoryBuilder, ClientNo, [Tag; 2]) {
@@ -172,6 +172,29 @@ fn a_resend_does_not_excuse_being_overtaken_on_the_first_connection() {
     builder.takes(bob, two, 1);
     builder.takes(bob, one, 2);
     assert_eq!(builder.violation(15).message, Some(one));
+}
+
+#[test]
+fn a_copy_with_retain_is_the_first_live_copy_only_under_retain_as_published() {
+    for retain_as_published in [false, true] {
+        let mut builder = HistoryBuilder::new();
+        let (alice, bob) = (builder.durable("alice"), builder.durable("bob"));
+        builder.subscribes_with(
+            bob,
+            Subscription { retain_as_published, ..Subscription::plain("t", QOS1) },
+            None,
+        );
+        let retained = Publish { topic: "t".into(), qos: QOS1, id: 1, retain: true, ..Publish::default() };
+        let (one, two) = (builder.publishes_with(alice, retained), builder.publishes(alice, "t", QOS1, 2));
+        builder.subscribes(bob, "t", QOS1);
+        builder.takes_as(bob, Publish { retain: true, ..builder.copy(one, 1) });
+        builder.closes(alice, Closer::Network);
+        builder.join(alice);
+        builder.republishes(alice, one);
+        builder.takes(bob, two, 2);
+        builder.takes(bob, one, 3);
+        assert_eq!(builder.verdict(15).violation().is_none(), retain_as_published);
+    }
 }
 
 #[test]
