@@ -63,6 +63,7 @@ impl ShardLeader {
         }
         match entry.stamp {
             Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
+                self.pending.on_applied(from);
                 self.answer(from, sequence, verdict, state, out);
             }
             Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),

@@ -6,6 +6,7 @@ mod audit;
 mod backpressure;
 mod outbox;
 mod pending_answers;
+mod pending_requests;
 mod push;
 mod qos0;
 mod reconnect_buffer;
@@ -21,6 +22,7 @@ use crate::base::time::{Instant, WallTime};
 use crate::shard::{GatewayId, PublisherFencing, ShardState};
 use backpressure::Refused;
 use pending_answers::WaitingAnswers;
+use pending_requests::PendingRequests;
 use push::{HubFeed, QueuePush};
 use reconnect_buffer::ReconnectBuffer;
 pub(super) use request::propose;
@@ -81,6 +83,7 @@ pub(super) struct ShardLeader {
     /// QoS 0 messages buffered for sessions whose new connection is not ready yet.
     reconnect_buffer: ReconnectBuffer,
     refused: Refused,
+    pending: PendingRequests,
     /// The state of unlogged QoS 1 and 2 publishes.
     unlogged: UnloggedTracker,
 }
@@ -116,6 +119,7 @@ impl ShardLeader {
             qos0_sent: 0,
             reconnect_buffer: ReconnectBuffer::default(),
             refused: Refused::default(),
+            pending: PendingRequests::default(),
             unlogged: UnloggedTracker::default(),
         }
     }

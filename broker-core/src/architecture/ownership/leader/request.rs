@@ -26,6 +26,9 @@ impl ShardLeader {
         if self.refused.is_before(from, sequence, state.last_sequence(Producer::Gateway(from))) {
             return;
         }
+        if self.pending.is_redundant(from, sequence) {
+            return self.refused.forget(from, sequence);
+        }
         let stamp = Stamp { producer: Producer::Gateway(from), sequence, answered };
         let op = match op {
             Op::Publish(mut publish) => {
@@ -41,6 +44,7 @@ impl ShardLeader {
         };
         let entry = Entry { at: time, stamp: Some(stamp), op };
         if !self.refused.is_all() && !group.is_full() && self.propose(group, &entry, now) {
+            self.pending.on_proposed(from, sequence);
             self.refused.forget(from, sequence);
         } else {
             self.refused.note(from, sequence);
