@@ -463,4 +463,9 @@ pub trait Broker {
     fn inspect(&self) -> Option<&dyn Any> {
         None
     }
+    /// Like [`Broker::inspect`], for administrative commands.
+    #[doc(hidden)]
+    fn inspect_mut(&mut self) -> Option<&mut dyn Any> {
+        None
+    }
 }

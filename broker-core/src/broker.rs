@@ -5,8 +5,10 @@
 //! *intents*. The *routing layer* is the node's architecture (centralized, ownership or federated):
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
+pub(crate) mod admin;
 mod inspect;
 mod open_error;
+mod view;
 
 pub use open_error::OpenError;
 
@@ -14,7 +16,6 @@ use crate::api::{
     Broker, ClusterSetup, Connected, DiskSpace, Durability, Federation, Input, MemoryPressure, Output,
     RateLimits, Recovered, Setup, TimerKind,
 };
-use crate::architecture;
 use crate::architecture::Architecture;
 use crate::architecture::centralized::{Centralized, StandaloneState};
 use crate::architecture::federated::Federated;
@@ -31,11 +32,7 @@ use crate::membership::Directory;
 use crate::replication::local;
 use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
 use crate::topic::TopicName;
-use crate::view::health::Health;
-use crate::view::{
-    ClientOrder, ClientView, ListPage, ListQuery, NodeView, SessionView, ShardStats, ShardView, TopicsView,
-    TraceBatch, TraceFilter, View,
-};
+use crate::view::{TraceBatch, TraceFilter, View};
 use bytestring::ByteString;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -57,6 +54,7 @@ pub struct Node {
     now: Instant,
     gateway: Gateway,
     routing: Box<dyn Architecture>,
+    commands: admin::Commands,
 }
 
 /// Opens a node on the data recovered from its disk.
@@ -106,7 +104,7 @@ pub fn open_federated(
         open_standalone_parts(FeatureLevel::NEWEST, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
     let routing = Box::new(routing);
-    let mut node = Node { id: own, started: now, time_at_start, now, gateway, routing };
+    let mut node = Node::new(own, now, time_at_start, gateway, routing);
     node.set_wall(now, wall);
     Ok(node)
 }
@@ -137,7 +135,7 @@ fn open_member(
     routing.report_membership(&mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     let (id, routing) = (setup.node, Box::new(routing));
-    Ok(Node { id, started: now, time_at_start: setup.wall, now, gateway, routing })
+    Ok(Node::new(id, now, setup.wall, gateway, routing))
 }
 
 fn open_standalone(
@@ -149,7 +147,7 @@ fn open_standalone(
     let id = setup.node;
     let StandaloneParts { routing, gateway, time_at_start } =
         open_standalone_parts(max_level, setup, recovered, now)?;
-    Ok(Node { id, started: now, time_at_start, now, gateway, routing: Box::new(routing) })
+    Ok(Node::new(id, now, time_at_start, gateway, Box::new(routing)))
 }
 
 /// The components of a standalone broker, which is also the basis of a federated node.
@@ -220,6 +218,16 @@ fn replay_event(effect: Effect) -> Option<Event> {
 }
 
 impl Node {
+    fn new(
+        id: NodeId,
+        now: Instant,
+        time_at_start: WallTime,
+        gateway: Gateway,
+        routing: Box<dyn Architecture>,
+    ) -> Self {
+        Node { id, started: now, time_at_start, now, gateway, routing, commands: admin::Commands::default() }
+    }
+
     /// Restricts each user to its own client identifiers. Call this before the first client
     /// connects. By default any user may use any identifier.
     pub fn bind_client_ids(&mut self, client_ids: ClientIds) {
@@ -431,6 +439,10 @@ impl Broker for Node {
         Some(self)
     }
 
+    fn inspect_mut(&mut self) -> Option<&mut dyn Any> {
+        Some(self)
+    }
+
     fn announce(&mut self, now: Instant, topic: &str, text: String) {
         self.advance_to(now);
         let topic = TopicName::of_parsed(ByteString::from(topic));
@@ -448,41 +460,5 @@ impl Broker for Node {
 
     fn take_traced(&mut self) -> TraceBatch {
         self.gateway.take_traced()
-    }
-}
-
-impl View for Node {
-    fn node(&self) -> NodeView {
-        NodeView { shards: self.routing.shards(self.id, ShardState::view), ..self.gateway.view() }
-    }
-
-    fn shards(&self) -> Vec<ShardView> {
-        self.routing.shards(self.id, |_| ShardStats::default())
-    }
-
-    fn concerns(&self) -> NodeView {
-        let fullest = |state: &ShardState| ShardStats { fullest: state.fullest(), ..ShardStats::default() };
-        let shards = self.routing.shards(self.id, fullest);
-        NodeView { shards, counters: self.gateway.counters(), ..NodeView::default() }
-    }
-
-    fn clients(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
-        self.gateway.clients_view(query, order)
-    }
-
-    fn sessions(&self, query: &ListQuery) -> ListPage<SessionView> {
-        architecture::sessions(&self.routing.led_machines(), query)
-    }
-
-    fn topics(&self, query: &ListQuery) -> TopicsView {
-        architecture::topics(&self.routing.led_machines(), self.gateway.clean_filters(), query)
-    }
-
-    fn health(&self) -> Option<Health> {
-        Some(self.gateway.health(self.routing.health(self.id)))
-    }
-
-    fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {
-        self.routing.led_machines().into_iter().find(|state| state.shard() == shard)?.user_of(client)
     }
 }

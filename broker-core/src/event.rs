@@ -343,4 +343,6 @@ pub enum SessionEnd {
     CleanStart,
     /// The session ended when its connection closed.
     ConnectionClosed,
+    /// An administrator deleted the session, or removed its user.
+    Deleted,
 }

@@ -4,6 +4,12 @@
 
 pub use crate::{base, message, replication, shard, topic};
 
+/// Administrative commands and the replicated settings.
+pub mod admin {
+    pub use crate::admin::*;
+    pub use crate::broker::admin::{of, of_mut};
+}
+
 pub mod architecture {
     pub use crate::architecture::*;
 }

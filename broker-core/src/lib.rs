@@ -106,6 +106,7 @@ pub mod membership;
 pub mod view;
 pub mod wal;
 
+mod admin;
 mod api;
 mod architecture;
 mod gateway;

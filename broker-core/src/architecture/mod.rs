@@ -5,6 +5,7 @@
 //! [`crate::broker`] selects the implementation at startup, and afterwards uses it only through the
 //! [`Architecture`] trait.
 
+pub mod admin;
 mod aggregate_views;
 pub mod centralized;
 mod disk_quota;
@@ -52,6 +53,18 @@ pub trait Architecture {
     /// Returns the internals that the simulator checks.
     #[doc(hidden)]
     fn inspect(&self) -> Option<&dyn inspect::Inspect> {
+        None
+    }
+
+    /// The architecture's part of administration.
+    #[doc(hidden)]
+    fn admin(&self) -> Option<&dyn admin::AdminBackend> {
+        None
+    }
+
+    /// Like [`Architecture::admin`], for submitting requests.
+    #[doc(hidden)]
+    fn admin_mut(&mut self) -> Option<&mut dyn admin::AdminBackend> {
         None
     }
 

@@ -39,6 +39,8 @@ pub(super) enum Ticket {
     Tick,
     /// Count one `$SYS` report message as committed.
     Report,
+    /// Respond to an administrator's request.
+    Admin { number: u64 },
     /// Close the connection, if the client is waiting for that after DISCONNECT.
     Close { receipt: Option<Receipt> },
     /// Send PUBREL if `receipt` is set, and resume delivering the session's queued messages.
@@ -69,7 +71,7 @@ impl Ticket {
             | Ticket::Subscribe { receipt, .. }
             | Ticket::Unsubscribe { receipt, .. } => Some(receipt.conn()),
             Ticket::Silent | Ticket::Tick | Ticket::Report | Ticket::Close { .. } => None,
-            Ticket::Progress { .. } | Ticket::Attach { .. } => None,
+            Ticket::Progress { .. } | Ticket::Attach { .. } | Ticket::Admin { .. } => None,
         }
     }
 }

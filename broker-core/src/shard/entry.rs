@@ -1,5 +1,6 @@
 //! The entries of a shard's log.
 
+use super::admin::AdminOp;
 use super::peer::PeerOp;
 use super::queue::Queued;
 use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
@@ -195,6 +196,8 @@ pub enum Op {
         /// even though the entry that adds the subscription may not be applied yet.
         is_joining: bool,
     },
+    /// An administrator's operation.
+    Admin(Box<AdminOp>),
 }
 
 impl Op {
@@ -214,7 +217,7 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }
-            Op::SetReadRules { .. } => FeatureLevel::THIRD,
+            Op::SetReadRules { .. } | Op::Admin(_) => FeatureLevel::THIRD,
             Op::AttachAs { .. }
             | Op::Own { .. }
             | Op::Clock(_)

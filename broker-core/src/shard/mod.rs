@@ -8,6 +8,7 @@
 //! [`SessionRecord`]. Each shard whose topics the session uses holds a [`Participant`] with the
 //! session's queue for those topics.
 
+pub mod admin;
 mod by_session;
 pub(crate) mod deadlines;
 mod deduplication;

@@ -1,5 +1,6 @@
 //! The results of applying an entry.
 
+use super::admin::AdminVerdict;
 use super::entry::Attachment;
 use super::request_id::GatewayId;
 use super::session::owner::Owner;
@@ -91,6 +92,8 @@ pub enum Verdict {
         /// The session's owner.
         owner: Owner,
     },
+    /// The result of an administrator's operation.
+    Admin(AdminVerdict),
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.

@@ -15,6 +15,7 @@
 //! not pass through channels, and there is no task wake-up per message.
 
 pub mod accept_loop;
+mod admin_commands;
 mod admin_connection;
 mod auth;
 mod client;
@@ -27,6 +28,7 @@ mod read_budget;
 mod read_buffer;
 mod revocation;
 pub mod run;
+mod settings;
 mod turn;
 
 pub use crate::transport::{IdleSockets, OffloadPool, ParkOutcome};
@@ -140,6 +142,7 @@ pub struct Node<S> {
     to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: Peers<S>,
     admin: AdminState,
+    commands: admin_commands::Commands,
     offload_pool: Option<Box<dyn OffloadPool<S>>>,
     parking: ParkingState<S>,
     /// Authentication requests of the current turn, which the turn task starts afterwards.
@@ -176,6 +179,7 @@ impl<S: Stream> Node<S> {
             to_flush: Vec::new(),
             peers: Peers::default(),
             admin: AdminState::default(),
+            commands: admin_commands::Commands::default(),
             offload_pool: None,
             parking: ParkingState::default(),
             pending_auth: Vec::new(),
@@ -399,8 +403,11 @@ impl<S: Stream> Node<S> {
             threads.look(now);
         }
         self.is_turn_scheduled = false;
+        // Settings that a peer has delivered must apply before the core answers a waiting CONNECT.
+        self.poll_commands();
         let mut outputs = std::mem::take(&mut self.outputs);
         self.broker.drain(&mut outputs);
+        self.poll_commands();
         self.idle = outputs.is_empty();
         for output in outputs.drain(..) {
             self.execute(now, output);

@@ -32,7 +32,7 @@ const FLOORS: [&[&str]; 12] = [
     &["view"],
     &["api", "message"],
     &["shard"],
-    &["probe", "replication"],
+    &["admin", "probe", "replication"],
     &["raft"],
     &["gateway"],
     &["architecture"],

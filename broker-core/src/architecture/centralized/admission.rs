@@ -61,7 +61,7 @@ impl Centralized {
     }
 
     /// Whether there is disk space for a client's entry with `bytes` of data.
-    fn has_space_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
+    pub(super) fn has_space_for(&mut self, bytes: u64, gateway: &mut Gateway) -> bool {
         let admitted = self.disk_quota.admit(bytes + ENTRY_BYTES, self.group.unwritten_bytes());
         match admitted {
             Ok(()) => true,

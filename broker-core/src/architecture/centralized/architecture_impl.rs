@@ -3,6 +3,7 @@
 use super::Centralized;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
+use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
 use crate::base::ids::{Index, Lsn, WriteId};
 use crate::base::time::{Instant, WallTime};
@@ -13,6 +14,14 @@ use crate::shard::ShardState;
 impl Architecture for Centralized {
     fn machines(&self) -> Vec<&ShardState> {
         vec![self.shard_state()]
+    }
+
+    fn admin(&self) -> Option<&dyn AdminBackend> {
+        Some(self)
+    }
+
+    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -4,6 +4,7 @@
 //! entry is on the local disk, or immediately if no durable state depends on it. Data on that disk
 //! survives a crash.
 
+mod admin;
 pub(super) mod admission;
 mod architecture_impl;
 mod attach;
@@ -83,6 +84,7 @@ pub struct Centralized {
     /// are ignored too.
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
+    admin: admin::AdminRequests,
 }
 
 impl Centralized {
@@ -122,6 +124,7 @@ impl Centralized {
             disk_quota: DiskQuota::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
+            admin: admin::AdminRequests::default(),
         }
     }
 
@@ -437,6 +440,7 @@ impl Centralized {
             (Ticket::Silent, _) => {}
             (Ticket::Tick, _) => self.tick_proposed = false,
             (Ticket::Report, _) => self.reports_pending -= 1,
+            (Ticket::Admin { number }, verdict) => self.admin.on_commit(number, verdict),
             (Ticket::Close { receipt }, _) => {
                 if let Some(receipt) = receipt {
                     gateway.confirm(receipt, committed, Answer::Reason(ReasonCode::Success));

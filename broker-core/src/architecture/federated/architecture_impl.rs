@@ -5,6 +5,7 @@ use super::peer_link::LinkStage;
 use super::{Federated, is_internal};
 use crate::api::{Availability, DiskSpace, Forward, Output};
 use crate::architecture::Architecture;
+use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::Inspect;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
@@ -21,6 +22,14 @@ impl Architecture for Federated {
 
     fn life(&self) -> u64 {
         self.boot_epoch
+    }
+
+    fn admin(&self) -> Option<&dyn AdminBackend> {
+        Some(&self.local)
+    }
+
+    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
+        Some(&mut self.local)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

@@ -3,6 +3,7 @@
 use super::Ownership;
 use crate::api::DiskSpace;
 use crate::architecture::Architecture;
+use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::Inspect;
 use crate::base::ids::{NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
@@ -25,6 +26,14 @@ impl Architecture for Ownership {
 
     fn directory(&self) -> Option<&Directory> {
         Some(Ownership::directory(self))
+    }
+
+    fn admin(&self) -> Option<&dyn AdminBackend> {
+        Some(self)
+    }
+
+    fn admin_mut(&mut self) -> Option<&mut dyn AdminBackend> {
+        Some(self)
     }
 
     fn inspect(&self) -> Option<&dyn Inspect> {

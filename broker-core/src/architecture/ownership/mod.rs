@@ -93,6 +93,7 @@ pub struct Ownership {
     meta_leader: (Option<NodeId>, u64),
     /// Unanswered membership changes by request ID, each with the time it was requested.
     changes: BTreeMap<u64, (Instant, Change)>,
+    admin: cluster::admin::AdminRequests,
     /// For each shard, the last known leader and the highest term that a leader has announced.
     leaders: Vec<(Option<NodeId>, u64)>,
     /// The health status (links and led groups) that this node last sent, and those received from
@@ -263,6 +264,7 @@ impl Ownership {
             }
             out.extend(heartbeats.into_frames());
             self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
+            self.poll_admin(now, &mut out);
             if !self.is_stopping() {
                 self.reconfigure_groups(&mut out);
             }

@@ -166,6 +166,7 @@ impl Ownership {
             is_meta_dirty: true,
             meta_leader: (None, 0),
             changes: BTreeMap::new(),
+            admin: super::cluster::admin::AdminRequests::default(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
             piggyback: PiggybackQueue::default(),

@@ -5,12 +5,14 @@
 
 mod refusal;
 mod replica_count;
+mod settings;
 
 pub use refusal::Refusal;
 pub use replica_count::ReplicaCountError;
 
 use super::layout;
 use super::ring::{Ring, RingParams, Weight};
+use super::settings::{ChangeId, Settings, SettingsChange};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
@@ -127,6 +129,8 @@ pub(crate) enum MetaOp {
     /// Raises the feature level to `level`, which all members in directory `version` support.
     /// Ignored if the directory has changed since.
     Raise { version: u64, level: FeatureLevel },
+    /// Changes the replicated settings.
+    Settings { id: ChangeId, change: SettingsChange },
 }
 
 impl MetaOp {
@@ -135,6 +139,7 @@ impl MetaOp {
         match self {
             MetaOp::Raise { level, .. } => *level,
             MetaOp::Change(change) => change.level(),
+            MetaOp::Settings { .. } => FeatureLevel::THIRD,
             MetaOp::Move { .. } | MetaOp::Settled { .. } | MetaOp::Gone(_) | MetaOp::Lead => {
                 FeatureLevel::FIRST
             }
@@ -159,11 +164,20 @@ pub struct Directory {
     /// The replica count at founding. `None` until the count changes for the first time.
     #[serde(skip)]
     founding_replicas: Option<u8>,
+    #[serde(skip)]
+    settings: Settings,
 }
 
 /// The format versions of a [`Directory`], each with the feature level that introduced it.
-const VERSIONS: Versions =
-    Versions(&[(UNMARKED, FeatureLevel::FIRST), (1, FeatureLevel::OWNED_SESSIONS), (2, FeatureLevel::THIRD)]);
+const VERSIONS: Versions = Versions(&[
+    (UNMARKED, FeatureLevel::FIRST),
+    (1, FeatureLevel::OWNED_SESSIONS),
+    (2, FeatureLevel::THIRD),
+    (WITH_SETTINGS, FeatureLevel::THIRD),
+]);
+
+/// The format version of a [`Directory`] whose settings have been changed.
+const WITH_SETTINGS: u8 = 3;
 
 impl Directory {
     /// Creates the directory of a new cluster with these members.
@@ -201,11 +215,16 @@ impl Directory {
             assignments: BTreeMap::new(),
             level: FeatureLevel::FIRST,
             founding_replicas: None,
+            settings: Settings::default(),
         }
     }
 
     /// Encodes the directory for storage or transmission.
     pub fn encode(&self) -> Bytes {
+        if self.settings.revision() > 0 {
+            let value = (self, self.level, self.founding_replicas, &self.settings);
+            return format::encode_marked(WITH_SETTINGS, &value);
+        }
         if let Some(founding) = self.founding_replicas {
             return format::encode_marked(VERSIONS.of(FeatureLevel::THIRD), &(self, self.level, founding));
         }
@@ -227,6 +246,9 @@ impl Directory {
         let directory = match version {
             UNMARKED => format::exactly(value),
             1 => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
+            WITH_SETTINGS => format::exactly(value).map(|(directory, level, founding_replicas, settings)| {
+                Directory { level, founding_replicas, settings, ..directory }
+            }),
             _ => format::exactly(value).map(|(directory, level, founding)| Directory {
                 level,
                 founding_replicas: Some(founding),
@@ -344,6 +366,10 @@ impl Directory {
             }
             MetaOp::Gone(node) => self.remove_if_drained(*node),
             MetaOp::Lead => false,
+            MetaOp::Settings { id, change } => {
+                let before = self.settings.revision();
+                self.settings.apply_once(*id, change).is_ok_and(|revision| revision != before)
+            }
             // Ignore the operation if the directory has changed since it was proposed: a member
             // that joined in between may not support the new feature level.
             MetaOp::Raise { version, level } => {

@@ -6,6 +6,7 @@
 
 pub(super) mod encoder;
 
+use super::admin::AdminState;
 use super::by_session::BySession;
 use super::deduplication::Streams;
 use super::entry::QueueLimits;
@@ -38,6 +39,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (10, FeatureLevel::OWNED_SESSIONS),
     (WITH_UNLOGGED_IDS, FeatureLevel::OWNED_SESSIONS),
     (WITH_READ_RULES, FeatureLevel::THIRD),
+    (WITH_ADMIN, FeatureLevel::THIRD),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].
@@ -45,6 +47,9 @@ pub(super) const WITH_UNLOGGED_IDS: u8 = 11;
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`] and [`SnapshotExtension::read_rules`].
 pub(super) const WITH_READ_RULES: u8 = 17;
+
+/// The format version of a snapshot that also includes [`SnapshotExtension::admin`].
+pub(super) const WITH_ADMIN: u8 = 20;
 
 /// The part of a snapshot that is present at every feature level.
 #[derive(Deserialize)]
@@ -68,7 +73,7 @@ pub(super) struct BaseSnapshot {
 }
 
 /// The shard state introduced by feature level [`FeatureLevel::OWNED_SESSIONS`] and later levels.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct SnapshotExtension {
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
@@ -84,6 +89,9 @@ pub(super) struct SnapshotExtension {
     /// `unlogged_ids`, from feature level 3 on.
     #[serde(skip)]
     pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    /// The state that administrators change. Encoded last, unless it is empty.
+    #[serde(skip)]
+    pub(super) admin: AdminState,
 }
 
 /// An error restoring a shard snapshot.
@@ -137,6 +145,12 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtensio
             (None, SnapshotExtension::default()),
             |(state, extension, unlogged_ids, read_rules)| {
                 (Some(state), SnapshotExtension { unlogged_ids, read_rules, ..extension })
+            },
+        ),
+        Some((&WITH_ADMIN, state)) => format::exactly(state).map_or(
+            (None, SnapshotExtension::default()),
+            |(state, extension, unlogged_ids, read_rules, admin)| {
+                (Some(state), SnapshotExtension { unlogged_ids, read_rules, admin, ..extension })
             },
         ),
         Some((_, state)) => format::exactly(state)

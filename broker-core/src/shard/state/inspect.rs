@@ -22,7 +22,7 @@ impl ShardState {
             (a != b).then_some((name, a, b))
         }
         // The patterns are exhaustive, so that a new field cannot be left out.
-        let ShardState { context, clock, streams, sessions, topics, outboxes, dirty_outboxes } = self;
+        let ShardState { context, clock, streams, sessions, topics, outboxes, admin, dirty_outboxes } = self;
         let ShardContext { shard, placement, limits, level, time, deadlines } = context;
         let Topics { messages, participants, publishers, shared, hubs, retained } = topics;
         differ("shard", shard, &other.context.shard)
@@ -40,6 +40,7 @@ impl ShardState {
             .or_else(|| differ("publishers", publishers, &other.topics.publishers))
             .or_else(|| differ("streams", streams, &other.streams))
             .or_else(|| differ("outboxes", outboxes, &other.outboxes))
+            .or_else(|| differ("admin", admin, &other.admin))
             .or_else(|| differ("deadlines", deadlines, &other.context.deadlines))
             .or_else(|| differ("dirty_outboxes", dirty_outboxes, &other.dirty_outboxes))
     }

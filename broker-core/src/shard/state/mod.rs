@@ -10,6 +10,7 @@
 //! The first role drives the second through [`PeerOp`](super::PeerOp)s (`router`). Operations for
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
+mod admin;
 mod context;
 pub(crate) mod inspect;
 mod invariants;
@@ -21,6 +22,7 @@ mod session_table;
 mod topics;
 mod view;
 
+use super::admin::AdminState;
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
@@ -51,6 +53,7 @@ pub struct ShardState {
     sessions: SessionTable,
     topics: Topics,
     outboxes: Outboxes,
+    admin: AdminState,
     /// The destination shards for which the entry being applied has added operations to the outbox.
     dirty_outboxes: ShardSet,
 }
@@ -72,6 +75,7 @@ impl ShardState {
             ),
             topics: Topics::new(&mut deadlines),
             outboxes: Outboxes::default(),
+            admin: AdminState::default(),
             dirty_outboxes: ShardSet::default(),
             context: ShardContext {
                 shard,
@@ -220,6 +224,7 @@ impl ShardState {
                 self.outboxes.confirm(*shard, *upto);
                 Verdict::Applied
             }
+            Op::Admin(op) => Verdict::Admin(self.apply_admin(op, effects)),
             Op::Clock(offset) => {
                 self.clock = *offset;
                 Verdict::Applied
@@ -357,6 +362,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::Unsubscribe { .. }
         | Op::Progress { .. }
         | Op::SetReadRules { .. }
+        | Op::Admin(_)
         | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
     }
 }

@@ -18,7 +18,7 @@ use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
-use crate::shard::snapshot::{self, SnapshotError, WITH_UNLOGGED_IDS};
+use crate::shard::snapshot::{self, SnapshotError, WITH_ADMIN, WITH_UNLOGGED_IDS};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -36,7 +36,9 @@ impl ShardState {
         let Topics { messages, participants, publishers, shared, hubs, retained } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::THIRD;
-        let version = if has_unlogged_ids && !has_read_rules {
+        let version = if !self.admin.is_empty() {
+            WITH_ADMIN
+        } else if has_unlogged_ids && !has_read_rules {
             WITH_UNLOGGED_IDS
         } else {
             snapshot::VERSIONS.of(level)
@@ -74,6 +76,9 @@ impl ShardState {
         }
         if has_read_rules {
             encoder.map(shared.read_rules());
+        }
+        if version == WITH_ADMIN {
+            encoder.value(self.admin.clone());
         }
         encoder
     }
@@ -129,6 +134,7 @@ impl ShardState {
             sessions,
             topics,
             outboxes: base.outboxes.indexed(),
+            admin: extension.admin,
             dirty_outboxes: ShardSet::default(),
         })
     }

@@ -134,6 +134,17 @@ impl SessionLifecycle<'_> {
         self.router.effects.push(Effect::Ended { session, client_id: record.client_id, why: reason });
     }
 
+    /// Ends a session on an administrator's request, and closes its connection.
+    pub(super) fn delete(&mut self, session: Incarnation) {
+        let Some(record) = self.sessions.get_mut(session) else { return };
+        if let Some(gateway) = record.gateway.take() {
+            let attachment = record.attachment();
+            self.unbind_all(attachment, &OldConnection::Unknown);
+            self.router.effects.push(Effect::Evicted { session: attachment, gateway });
+        }
+        self.end(session, SessionEnd::Deleted);
+    }
+
     /// Removes the will and sends it to its topic's shard in the same entry, so that it is
     /// published exactly once. \[MQTT-3.1.2-8, -10\]
     pub(super) fn send_will(&mut self, session: Incarnation) {

@@ -122,7 +122,8 @@ fn drop_reason(name: &str) -> Option<DropReason> {
 }
 
 fn session_end(name: &str) -> Option<SessionEnd> {
-    let all = [SessionEnd::Expired, SessionEnd::CleanStart, SessionEnd::ConnectionClosed];
+    let all =
+        [SessionEnd::Expired, SessionEnd::CleanStart, SessionEnd::ConnectionClosed, SessionEnd::Deleted];
     all.into_iter().find(|why| format!("{why:?}") == name)
 }
 

@@ -2,6 +2,7 @@
 //! replica, if it has one, and the work of its leader.
 
 use super::cluster_id::IdentityLog;
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::base::feature_level::FeatureLevel;
@@ -12,6 +13,7 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::membership::directory::MetaOp;
 use crate::membership::identity::IDENTITY_SLOT;
+use crate::membership::settings::{ChangeId, SettingsChange};
 use crate::membership::{Change, Directory, META};
 use crate::raft::{Commit, RaftGroup, Reader, Role};
 use bytes::Bytes;
@@ -140,6 +142,17 @@ impl MetaReplica {
         }
     }
 
+    /// Proposes a change of the settings, if this replica serves as the leader.
+    pub(in crate::architecture::ownership) fn on_settings_change(
+        &mut self,
+        id: ChangeId,
+        change: SettingsChange,
+    ) {
+        if self.serving_since().is_some() && self.directory.level() >= FeatureLevel::THIRD {
+            self.propose(MetaOp::Settings { id, change }, None);
+        }
+    }
+
     /// Proposes to record that the reconfiguration of `group` is complete. Called when the group's
     /// leader reports that its Raft configuration matches the replica assignment of `epoch`.
     pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
@@ -234,6 +247,11 @@ impl MetaReplica {
     ) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
             .expect("the entry was validated before it was stored");
+        if let (MetaOp::Settings { id, change }, Some(_)) = (&op, &self.leader) {
+            let frame =
+                AdminFrame::SettingsChanged { id: *id, result: self.directory.check_settings(*id, change) };
+            out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });
+        }
         let level = self.directory.level();
         let result = self.directory.apply(&op).map(|()| self.directory.version());
         self.identity.on_entry(asked, (level, self.directory.level()));

@@ -1,5 +1,6 @@
 //! Cluster-wide metadata: members, the meta group, the cluster ID and the feature level.
 
+pub(super) mod admin;
 pub(super) mod cluster_id;
 pub(super) mod feature_levels;
 pub(super) mod members;

@@ -224,6 +224,7 @@ pub(super) fn bytes_of(op: &Op) -> u64 {
         Op::Attach(attach) | Op::AttachAs { attach, .. } => {
             attach.will.as_ref().map_or(0, |will| will.message.size())
         }
+        Op::Admin(op) => op.bytes(),
         _ => 0,
     };
     message + ENTRY_BYTES

@@ -3,6 +3,7 @@
 //! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
 //! feature level 1 neither send nor read that suffix.
 
+use super::admin_frame::AdminFrame;
 use super::status::{DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
@@ -234,6 +235,8 @@ pub(in crate::architecture::ownership) enum Frame {
     /// again when a delayed query arrives, and another leader may have attached the querying
     /// connection meanwhile. The query would then close that connection.
     AskSessionInTerm { term: u64, client_id: ByteString, claim: Claim },
+    /// A step of an administrative command.
+    Admin(Box<AdminFrame>),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -366,6 +369,7 @@ impl Frame {
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
             Frame::Identity(_)
+            | Frame::Admin(_)
             | Frame::Disk(_)
             | Frame::Status(_)
             | Frame::VolatilePushFrom { .. }

@@ -1,5 +1,6 @@
 //! The protocol between cluster members: frames, the handshake and heartbeats.
 
+pub(super) mod admin_frame;
 pub(super) mod dispatch;
 pub(super) mod frame;
 mod frame_view;

@@ -87,6 +87,7 @@ impl Frame {
             Frame::Directory(directory) => is_valid_directory(directory),
             Frame::Cluster(_)
             | Frame::AskSessionInTerm { .. }
+            | Frame::Admin(_)
             | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }

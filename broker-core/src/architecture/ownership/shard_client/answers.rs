@@ -4,6 +4,7 @@ use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::RefusedPublish;
 use super::stream::OnAnswer;
+use crate::architecture::admin::Response;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::OutgoingFrame;
 use crate::base::feature_level::FeatureLevel;
@@ -52,6 +53,7 @@ impl ShardClient {
     ) {
         match ticket {
             OnAnswer::Silent | OnAnswer::Report => {}
+            OnAnswer::Admin { number } => self.admin_responses.push((number, Ok(Response::Shard(verdict)))),
             OnAnswer::Attach { receipt, claim, named, attach } => match verdict {
                 // The attach's precondition failed: another connection attached first, or this
                 // request was the probe that precedes an attach with a will (see `attach`). Retry

@@ -2,6 +2,7 @@
 
 use super::ShardClient;
 use super::stream::OnAnswer;
+use crate::admin::AdminError;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
@@ -94,6 +95,7 @@ impl ShardClient {
             self.yields.on_answer(ticket.of_session());
             match ticket {
                 OnAnswer::Silent | OnAnswer::Report => {}
+                OnAnswer::Admin { number } => self.admin_responses.push((number, Err(AdminError::Undecided))),
                 OnAnswer::Attach { receipt, .. } | OnAnswer::Detach { receipt: Some(receipt), .. } => {
                     lost.insert(receipt.conn());
                 }

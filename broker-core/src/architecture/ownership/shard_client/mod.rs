@@ -3,6 +3,7 @@
 //! packets (`answers`).
 
 mod ack_order;
+mod admin;
 mod admission;
 mod answers;
 mod attach;
@@ -21,6 +22,7 @@ mod unlogged_publish;
 
 use super::peer::frame::{OutgoingFrame, VolatileTarget};
 use super::unlogged_publish::UnloggedDedup;
+use crate::architecture::admin::Responses;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Incarnation, NodeId, ShardId};
 use crate::base::time::{Instant, WallTime};
@@ -72,6 +74,8 @@ pub(super) struct ShardClient {
     pub(super) level: FeatureLevel,
     /// Admission control that refuses publishes when disk space is low.
     pub(super) admission: Admission,
+    /// The answers to an administrator's operations that the node has not collected yet.
+    pub(super) admin_responses: Responses,
 }
 
 impl ShardClient {
@@ -95,6 +99,7 @@ impl ShardClient {
             is_boot_epoch_durable: false,
             level,
             admission: Admission::default(),
+            admin_responses: Vec::new(),
         }
     }
 

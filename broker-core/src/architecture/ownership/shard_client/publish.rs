@@ -186,7 +186,7 @@ impl ShardClient {
     }
 
     /// Whether a publish is refused, because the replicas of its shard have no disk space for it.
-    fn is_refused(&self, shard: ShardId, message: &Message, now: Instant) -> bool {
+    pub(super) fn is_refused(&self, shard: ShardId, message: &Message, now: Instant) -> bool {
         let leader = self.streams[usize::from(shard.0)].requests.leader();
         (message.retain || message.qos > QoS::AtMostOnce)
             && self.admission.refuses(shard, leader, message, now)

@@ -18,6 +18,8 @@ pub(super) enum OnAnswer {
     Silent,
     /// A publish of the node's `$SYS` statistics.
     Report,
+    /// An administrator's operation, with the number of its request.
+    Admin { number: u64 },
     /// CONNECT. `named` is set if the request included the client's user.
     Attach { receipt: Receipt, claim: Claim, named: bool, attach: Box<Attach> },
     /// A disconnect. `receipt` is set if the client waits for it to be committed.

@@ -156,6 +156,7 @@ impl OnAnswer {
             OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),
             OnAnswer::Silent
             | OnAnswer::Report
+            | OnAnswer::Admin { .. }
             | OnAnswer::Attach { .. }
             | OnAnswer::Publish { .. }
             | OnAnswer::Refusal { .. }

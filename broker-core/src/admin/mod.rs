@@ -1,0 +1,72 @@
+//! The administrative interface of a node: commands, their outcomes and their errors.
+//!
+//! A driver submits a [`Command`] at any member, and collects the outcome at the end of a later
+//! event-loop turn. Without a quorum there may be no outcome, so the driver applies a timeout.
+
+mod error;
+
+pub use crate::membership::settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange};
+pub use crate::message::Message;
+pub use error::AdminError;
+
+use crate::base::ids::ConnId;
+use crate::base::time::Instant;
+use bytestring::ByteString;
+
+/// Correlates a [`Command`] with its outcome. Unique since the process started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RequestId(pub(crate) u64);
+
+/// An administrator's request.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Command {
+    /// Changes the replicated settings. Results in [`Outcome::Settings`].
+    ChangeSettings(SettingsChange),
+    /// Publishes a message without a session and without expiry. A retained message with an empty
+    /// payload deletes the topic's retained message. Results in [`Outcome::Published`].
+    Publish(Message),
+    /// Ends a session, closes its connection and drops its queue. Its will is published. Results in
+    /// [`Outcome::Deleted`].
+    DeleteSession {
+        /// The client identifier.
+        client_id: ByteString,
+    },
+    /// Like [`Command::DeleteSession`], for all sessions that a user owns.
+    DeleteSessionsOf {
+        /// The user name.
+        user: ByteString,
+    },
+}
+
+/// The result of a [`Command`] that took effect.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Outcome {
+    /// The change is committed. This node's copy of the settings may still be older.
+    Settings {
+        /// A revision that includes the change.
+        revision: u64,
+    },
+    /// The message is committed.
+    Published {
+        /// Whether a durable session or a shared subscription matched, or a clean session with
+        /// QoS 1 or 2 in a cluster.
+        matched: bool,
+    },
+    /// The sessions have ended.
+    Deleted {
+        /// The number of sessions that existed.
+        sessions: u64,
+    },
+}
+
+/// Administration of a node and of its cluster.
+pub trait Admin {
+    /// This node's copy of the replicated settings.
+    fn settings(&self) -> &Settings;
+    /// Starts a command. The driver must run an event-loop turn afterwards.
+    fn submit(&mut self, now: Instant, command: Command) -> RequestId;
+    /// Takes the outcomes of the commands that have finished since the last call.
+    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)>;
+    /// Closes a client's connection with 0x98 (administrative action). Its session remains.
+    fn disconnect(&mut self, now: Instant, conn: ConnId);
+}

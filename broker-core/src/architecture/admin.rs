@@ -1,0 +1,43 @@
+//! The primitives from which a node builds its administrative commands.
+
+use crate::admin::{AdminError, Settings, SettingsChange};
+use crate::base::ids::ShardId;
+use crate::gateway::Gateway;
+use crate::membership::Placement;
+use crate::shard::{Op, Verdict};
+
+/// One step of an administrative command.
+#[derive(Debug)]
+pub enum Request {
+    /// Changes the replicated settings.
+    Settings(SettingsChange),
+    /// Appends an operation to a shard's log.
+    Shard(ShardId, Op),
+}
+
+/// The result of a [`Request`].
+#[derive(Debug)]
+pub enum Response {
+    /// The revision of the settings that includes the change.
+    Settings(u64),
+    /// The verdict of the committed operation.
+    Shard(Verdict),
+}
+
+/// Responses, each with the number of its request.
+pub type Responses = Vec<(u64, Result<Response, AdminError>)>;
+
+/// The architecture's part of administration.
+pub trait AdminBackend {
+    /// This node's copy of the replicated settings.
+    fn settings(&self) -> &Settings;
+    /// The mapping of topics and sessions to shards.
+    fn placement(&self) -> Placement;
+    /// Starts a request. Requests for one command share a `number`.
+    ///
+    /// # Errors
+    /// If the request is refused immediately.
+    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError>;
+    /// Takes the responses that have arrived since the last call.
+    fn take_responses(&mut self) -> Responses;
+}

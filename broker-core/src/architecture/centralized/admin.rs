@@ -1,0 +1,72 @@
+//! Administration of a standalone node.
+
+use super::{Centralized, SHARD, Ticket};
+use crate::admin::{AdminError, Settings};
+use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
+use crate::architecture::disk_quota::deletes_retained;
+use crate::gateway::Gateway;
+use crate::membership::Placement;
+use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::{Op, Verdict};
+
+/// The administrative work in progress.
+#[derive(Default)]
+pub(super) struct AdminRequests {
+    responses: Responses,
+}
+
+impl AdminRequests {
+    /// Records the verdict of the committed entry of request `number`.
+    pub(super) fn on_commit(&mut self, number: u64, verdict: Option<Verdict>) {
+        let response = match verdict {
+            Some(Verdict::Admin(AdminVerdict::Settings(result))) => {
+                result.map(Response::Settings).map_err(AdminError::from)
+            }
+            Some(verdict) => Ok(Response::Shard(verdict)),
+            None => Err(AdminError::Undecided),
+        };
+        self.responses.push((number, response));
+    }
+}
+
+impl AdminBackend for Centralized {
+    fn settings(&self) -> &Settings {
+        self.state.settings()
+    }
+
+    fn placement(&self) -> Placement {
+        Placement::new(SHARD.0 + 1)
+    }
+
+    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
+        let op = match request {
+            Request::Settings(change) => Op::Admin(Box::new(AdminOp::ChangeSettings(change))),
+            Request::Shard(_, op) => op,
+        };
+        if op.level() > self.max_level {
+            return Err(AdminError::NotUpgraded);
+        }
+        if !self.has_space_for_admin(&op, gateway) {
+            return Err(AdminError::DiskFull);
+        }
+        self.propose(gateway, op, Ticket::Admin { number }, true);
+        Ok(())
+    }
+
+    fn take_responses(&mut self) -> Responses {
+        std::mem::take(&mut self.admin.responses)
+    }
+}
+
+impl Centralized {
+    /// Operations that store no messages may use the reserve, so that an administrator can free
+    /// space and lock out users while the disk is full.
+    fn has_space_for_admin(&mut self, op: &Op, gateway: &mut Gateway) -> bool {
+        let pending = self.group.unwritten_bytes();
+        match op {
+            Op::Report(message) if !deletes_retained(message) => self.has_space_for(message.size(), gateway),
+            Op::Admin(op) if op.bytes() > 0 => self.disk_quota.for_clients(pending) > op.bytes(),
+            _ => self.has_space_to_continue(),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Administration of a cluster from one member: sends changes of the settings to the meta group's
+//! leader, and shard operations through the gateway's request streams.
+
+use crate::admin::{AdminError, Settings, SettingsChange};
+use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::NodeId;
+use crate::base::time::{Duration, Instant};
+use crate::gateway::Gateway;
+use crate::membership::Placement;
+use crate::membership::settings::ChangeId;
+use std::collections::BTreeMap;
+
+/// The interval at which an unanswered change of the settings is resent.
+const RESEND_INTERVAL: Duration = Duration::from_millis(300);
+
+/// The administrative work in progress on a member.
+#[derive(Default)]
+pub(in crate::architecture::ownership) struct AdminRequests {
+    /// The unanswered changes of the settings, by request number.
+    changes: BTreeMap<u64, PendingChange>,
+    responses: Responses,
+}
+
+struct PendingChange {
+    change: SettingsChange,
+    since: Instant,
+    resend_at: Instant,
+}
+
+impl AdminBackend for Ownership {
+    fn settings(&self) -> &Settings {
+        self.directory.settings()
+    }
+
+    fn placement(&self) -> Placement {
+        self.placement
+    }
+
+    fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
+        let level = match &request {
+            Request::Shard(_, op) => op.level(),
+            Request::Settings(_) => FeatureLevel::THIRD,
+        };
+        if self.fenced_by.is_some() {
+            return Err(AdminError::Unavailable);
+        }
+        if level > self.directory.level() {
+            return Err(AdminError::NotUpgraded);
+        }
+        let (now, mut out) = (gateway.now(), Vec::new());
+        match request {
+            Request::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
+            Request::Settings(change) => {
+                self.admin.changes.insert(number, PendingChange { change, since: now, resend_at: now });
+                self.poll_admin(now, &mut out);
+            }
+        }
+        self.send(out, gateway);
+        Ok(())
+    }
+
+    fn take_responses(&mut self) -> Responses {
+        let mut responses = std::mem::take(&mut self.admin.responses);
+        responses.append(&mut self.shard_client.admin_responses);
+        responses
+    }
+}
+
+impl Ownership {
+    /// Sends the changes of the settings that are due, and gives up those that have timed out.
+    pub(in crate::architecture::ownership) fn poll_admin(
+        &mut self,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let AdminRequests { changes, responses } = &mut self.admin;
+        let expired =
+            changes.extract_if(.., |_, pending| now.saturating_since(pending.since) >= CHANGE_TIMEOUT);
+        responses.extend(expired.map(|(number, _)| (number, Err(AdminError::Undecided))));
+        // The boot epoch is part of a change's ID, so it must survive a crash.
+        let Some(to) = self.meta_leader.0.filter(|_| self.shard_client.is_boot_epoch_durable) else { return };
+        for (request, pending) in changes.iter_mut().filter(|(_, pending)| pending.resend_at <= now) {
+            pending.resend_at = now + RESEND_INTERVAL;
+            let id = ChangeId { node: self.node, boot_epoch: self.log.boot_epoch(), request: *request };
+            let frame = AdminFrame::ChangeSettings { id, change: pending.change.clone() };
+            out.push(OutgoingFrame { to, frame: Frame::Admin(Box::new(frame)) });
+        }
+    }
+
+    /// Handles an administrative frame from the member `from`, which may be this node.
+    pub(in crate::architecture::ownership) fn on_admin_frame(&mut self, from: NodeId, frame: AdminFrame) {
+        match frame {
+            AdminFrame::ChangeSettings { id, change } => {
+                if let Some(meta) = self.meta_mut().filter(|_| id.node == from) {
+                    meta.on_settings_change(id, change);
+                }
+            }
+            AdminFrame::SettingsChanged { id, result } => {
+                if id.boot_epoch == self.log.boot_epoch() && self.admin.changes.remove(&id.request).is_some()
+                {
+                    let response = result.map(Response::Settings).map_err(AdminError::from);
+                    self.admin.responses.push((id.request, response));
+                }
+            }
+        }
+    }
+}

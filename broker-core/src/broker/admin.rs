@@ -1,0 +1,130 @@
+//! Implements [`Admin`] for a node: splits each command into requests to the architecture, and
+//! combines their responses.
+
+use super::Node;
+use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTES_MAX, Settings};
+use crate::api::Broker;
+use crate::architecture::admin::{AdminBackend, Request, Response};
+use crate::base::ids::ConnId;
+use crate::base::time::Instant;
+use crate::codec::ReasonCode;
+use crate::message::Message;
+use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::{Op, Verdict};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+const HAS_BACKEND: &str = "every architecture that a node opens supports administration";
+
+/// The administrative interface of `broker`, if it is a [`Node`].
+pub fn of(broker: &dyn Broker) -> Option<&dyn Admin> {
+    Some(broker.inspect()?.downcast_ref::<Node>()?)
+}
+
+/// Like [`of`], for submitting commands.
+pub fn of_mut(broker: &mut dyn Broker) -> Option<&mut dyn Admin> {
+    Some(broker.inspect_mut()?.downcast_mut::<Node>()?)
+}
+
+/// The commands in progress.
+#[derive(Default)]
+pub(super) struct Commands {
+    last: u64,
+    pending: BTreeMap<u64, Pending>,
+    outcomes: Vec<(RequestId, Result<Outcome, AdminError>)>,
+}
+
+struct Pending {
+    /// The number of requests without a response.
+    remaining: usize,
+    /// The number of sessions that the shards have deleted so far.
+    deleted: u64,
+}
+
+impl Admin for Node {
+    fn settings(&self) -> &Settings {
+        self.routing.admin().expect(HAS_BACKEND).settings()
+    }
+
+    fn submit(&mut self, now: Instant, command: Command) -> RequestId {
+        self.advance_to(now);
+        self.commands.last += 1;
+        let number = self.commands.last;
+        match self.start(number, command) {
+            Ok(remaining) => drop(self.commands.pending.insert(number, Pending { remaining, deleted: 0 })),
+            Err(error) => self.commands.outcomes.push((RequestId(number), Err(error))),
+        }
+        self.settle();
+        RequestId(number)
+    }
+
+    fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)> {
+        for (number, response) in self.routing.admin_mut().expect(HAS_BACKEND).take_responses() {
+            self.commands.on_response(number, response);
+        }
+        std::mem::take(&mut self.commands.outcomes)
+    }
+
+    fn disconnect(&mut self, now: Instant, conn: ConnId) {
+        self.advance_to(now);
+        self.gateway.close(conn, ReasonCode::AdministrativeAction, "an administrator closed the connection");
+        self.settle();
+    }
+}
+
+impl Node {
+    /// Submits the requests of a command, and returns their number.
+    fn start(&mut self, number: u64, command: Command) -> Result<usize, AdminError> {
+        let backend: &mut dyn AdminBackend = self.routing.admin_mut().expect(HAS_BACKEND);
+        let placement = backend.placement();
+        let to_shard = |shard, op| Request::Shard(shard, Op::Admin(Box::new(op)));
+        let requests = match command {
+            Command::ChangeSettings(change) if change.bytes() > SETTINGS_BYTES_MAX => {
+                return Err(AdminError::SettingsFull);
+            }
+            Command::ChangeSettings(change) => vec![Request::Settings(change)],
+            Command::Publish(message) => {
+                self.gateway.check_admin_publish(&message).map_err(AdminError::Invalid)?;
+                let message = Rc::new(Message { expires_at: None, ..message });
+                vec![Request::Shard(placement.topic_shard(&message.topic), Op::Report(message))]
+            }
+            Command::DeleteSession { client_id } if crate::message::is_node(&client_id) => {
+                return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
+            }
+            Command::DeleteSession { client_id } => {
+                vec![to_shard(placement.session_shard(&client_id), AdminOp::DeleteSession(client_id))]
+            }
+            Command::DeleteSessionsOf { user } => placement
+                .all()
+                .map(|shard| to_shard(shard, AdminOp::DeleteSessionsOf(user.clone())))
+                .collect(),
+        };
+        let count = requests.len();
+        for request in requests {
+            backend.submit(number, request, &mut self.gateway)?;
+        }
+        Ok(count)
+    }
+}
+
+impl Commands {
+    /// Records a response. A command ends with its last response or its first error.
+    fn on_response(&mut self, number: u64, response: Result<Response, AdminError>) {
+        let Some(pending) = self.pending.get_mut(&number) else { return };
+        pending.remaining -= 1;
+        let outcome = response.and_then(|response| match response {
+            Response::Settings(revision) => Ok(Outcome::Settings { revision }),
+            Response::Shard(Verdict::Accepted { matched }) => Ok(Outcome::Published { matched }),
+            Response::Shard(Verdict::RetainedFull) => Err(AdminError::RetainedFull),
+            Response::Shard(Verdict::Admin(AdminVerdict::Deleted(sessions))) => {
+                pending.deleted = pending.deleted.saturating_add(sessions);
+                Ok(Outcome::Deleted { sessions: pending.deleted })
+            }
+            Response::Shard(_) => Err(AdminError::Undecided),
+        });
+        if pending.remaining == 0 || outcome.is_err() {
+            self.pending.remove(&number);
+            self.outcomes.push((RequestId(number), outcome));
+        }
+    }
+}

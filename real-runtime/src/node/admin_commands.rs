@@ -1,0 +1,109 @@
+//! Runs administrative commands on the core, and waits for their outcomes.
+
+use super::{Node, SharedNode};
+use crate::transport::Stream;
+use broker_core::ids::ConnId;
+use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId, Settings};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Timeout for a command. Longer than a gateway's lease, whose expiry fails the command anyway.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The commands whose outcomes are awaited.
+#[derive(Debug, Default)]
+pub(super) struct Commands {
+    pending: BTreeMap<RequestId, PendingCommand>,
+    /// Whether any command was ever submitted. Until then, turns skip polling for outcomes.
+    is_used: bool,
+    /// The revision of the settings that the node has applied. `None` before the first turn.
+    revision: Option<u64>,
+}
+
+#[derive(Debug)]
+struct PendingCommand {
+    outcome: Option<Result<Outcome, AdminError>>,
+    waker: Waker,
+}
+
+/// Removes a pending command when its future completes or is dropped.
+struct PendingGuard<'n, S> {
+    node: &'n SharedNode<S>,
+    request: RequestId,
+}
+
+impl<S> Drop for PendingGuard<'_, S> {
+    fn drop(&mut self) {
+        self.node.borrow_mut().commands.pending.remove(&self.request);
+    }
+}
+
+impl<S: Stream> Node<S> {
+    /// Runs `command`. A change of the settings returns once this node has applied it.
+    ///
+    /// # Errors
+    /// If the command is refused, or its outcome is unknown after [`COMMAND_TIMEOUT`].
+    pub(crate) async fn execute_command(
+        shared: &SharedNode<S>,
+        command: Command,
+    ) -> Result<Outcome, AdminError> {
+        let guard = PendingGuard { node: shared, request: shared.borrow_mut().submit(command)? };
+        let outcome = poll_fn(|context| {
+            let commands = &mut shared.borrow_mut().commands;
+            let pending = commands.pending.get_mut(&guard.request).expect("only the guard removes the entry");
+            pending.waker.clone_from(context.waker());
+            let is_final = |outcome: &mut _| match outcome {
+                Ok(Outcome::Settings { revision }) => commands.revision >= Some(*revision),
+                _ => true,
+            };
+            pending.outcome.take_if(is_final).map_or(Poll::Pending, Poll::Ready)
+        });
+        timeout(COMMAND_TIMEOUT, outcome).await.unwrap_or(Err(AdminError::Undecided))
+    }
+
+    /// This node's copy of the replicated settings.
+    pub(crate) fn settings(&self) -> Settings {
+        admin::of(&*self.broker).map(|admin| admin.settings().clone()).unwrap_or_default()
+    }
+
+    /// Closes a client's connection with 0x98 (administrative action).
+    pub(crate) fn disconnect(&mut self, conn: ConnId) {
+        let now = self.clock.now();
+        admin::of_mut(&mut *self.broker).into_iter().for_each(|admin| admin.disconnect(now, conn));
+        self.schedule_turn();
+    }
+
+    fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {
+        if self.stopping {
+            return Err(AdminError::Unavailable);
+        }
+        let unsupported = || AdminError::Unsupported("this broker core cannot be administered".to_owned());
+        let request =
+            admin::of_mut(&mut *self.broker).ok_or_else(unsupported)?.submit(self.clock.now(), command);
+        self.commands.is_used = true;
+        self.commands.pending.insert(request, PendingCommand { outcome: None, waker: Waker::noop().clone() });
+        self.schedule_turn();
+        Ok(request)
+    }
+
+    /// Applies changed settings, and wakes the tasks whose commands have finished.
+    pub(super) fn poll_commands(&mut self) {
+        let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
+        let revision = Some(admin.settings().revision());
+        if self.commands.is_used {
+            for (request, outcome) in admin.take_outcomes() {
+                if let Some(pending) = self.commands.pending.get_mut(&request) {
+                    pending.outcome = Some(outcome);
+                    pending.waker.wake_by_ref();
+                }
+            }
+        }
+        if std::mem::replace(&mut self.commands.revision, revision) != revision {
+            self.on_settings_changed();
+            self.commands.pending.values().for_each(|pending| pending.waker.wake_by_ref());
+        }
+    }
+}
