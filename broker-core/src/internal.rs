@@ -14,6 +14,11 @@ pub mod architecture {
     pub use crate::architecture::*;
 }
 
+/// Backup, restore and salvage.
+pub mod backup {
+    pub use crate::backup::*;
+}
+
 pub mod gateway {
     pub use crate::gateway::*;
 }

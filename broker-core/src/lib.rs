@@ -109,6 +109,7 @@ pub mod wal;
 mod admin;
 mod api;
 mod architecture;
+mod backup;
 mod gateway;
 mod raft;
 

@@ -26,6 +26,8 @@ pub enum AdminError {
     Unsupported(String),
     /// The command is invalid, for the given reason.
     Invalid(String),
+    /// The node has reached its memory limit.
+    OutOfMemory,
 }
 
 impl From<SettingsRefusal> for AdminError {
@@ -62,6 +64,9 @@ impl fmt::Display for AdminError {
             AdminError::RetainedFull => f.write_str(
                 "a limit on retained messages is reached; delete some, or raise \
                  `limits.retained_messages_max` or `limits.retained_bytes_max`",
+            ),
+            AdminError::OutOfMemory => f.write_str(
+                "the node has reached its memory limit; raise `protection.memory_max_mib`, or add memory",
             ),
             AdminError::Unsupported(why) | AdminError::Invalid(why) => f.write_str(why),
         }

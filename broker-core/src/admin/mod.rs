@@ -3,6 +3,7 @@
 //! A driver submits a [`Command`] at any member, and collects the outcome at the end of a later
 //! event-loop turn. Without a quorum there may be no outcome, so the driver applies a timeout.
 
+pub mod backup;
 mod error;
 
 pub use crate::membership::settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange};
@@ -36,6 +37,8 @@ pub enum Command {
         /// The user name.
         user: ByteString,
     },
+    /// A step of a backup or a restore. Results in [`Outcome::Backup`].
+    Backup(backup::BackupRequest),
 }
 
 /// The result of a [`Command`] that took effect.
@@ -57,6 +60,8 @@ pub enum Outcome {
         /// The number of sessions that existed.
         sessions: u64,
     },
+    /// The step of a backup or a restore is complete.
+    Backup(backup::BackupResponse),
 }
 
 /// Administration of a node and of its cluster.

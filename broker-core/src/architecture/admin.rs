@@ -1,5 +1,6 @@
 //! The primitives from which a node builds its administrative commands.
 
+use crate::admin::backup::{Chunk, ExportRequest};
 use crate::admin::{AdminError, Settings, SettingsChange};
 use crate::base::ids::ShardId;
 use crate::gateway::Gateway;
@@ -13,6 +14,8 @@ pub enum Request {
     Settings(SettingsChange),
     /// Appends an operation to a shard's log.
     Shard(ShardId, Op),
+    /// Reads a chunk of an export.
+    Export(ExportRequest),
 }
 
 /// The result of a [`Request`].
@@ -22,6 +25,8 @@ pub enum Response {
     Settings(u64),
     /// The verdict of the committed operation.
     Shard(Verdict),
+    /// The requested chunk.
+    Chunk(Chunk),
 }
 
 /// Responses, each with the number of its request.
@@ -33,6 +38,10 @@ pub trait AdminBackend {
     fn settings(&self) -> &Settings;
     /// The mapping of topics and sessions to shards.
     fn placement(&self) -> Placement;
+    /// Whether the node forwards messages to peers that hold sessions of their own.
+    fn is_federated(&self) -> bool {
+        false
+    }
     /// Starts a request. Requests for one command share a `number`.
     ///
     /// # Errors

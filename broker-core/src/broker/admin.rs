@@ -2,6 +2,7 @@
 //! combines their responses.
 
 use super::Node;
+use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
 use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTES_MAX, Settings};
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
@@ -51,6 +52,7 @@ impl Admin for Node {
         self.commands.last += 1;
         let number = self.commands.last;
         match self.start(number, command) {
+            Ok(0) => {}
             Ok(remaining) => drop(self.commands.pending.insert(number, Pending { remaining, deleted: 0 })),
             Err(error) => self.commands.outcomes.push((RequestId(number), Err(error))),
         }
@@ -94,6 +96,31 @@ impl Node {
             Command::DeleteSession { client_id } => {
                 vec![to_shard(placement.session_shard(&client_id), AdminOp::DeleteSession(client_id))]
             }
+            Command::Backup(BackupRequest::Describe) => {
+                let topology = Topology { shards: placement.shards(), is_federated: backend.is_federated() };
+                let outcome = Outcome::Backup(BackupResponse::Topology(topology));
+                self.commands.outcomes.push((RequestId(number), Ok(outcome)));
+                Vec::new()
+            }
+            Command::Backup(BackupRequest::Barrier(shard) | BackupRequest::Restore(shard, _))
+                if shard.0 >= placement.shards() =>
+            {
+                return Err(AdminError::Invalid(format!("the cluster has no shard {shard}")));
+            }
+            Command::Backup(BackupRequest::Barrier(shard)) => vec![to_shard(shard, AdminOp::Barrier)],
+            Command::Backup(BackupRequest::Export(request)) => vec![Request::Export(request)],
+            Command::Backup(BackupRequest::Restore(..)) if backend.is_federated() => {
+                let why = "a backup cannot be restored into a federated node; restore it into a single node \
+                           or a cluster of the default architecture";
+                return Err(AdminError::Unsupported(why.to_owned()));
+            }
+            Command::Backup(BackupRequest::Restore(shard, op)) => {
+                let op = AdminOp::Restore(op);
+                if op.loads_data() && self.gateway.is_memory_exhausted() {
+                    return Err(AdminError::OutOfMemory);
+                }
+                vec![to_shard(shard, op)]
+            }
             Command::DeleteSessionsOf { user } => placement
                 .all()
                 .map(|shard| to_shard(shard, AdminOp::DeleteSessionsOf(user.clone())))
@@ -120,6 +147,13 @@ impl Commands {
                 pending.deleted = pending.deleted.saturating_add(sessions);
                 Ok(Outcome::Deleted { sessions: pending.deleted })
             }
+            Response::Shard(Verdict::Admin(AdminVerdict::Barrier(barrier))) => {
+                Ok(Outcome::Backup(BackupResponse::Barrier(barrier)))
+            }
+            Response::Shard(Verdict::Admin(AdminVerdict::Restore(status))) => {
+                Ok(Outcome::Backup(BackupResponse::Restore(status)))
+            }
+            Response::Chunk(chunk) => Ok(Outcome::Backup(BackupResponse::Chunk(chunk))),
             Response::Shard(_) => Err(AdminError::Undecided),
         });
         if pending.remaining == 0 || outcome.is_err() {

@@ -19,6 +19,7 @@ use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
 use crate::message::Message;
+use crate::shard::admin::record::Exchanges;
 use crate::shard::{Attachment, Owner, SentUpto};
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
@@ -183,6 +184,8 @@ pub(crate) struct ColdState {
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
     /// Whether the connection has asked for a shared subscription.
     pub(crate) has_joined_group: bool,
+    /// The open QoS 2 exchanges of a session that was restored from a backup.
+    pub(crate) restored: Option<Box<Exchanges>>,
 }
 
 impl Empty for ColdState {
@@ -197,5 +200,6 @@ impl Empty for ColdState {
         retained_barrier: LazyBox::empty(),
         refusals: LazyBox::empty(),
         has_joined_group: false,
+        restored: None,
     };
 }

@@ -117,4 +117,12 @@ pub enum Intent {
         /// Whether this connection has asked for a shared subscription.
         is_joining: bool,
     },
+    /// Removes the record of a restored session's open QoS 2 exchanges from its shard.
+    #[non_exhaustive]
+    ForgetExchanges {
+        /// The session.
+        session: Attachment,
+        /// Whether the client has answered all PUBRELs. Otherwise only its own publishes are removed.
+        releases_too: bool,
+    },
 }

@@ -55,6 +55,8 @@ use crate::gateway::connect::admission::Admission;
 use crate::gateway::connect::successors::Successors;
 use crate::gateway::outbound::fan_out::FanOut;
 use crate::gateway::stats::sys_topics::SysPublisher;
+use crate::shard::Attachment;
+use crate::shard::admin::record::Exchanges;
 use bytestring::ByteString;
 use std::collections::VecDeque;
 
@@ -73,6 +75,8 @@ pub struct Gateway {
     closing: VecDeque<ConnId>,
     /// Whether the node is shutting down.
     is_stopping: bool,
+    /// The open QoS 2 exchanges of the restored session whose attach is confirmed next.
+    restored: Option<Box<(Attachment, Exchanges)>>,
 }
 
 impl Gateway {
@@ -89,6 +93,7 @@ impl Gateway {
             sys: SysPublisher::default(),
             closing: VecDeque::new(),
             is_stopping: false,
+            restored: None,
         }
     }
 

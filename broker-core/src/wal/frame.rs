@@ -14,6 +14,7 @@
 
 use super::data::Record;
 use super::header::{u32_at, u64_at};
+use super::repair::repair;
 use crate::base::ids::Lsn;
 use bytes::Bytes;
 use std::ops::Range;
@@ -113,6 +114,55 @@ pub(super) fn beyond(bytes: &[u8], from: usize, salt: u32, next: Lsn) -> TailSca
             None => at += ALIGN,
         }
     }
+    found
+}
+
+/// The records of a segment that may be damaged.
+#[derive(Debug, Default)]
+pub(super) struct Salvaged {
+    /// The intact and the corrected records, in the order of their offsets.
+    pub(super) records: Vec<Record>,
+    /// The records in which a damaged byte was corrected.
+    pub(super) corrected: Vec<Lsn>,
+    /// The highest LSN that any frame reports as already synced.
+    pub(super) durable: Lsn,
+}
+
+/// Scans the whole segment `bytes` from offset `start`, where record `first` is expected. Corrects
+/// single damaged bytes, and skips frames with wider damage.
+pub(super) fn salvage(mut bytes: Vec<u8>, start: usize, salt: u32, first: Lsn) -> Salvaged {
+    let (mut found, mut bodies) = (Salvaged::default(), Vec::new());
+    let numbers =
+        first.0.saturating_sub(1).max(1)..=first.0.saturating_add((bytes.len() / HEADER_BYTES) as u64);
+    let (mut at, mut is_frame_expected) = (start, true);
+    while at + HEADER_BYTES <= bytes.len() {
+        let read = |bytes: &[u8]| {
+            numbers.contains(&u64_at(bytes, at + 16)).then(|| FrameHeader::read(bytes, at, salt)).flatten()
+        };
+        let (mut header, mut is_corrected) = (read(&bytes), false);
+        if header.is_none() && is_frame_expected {
+            let stored = u32_at(&bytes, at);
+            let (crc, fields) = bytes[at..at + HEADER_BYTES].split_at_mut(4);
+            if repair(fields, salt, stored) {
+                crc.copy_from_slice(&crc32c::crc32c_append(salt, fields).to_le_bytes());
+                (header, is_corrected) = (read(&bytes), true);
+            }
+        }
+        is_frame_expected = header.is_some();
+        let Some(header) = header else {
+            at += ALIGN;
+            continue;
+        };
+        found.durable = found.durable.max(header.durable());
+        let is_intact = header.body_is_intact(&bytes, salt);
+        if header.distance > 0 && (is_intact || repair(&mut bytes[header.body()], salt, header.body_crc)) {
+            found.corrected.extend((is_corrected || !is_intact).then_some(header.lsn));
+            bodies.push((header.lsn, header.body()));
+        }
+        at = header.end();
+    }
+    let bytes = Bytes::from(bytes);
+    found.records = bodies.into_iter().map(|(lsn, body)| Record { lsn, body: bytes.slice(body) }).collect();
     found
 }
 

@@ -21,6 +21,8 @@ mod estimate;
 mod frame;
 mod header;
 mod recovery;
+mod repair;
+pub(crate) mod salvage;
 mod segment;
 mod snapshot;
 mod space;

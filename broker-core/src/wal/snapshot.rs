@@ -7,6 +7,7 @@ use super::data::Snapshot;
 use super::disk::{Disk, DiskError, remove_durably};
 use super::error::WalError;
 use super::header::{HEADER_BYTES, Header, Identity, Kind, u32_at};
+use super::repair::repair;
 use super::segment::parse_hex;
 use crate::base::ids::{Lsn, NodeId};
 use bytes::Bytes;
@@ -138,10 +139,30 @@ pub(super) fn decode(node: NodeId, file: &str, bytes: &Bytes) -> Result<(Snapsho
     Ok((Snapshot { upto: Lsn(upto), chunks }, header.identity))
 }
 
+/// Corrects single damaged bytes in the chunks of the snapshot file `bytes`, and returns the number
+/// of corrected chunks.
+pub(super) fn repair_chunks(bytes: &mut [u8]) -> usize {
+    let (mut rest, mut corrected) = (bytes.get_mut(HEADER_BYTES..).unwrap_or_default(), 0);
+    for position in 0.. {
+        let Some((header, after)) = rest.split_at_mut_checked(CHUNK_HEADER_BYTES) else { break };
+        let Some((chunk, after)) = after.split_at_mut_checked(u32_at(header, 0) as usize) else { break };
+        let stored = u32_at(header, 4);
+        if chunk_crc(position, chunk) != stored && repair(chunk, chunk_seed(position, chunk.len()), stored) {
+            header[4..].copy_from_slice(&chunk_crc(position, chunk).to_le_bytes());
+            corrected += 1;
+        }
+        rest = after;
+    }
+    corrected
+}
+
 fn chunk_crc(position: usize, chunk: &[u8]) -> u32 {
+    crc32c::crc32c_append(chunk_seed(position, chunk.len()), chunk)
+}
+
+fn chunk_seed(position: usize, len: usize) -> u32 {
     let position = u32::try_from(position).expect("the chunk count fits u32");
     // The checksum also covers the length, so that a chunk of zeros does not have the same checksum
     // as a shorter chunk of zeros.
-    let seed = crc32c::crc32c_append(position, &(chunk.len() as u64).to_le_bytes());
-    crc32c::crc32c_append(seed, chunk)
+    crc32c::crc32c_append(position, &(len as u64).to_le_bytes())
 }

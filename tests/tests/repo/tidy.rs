@@ -35,7 +35,7 @@ const FLOORS: [&[&str]; 12] = [
     &["admin", "probe", "replication"],
     &["raft"],
     &["gateway"],
-    &["architecture"],
+    &["architecture", "backup"],
     &["broker"],
 ];
 

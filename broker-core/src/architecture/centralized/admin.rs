@@ -4,15 +4,19 @@ use super::{Centralized, SHARD, Ticket};
 use crate::admin::{AdminError, Settings};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
 use crate::architecture::disk_quota::deletes_retained;
+use crate::architecture::exports::Exports;
+use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::membership::Placement;
-use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::admin::{AdminOp, AdminVerdict, Barrier};
 use crate::shard::{Op, Verdict};
 
 /// The administrative work in progress.
 #[derive(Default)]
 pub(super) struct AdminRequests {
     responses: Responses,
+    pub(super) exports: Exports,
+    is_federated: bool,
 }
 
 impl AdminRequests {
@@ -38,9 +42,24 @@ impl AdminBackend for Centralized {
         Placement::new(SHARD.0 + 1)
     }
 
+    fn is_federated(&self) -> bool {
+        self.admin.is_federated
+    }
+
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
         let op = match request {
             Request::Settings(change) => Op::Admin(Box::new(AdminOp::ChangeSettings(change))),
+            // Everything acknowledged is already applied, so a full disk need not prevent a backup.
+            Request::Shard(_, Op::Admin(op)) if *op == AdminOp::Barrier => {
+                self.admin.on_commit(number, Some(Verdict::Admin(AdminVerdict::Barrier(Barrier::default()))));
+                return Ok(());
+            }
+            Request::Export(request) => {
+                let state = |_| Some((&self.state, gateway.wall()));
+                let chunk = self.admin.exports.read(request, NodeId::default(), state, gateway.now())?;
+                self.admin.responses.push((number, Ok(Response::Chunk(chunk))));
+                return Ok(());
+            }
             Request::Shard(_, op) => op,
         };
         if op.level() > self.max_level {
@@ -59,12 +78,18 @@ impl AdminBackend for Centralized {
 }
 
 impl Centralized {
+    /// Records that this broker is the local part of a federated node.
+    pub(in crate::architecture) fn mark_federated(&mut self) {
+        self.admin.is_federated = true;
+    }
+
     /// Operations that store no messages may use the reserve, so that an administrator can free
     /// space and lock out users while the disk is full.
     fn has_space_for_admin(&mut self, op: &Op, gateway: &mut Gateway) -> bool {
         let pending = self.group.unwritten_bytes();
         match op {
             Op::Report(message) if !deletes_retained(message) => self.has_space_for(message.size(), gateway),
+            Op::Admin(op) if op.loads_data() => self.has_space_for(op.bytes(), gateway),
             Op::Admin(op) if op.bytes() > 0 => self.disk_quota.for_clients(pending) > op.bytes(),
             _ => self.has_space_to_continue(),
         }

@@ -89,6 +89,7 @@ impl Centralized {
         self.pending_wills.committed.extend(self.pending_wills.clients.remove(&receipt.conn()));
         let (session, present, durable) = match verdict {
             Some(&Verdict::Attached { session, present, durable, .. }) => (session, present, durable),
+            Some(Verdict::Admin(_)) => return gateway.refuse_during_restore(receipt, committed),
             Some(Verdict::NotOwner { owner }) => return gateway.refuse_non_owner(receipt, committed, owner),
             _ => {
                 gateway.limit_reached("sessions_max", receipt.conn());
@@ -96,6 +97,9 @@ impl Centralized {
                 return;
             }
         };
+        if let Some(exchanges) = self.state.restored_exchanges(session.incarnation) {
+            gateway.expect_exchanges(session, exchanges.clone());
+        }
         let participant = self.state.participant(session.incarnation);
         let (base, sent) = participant
             .map(|participant| (participant.queue.base(), participant.queue.sent()))

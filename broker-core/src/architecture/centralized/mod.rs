@@ -28,6 +28,7 @@ use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
+use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
@@ -210,6 +211,10 @@ impl Centralized {
             Intent::Detach { receipt, detach } => {
                 self.end_connection(receipt, detach, gateway);
             }
+            Intent::ForgetExchanges { session, releases_too } => {
+                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
+                self.propose(gateway, Op::Admin(Box::new(op)), Ticket::Silent, true);
+            }
             Intent::ReadRules { session, permissions, is_joining, .. } => {
                 let is_member = || is_joining || self.state.is_group_member(session.incarnation);
                 if self.max_level >= FeatureLevel::THIRD && is_member() {
@@ -230,6 +235,7 @@ impl Centralized {
     /// running. If WAL writes have stalled for too long, closes the connections that have a session
     /// expiry or will delay.
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        self.admin.exports.drop_idle(now);
         let due = self.state.next_deadline().is_some_and(|at| at <= gateway.wall());
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = self.state.timed_sessions().len() > 0;

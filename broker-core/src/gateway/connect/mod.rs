@@ -12,6 +12,7 @@ mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
 pub(super) mod refusal;
+mod restored;
 pub mod session_takeover;
 pub(super) mod successors;
 
@@ -378,6 +379,7 @@ impl Gateway {
             client.schedule_delivery();
             client.report_read_rules();
         }
+        self.resume_exchanges(id, attached.session);
         self.successors.on_changed(id);
         self.pause(id, Pause::Handshake, false);
         self.process(id);

@@ -37,6 +37,11 @@ impl LoadShedder {
         self.pressure != MemoryPressure::Ample
     }
 
+    /// Whether messages that would have to be stored are refused.
+    pub(crate) fn is_exhausted(&self) -> bool {
+        self.pressure == MemoryPressure::Full
+    }
+
     /// Refuses a new session under memory pressure.
     pub(crate) fn check_new_session(&self) -> Result<(), ConnRefusal> {
         if self.is_under_pressure() {

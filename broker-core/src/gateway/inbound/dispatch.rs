@@ -95,6 +95,9 @@ impl Client<'_> {
                 self.on_pubrec(&ack)?;
             }
             Packet::PubRel(ack) => self.on_pubrel(ack.id),
+            // The identifier may already be in use again. If the client has ignored the restored
+            // PUBREL, this PUBCOMP belongs to that newer delivery.
+            Packet::PubComp(ack) if self.complete_restored_release(ack.id) => self.on_pubcomp(ack.id),
             Packet::PubComp(ack) => {
                 self.check_ack_qos(ack.id, QoS::ExactlyOnce)?;
                 self.on_pubcomp(ack.id);
@@ -183,6 +186,10 @@ impl Client<'_> {
 
     fn on_pubrel(&mut self, packet: PacketId) {
         let receipt = Receipt::new(self.id, ResponseKind::PubComp(packet));
+        if self.release_restored_publish(packet) {
+            let reason = ReasonCode::Success;
+            return self.shared.intents.push_back(Intent::Answer { receipt, reason, unless_taken: None });
+        }
         let connected = self.connected();
         let intent = if connected.durable {
             Intent::Release { session: connected.session, receipt, id: packet }

@@ -138,6 +138,7 @@ pub(super) fn ordered_conn(intent: &Intent) -> Option<ConnId> {
         Intent::Attach { .. }
         | Intent::Progress { .. }
         | Intent::Detach { .. }
+        | Intent::ForgetExchanges { .. }
         | Intent::ReadRules { .. } => None,
     }
 }

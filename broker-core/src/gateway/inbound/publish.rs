@@ -66,6 +66,10 @@ impl Client<'_> {
         let receive_max = u32::from(limits.receive_max);
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
         let must_shed = self.shared.load_shedder.must_shed(&publish) && !self.conn.is_peer;
+        if let Some(packet) = publish.id.filter(|_| self.repeats_restored_publish(&publish)) {
+            self.answer(Receipt::new(id, ResponseKind::PubRec(packet)), ReasonCode::Success);
+            return Ok(());
+        }
         let connected = self.connected();
         if acknowledged.is_some()
             && connected.version == Version::V5

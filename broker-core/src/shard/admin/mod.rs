@@ -1,9 +1,18 @@
 //! The administrative operations of a shard's log, their results, and the state that only they
 //! change.
 
+pub mod record;
+pub mod restore;
+
+use super::request_id::GatewayId;
+use crate::base::ids::Incarnation;
+use crate::base::shared_map::SharedMap;
 use crate::membership::settings::{Settings, SettingsChange, SettingsRefusal};
 use bytestring::ByteString;
+use record::Exchanges;
+use restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
 use serde::{Deserialize, Serialize};
+use std::rc::Rc;
 
 /// An administrator's operation on a shard. The variant order is part of the on-disk format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -14,6 +23,17 @@ pub enum AdminOp {
     DeleteSession(ByteString),
     /// Ends all sessions of a user whose home is this shard.
     DeleteSessionsOf(ByteString),
+    /// Changes nothing. A state that has applied it includes everything acknowledged before.
+    Barrier,
+    /// A step of loading a backup.
+    Restore(RestoreOp),
+    /// Removes the inbound [`Exchanges`] of a restored session, which its gateway has taken over.
+    ForgetExchanges {
+        /// The session.
+        session: Incarnation,
+        /// Whether the client has also answered all PUBRELs.
+        releases_too: bool,
+    },
 }
 
 /// The result of an [`AdminOp`]. The variant order is part of the on-disk format.
@@ -23,14 +43,37 @@ pub enum AdminVerdict {
     Settings(Result<u64, SettingsRefusal>),
     /// The number of sessions that ended.
     Deleted(u64),
+    /// The identity of the applied barrier.
+    Barrier(Barrier),
+    /// The status after a step of a restore.
+    Restore(RestoreStatus),
+    /// A client's attach was refused, because a backup is being loaded.
+    Restoring,
+    /// The operation has no further result.
+    Applied,
 }
 
+/// Identifies an applied [`AdminOp::Barrier`] by its gateway and sequence number. Empty on a
+/// standalone node, whose only state is always current.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Barrier(pub(crate) Option<(GatewayId, u64)>);
+
 impl AdminOp {
+    /// Whether the operation adds messages or sessions, which a full disk must refuse.
+    pub(crate) fn loads_data(&self) -> bool {
+        matches!(self, AdminOp::Restore(RestoreOp::Load { .. }))
+    }
+
     /// The approximate size of the data that this operation adds to the state.
     pub(crate) fn bytes(&self) -> u64 {
         match self {
             AdminOp::ChangeSettings(change) => change.bytes() as u64,
-            AdminOp::DeleteSession(_) | AdminOp::DeleteSessionsOf(_) => 0,
+            AdminOp::Restore(RestoreOp::Load { items, .. }) => items.iter().map(RestoreItem::bytes).sum(),
+            AdminOp::DeleteSession(_)
+            | AdminOp::DeleteSessionsOf(_)
+            | AdminOp::Barrier
+            | AdminOp::Restore(_)
+            | AdminOp::ForgetExchanges { .. } => 0,
         }
     }
 }
@@ -40,10 +83,14 @@ impl AdminOp {
 pub(super) struct AdminState {
     /// The settings of a standalone node.
     pub(super) settings: Settings,
+    /// The latest restore.
+    pub(super) restore: Option<RestoreProgress>,
+    /// The open QoS 2 exchanges of restored sessions whose home is this shard.
+    pub(super) exchanges: SharedMap<Incarnation, Rc<Exchanges>>,
 }
 
 impl AdminState {
     pub(super) fn is_empty(&self) -> bool {
-        *self == AdminState::default()
+        self.settings.revision() == 0 && self.restore.is_none() && self.exchanges.is_empty()
     }
 }

@@ -4,8 +4,11 @@ use super::ShardState;
 use crate::base::ids::Incarnation;
 use crate::membership::settings::Settings;
 use crate::shard::Owner;
-use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::admin::record::Exchanges;
+use crate::shard::admin::{AdminOp, AdminVerdict, Barrier};
+use crate::shard::request_id::Producer;
 use crate::shard::verdict::Effect;
+use std::rc::Rc;
 
 impl ShardState {
     /// The settings of a standalone node. A cluster keeps its settings in the directory instead.
@@ -13,9 +16,38 @@ impl ShardState {
         &self.admin.settings
     }
 
-    pub(super) fn apply_admin(&mut self, op: &AdminOp, effects: &mut Vec<Effect>) -> AdminVerdict {
+    /// The open QoS 2 exchanges of a restored session.
+    pub(crate) fn restored_exchanges(&self, session: Incarnation) -> Option<&Exchanges> {
+        self.admin.exchanges.get(&session).map(|exchanges| &**exchanges)
+    }
+
+    /// Whether this state includes the entry of `barrier`.
+    pub(crate) fn has_applied(&self, barrier: Barrier) -> bool {
+        barrier.0.is_none_or(|(gateway, sequence)| self.last_sequence(Producer::Gateway(gateway)) >= sequence)
+    }
+
+    pub(super) fn apply_admin(
+        &mut self,
+        producer: Option<Producer>,
+        op: &AdminOp,
+        effects: &mut Vec<Effect>,
+    ) -> AdminVerdict {
         match op {
             AdminOp::ChangeSettings(change) => AdminVerdict::Settings(self.admin.settings.apply(change)),
+            AdminOp::Barrier => {
+                // The request's own sequence number is recorded after it has been executed.
+                let request = |gateway| (gateway, self.last_sequence(Producer::Gateway(gateway)) + 1);
+                AdminVerdict::Barrier(Barrier(producer.and_then(Producer::gateway).map(request)))
+            }
+            AdminOp::Restore(op) => AdminVerdict::Restore(self.apply_restore(op, effects)),
+            AdminOp::ForgetExchanges { session, releases_too } => {
+                let exchanges = self.admin.exchanges.remove(session).filter(|_| !releases_too);
+                if let Some(exchanges) = exchanges.filter(|exchanges| !exchanges.releases.is_empty()) {
+                    let rest = Exchanges { releases: exchanges.releases.clone(), ..Exchanges::default() };
+                    self.admin.exchanges.insert(*session, Rc::new(rest));
+                }
+                AdminVerdict::Applied
+            }
             AdminOp::DeleteSession(client_id) => {
                 let session = self.sessions.find(client_id);
                 self.delete_sessions(session.as_slice(), effects)

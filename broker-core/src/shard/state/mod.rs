@@ -12,17 +12,20 @@
 
 mod admin;
 mod context;
+pub mod export;
 pub(crate) mod inspect;
 mod invariants;
 mod persistence;
 pub mod read;
+mod restore;
 mod router;
+pub(crate) mod salvage;
 mod session_lifecycle;
 mod session_table;
 mod topics;
 mod view;
 
-use super::admin::AdminState;
+use super::admin::{AdminState, AdminVerdict};
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
@@ -162,6 +165,9 @@ impl ShardState {
         let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
         match op {
             Op::Boot(_) | Op::Tick | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => Verdict::Applied,
+            Op::Attach(_) | Op::AttachAs { .. } if self.is_restoring() => {
+                Verdict::Admin(AdminVerdict::Restoring)
+            }
             Op::Attach(attach) => self.lifecycle(effects).attach(attach, None, gateway),
             Op::AttachAs { claim, attach } => self.lifecycle(effects).attach(attach, Some(claim), gateway),
             Op::Detach(detach) => self.lifecycle(effects).detach(detach),
@@ -224,7 +230,7 @@ impl ShardState {
                 self.outboxes.confirm(*shard, *upto);
                 Verdict::Applied
             }
-            Op::Admin(op) => Verdict::Admin(self.apply_admin(op, effects)),
+            Op::Admin(op) => Verdict::Admin(self.apply_admin(producer, op, effects)),
             Op::Clock(offset) => {
                 self.clock = *offset;
                 Verdict::Applied
@@ -234,9 +240,10 @@ impl ShardState {
 
     /// Borrows the parts of the state that session operations change.
     fn lifecycle<'a>(&'a mut self, effects: &'a mut Vec<Effect>) -> SessionLifecycle<'a> {
-        let ShardState { context, sessions, topics, outboxes, dirty_outboxes, .. } = self;
+        let ShardState { context, sessions, topics, outboxes, dirty_outboxes, admin, .. } = self;
         SessionLifecycle {
             sessions,
+            admin,
             router: PeerRouter { context, topics, outboxes, dirty_outboxes, effects },
         }
     }

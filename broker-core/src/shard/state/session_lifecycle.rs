@@ -11,6 +11,7 @@ use crate::codec::ReasonCode;
 use crate::codec::packet::SubscriptionOptions;
 use crate::event::SessionEnd;
 use crate::message::is_node;
+use crate::shard::admin::AdminState;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::entry::{Attach, Attachment, Detach, Expected, OldConnection};
 use crate::shard::peer::{PeerOp, Sent};
@@ -31,6 +32,7 @@ const CONNECT_GRACE: Duration = Duration::from_secs(10);
 /// Applies the session operations of one entry.
 pub(super) struct SessionLifecycle<'a> {
     pub(super) sessions: &'a mut SessionTable,
+    pub(super) admin: &'a mut AdminState,
     pub(super) router: PeerRouter<'a>,
 }
 
@@ -130,6 +132,9 @@ impl SessionLifecycle<'_> {
         self.router.topics.shared.set_read_rules(session, None);
         for shard in record.involved_shards().iter() {
             self.router.send(shard, PeerOp::Retire { incarnation: session });
+        }
+        if !self.admin.exchanges.is_empty() {
+            self.admin.exchanges.remove(&session);
         }
         self.router.effects.push(Effect::Ended { session, client_id: record.client_id, why: reason });
     }

@@ -147,6 +147,11 @@ impl SessionTable {
         incarnation
     }
 
+    /// Leaves the next `count` session IDs unused.
+    pub(super) fn skip_ids(&mut self, count: u64) {
+        self.next_incarnation = Incarnation(self.next_incarnation.0.saturating_add(count));
+    }
+
     pub(super) fn remove(&mut self, session: Incarnation) -> Option<SessionRecord> {
         let record = self.records.remove(&session)?;
         self.by_client_id.remove(&record.client_id, session.0);

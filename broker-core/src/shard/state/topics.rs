@@ -310,7 +310,7 @@ impl Topics {
 
     /// Reassigns a message of a shared subscription to another member. Returns false if no member
     /// takes it. `declined_by` is the member that was not authorized to read it.
-    fn reassign(
+    pub(super) fn reassign(
         &mut self,
         group: &TopicFilter,
         offset: Offset,

@@ -1,8 +1,10 @@
 //! Administration of a cluster from one member: sends changes of the settings to the meta group's
 //! leader, and shard operations through the gateway's request streams.
 
+use crate::admin::backup::ExportRequest;
 use crate::admin::{AdminError, Settings, SettingsChange};
 use crate::architecture::admin::{AdminBackend, Request, Response, Responses};
+use crate::architecture::exports::Exports;
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
@@ -22,6 +24,9 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(300);
 pub(in crate::architecture::ownership) struct AdminRequests {
     /// The unanswered changes of the settings, by request number.
     changes: BTreeMap<u64, PendingChange>,
+    /// The unanswered requests for chunks, by request number, each with the time that it was sent.
+    reads: BTreeMap<u64, Instant>,
+    exports: Exports,
     responses: Responses,
 }
 
@@ -43,7 +48,7 @@ impl AdminBackend for Ownership {
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
         let level = match &request {
             Request::Shard(_, op) => op.level(),
-            Request::Settings(_) => FeatureLevel::THIRD,
+            Request::Settings(_) | Request::Export(_) => FeatureLevel::THIRD,
         };
         if self.fenced_by.is_some() {
             return Err(AdminError::Unavailable);
@@ -54,6 +59,19 @@ impl AdminBackend for Ownership {
         let (now, mut out) = (gateway.now(), Vec::new());
         match request {
             Request::Shard(shard, op) => self.shard_client.submit_admin(number, shard, op, now)?,
+            Request::Export(request) => {
+                let holder = match request {
+                    ExportRequest::Open { shard, .. } => {
+                        self.leaders.get(usize::from(shard.0)).and_then(|(leader, _)| *leader)
+                    }
+                    ExportRequest::Next { holder, .. } => Some(holder),
+                };
+                let to =
+                    holder.filter(|holder| self.linked.contains(holder)).ok_or(AdminError::Unavailable)?;
+                self.admin.reads.insert(number, now);
+                let frame = AdminFrame::Export { id: (self.log.boot_epoch(), number), request };
+                out.push(OutgoingFrame { to, frame: Frame::Admin(Box::new(frame)) });
+            }
             Request::Settings(change) => {
                 self.admin.changes.insert(number, PendingChange { change, since: now, resend_at: now });
                 self.poll_admin(now, &mut out);
@@ -71,13 +89,16 @@ impl AdminBackend for Ownership {
 }
 
 impl Ownership {
-    /// Sends the changes of the settings that are due, and gives up those that have timed out.
+    /// Sends the changes of the settings that are due, and fails the requests that have timed out.
     pub(in crate::architecture::ownership) fn poll_admin(
         &mut self,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let AdminRequests { changes, responses } = &mut self.admin;
+        let AdminRequests { changes, reads, exports, responses } = &mut self.admin;
+        exports.drop_idle(now);
+        let unanswered = reads.extract_if(.., |_, since| now.saturating_since(*since) >= CHANGE_TIMEOUT);
+        responses.extend(unanswered.map(|(number, _)| (number, Err(AdminError::Unavailable))));
         let expired =
             changes.extract_if(.., |_, pending| now.saturating_since(pending.since) >= CHANGE_TIMEOUT);
         responses.extend(expired.map(|(number, _)| (number, Err(AdminError::Undecided))));
@@ -92,13 +113,35 @@ impl Ownership {
     }
 
     /// Handles an administrative frame from the member `from`, which may be this node.
-    pub(in crate::architecture::ownership) fn on_admin_frame(&mut self, from: NodeId, frame: AdminFrame) {
+    pub(in crate::architecture::ownership) fn on_admin_frame(
+        &mut self,
+        from: NodeId,
+        frame: AdminFrame,
+        gateway: &mut Gateway,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
         match frame {
             AdminFrame::ChangeSettings { id, change } => {
                 if let Some(meta) = self.meta_mut().filter(|_| id.node == from) {
                     meta.on_settings_change(id, change);
                 }
             }
+            AdminFrame::Export { id, request } => {
+                let (now, wall) = (gateway.now(), gateway.wall());
+                let replica =
+                    |shard| self.replicas.get(shard).map(|replica| (&replica.state, replica.time(now, wall)));
+                let frame = AdminFrame::Exported {
+                    id,
+                    result: self.admin.exports.read(request, self.node, replica, now),
+                };
+                out.push(OutgoingFrame { to: from, frame: Frame::Admin(Box::new(frame)) });
+            }
+            AdminFrame::Exported { id: (boot_epoch, number), result } => {
+                if boot_epoch == self.log.boot_epoch() && self.admin.reads.remove(&number).is_some() {
+                    self.admin.responses.push((number, result.map(Response::Chunk)));
+                }
+            }
+            AdminFrame::Exchanges { session, exchanges } => gateway.expect_exchanges(session, exchanges),
             AdminFrame::SettingsChanged { id, result } => {
                 if id.boot_epoch == self.log.boot_epoch() && self.admin.changes.remove(&id.request).is_some()
                 {

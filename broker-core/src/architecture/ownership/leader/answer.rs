@@ -4,6 +4,7 @@
 use super::outbox::is_confirmed;
 use super::qos0::name_publisher;
 use super::{LeaderContext, ShardLeader};
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::Term;
 use crate::base::time::Instant;
@@ -152,6 +153,14 @@ impl ShardLeader {
             _ => None,
         };
         let to = gateway.node;
+        if let Some(session) = attached
+            && let Some(exchanges) = state.restored_exchanges(session.incarnation).cloned()
+        {
+            out.push(OutgoingFrame {
+                to,
+                frame: Frame::Admin(Box::new(AdminFrame::Exchanges { session, exchanges })),
+            });
+        }
         out.push(OutgoingFrame {
             to,
             frame: Frame::Answer { shard: self.shard, gateway, sequence, verdict },

@@ -369,6 +369,7 @@ impl Frame {
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
             Frame::Identity(_)
+            | Frame::Answer { verdict: Verdict::Admin(_), .. }
             | Frame::Admin(_)
             | Frame::Disk(_)
             | Frame::Status(_)

@@ -16,7 +16,14 @@ impl ShardClient {
         op: Op,
         now: Instant,
     ) -> Result<(), AdminError> {
-        if matches!(&op, Op::Report(message) if self.is_refused(shard, message, now)) {
+        let is_refused = match &op {
+            Op::Report(message) => self.is_refused(shard, message, now),
+            Op::Admin(op) if op.loads_data() => {
+                self.admission.limits.get(&shard).is_some_and(|(is_full, _)| *is_full)
+            }
+            _ => false,
+        };
+        if is_refused {
             return Err(AdminError::DiskFull);
         }
         self.request(shard, op, OnAnswer::Admin { number }, now);

@@ -69,6 +69,7 @@ impl ShardClient {
                     // failed, so close that connection instead of leaving it paused.
                     gateway.abandon_attach(&attach.client_id);
                 }
+                Verdict::Admin(_) => gateway.refuse_during_restore(receipt, committed),
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
                 verdict => {
                     self.on_attached(receipt, committed, &verdict, gateway, out);

@@ -31,6 +31,7 @@ use crate::gateway::{Gateway, Intent};
 use crate::membership::Placement;
 use crate::message::Message;
 use crate::replication::{Committed, Receipt};
+use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::{Attachment, DeliveryStep, Detach, GatewayId, Op, PublisherFencing, ShardSet};
 use crate::topic::TopicFilter;
@@ -178,6 +179,10 @@ impl ShardClient {
                 );
             }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, now),
+            Intent::ForgetExchanges { session, releases_too } => {
+                let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
+                self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);
+            }
             Intent::ReadRules { conn, session, permissions, is_joining } => {
                 self.on_read_rules(conn, session, &permissions, is_joining, gateway);
             }

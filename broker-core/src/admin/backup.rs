@@ -1,0 +1,67 @@
+//! The requests from which a backup or a restore is made. A client sends them to any one member.
+
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::WallTime;
+use crate::shard::admin::Barrier;
+use crate::shard::admin::record::Record;
+use crate::shard::admin::restore::{RestoreOp, RestoreStatus};
+use crate::shard::state::export::ExportPart;
+use serde::{Deserialize, Serialize};
+
+/// One step of a backup or a restore. The variant order is part of the HTTP API.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum BackupRequest {
+    /// Results in [`BackupResponse::Topology`].
+    Describe,
+    /// Commits an entry in a shard, after everything that was acknowledged before. Results in
+    /// [`BackupResponse::Barrier`].
+    Barrier(ShardId),
+    /// Reads records. Results in [`BackupResponse::Chunk`].
+    Export(ExportRequest),
+    /// Results in [`BackupResponse::Restore`].
+    Restore(ShardId, RestoreOp),
+}
+
+/// The result of a [`BackupRequest`].
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum BackupResponse {
+    /// The shape of the node's cluster.
+    Topology(Topology),
+    /// The committed entry.
+    Barrier(Barrier),
+    /// The next records of an export.
+    Chunk(Chunk),
+    /// The shard's status after the operation.
+    Restore(RestoreStatus),
+}
+
+/// The properties of a cluster that a backup or a restore depends on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Topology {
+    /// The number of shards.
+    pub shards: u16,
+    /// Whether the node is federated, so that it holds only its own sessions.
+    pub is_federated: bool,
+}
+
+/// A request for a chunk of an export. The client chooses the export's `id`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "the fields are described with their variants")]
+pub enum ExportRequest {
+    /// Captures `part` of a state of `shard` that includes `barrier`, and reads chunk 0. `wall` is
+    /// the current Unix time.
+    Open { id: u64, shard: ShardId, part: ExportPart, barrier: Barrier, wall: WallTime },
+    /// Reads chunk number `chunk` from the node `holder`, which has captured the state.
+    Next { id: u64, holder: NodeId, chunk: u64 },
+}
+
+/// Consecutive records of an export.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Chunk {
+    /// The node that has captured the state.
+    pub holder: NodeId,
+    /// The records; possibly none.
+    pub records: Vec<Record>,
+    /// Whether the export has ended.
+    pub is_last: bool,
+}

@@ -1,0 +1,74 @@
+//! The exports that a node holds for backups in progress.
+
+use crate::admin::AdminError;
+use crate::admin::backup::{Chunk, ExportRequest};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant, WallTime};
+use crate::shard::ShardState;
+use crate::shard::state::export::Exporter;
+use std::collections::BTreeMap;
+
+/// The maximum number of exports. Each keeps alive the messages that its shard has since deleted.
+const EXPORTS_MAX: usize = 4;
+
+/// An export whose client has been silent for this long is dropped.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The open exports, by ID.
+#[derive(Default)]
+pub(super) struct Exports(BTreeMap<u64, Export>);
+
+struct Export {
+    exporter: Exporter,
+    next_chunk: u64,
+    used_at: Instant,
+}
+
+impl Exports {
+    /// Serves a request on the node `holder`. `replica` returns the local state of a shard with the
+    /// current shard time.
+    ///
+    /// # Errors
+    /// If the state is missing or too old, or the export was dropped. The client then starts the
+    /// export again.
+    pub(super) fn read<'s>(
+        &mut self,
+        request: ExportRequest,
+        holder: NodeId,
+        replica: impl FnOnce(ShardId) -> Option<(&'s ShardState, WallTime)>,
+        now: Instant,
+    ) -> Result<Chunk, AdminError> {
+        let (id, mut export) = match request {
+            ExportRequest::Open { id, shard, part, barrier, wall } => {
+                let current = replica(shard).filter(|(state, _)| state.has_applied(barrier));
+                let (state, time) = current.ok_or(AdminError::Unavailable)?;
+                if state.is_restoring() {
+                    return Err(AdminError::Invalid(
+                        "a restore is in progress or was interrupted; finish it with `quorate restore` first"
+                            .to_owned(),
+                    ));
+                }
+                (id, Export { exporter: state.export(part, time, wall), next_chunk: 0, used_at: now })
+            }
+            ExportRequest::Next { id, chunk, .. } => {
+                let export = self.0.remove(&id).filter(|export| export.next_chunk == chunk);
+                (id, export.ok_or(AdminError::Unavailable)?)
+            }
+        };
+        let (records, is_last) = export.exporter.next_chunk();
+        if !is_last {
+            (export.next_chunk, export.used_at) = (export.next_chunk + 1, now);
+            let oldest = self.0.iter().min_by_key(|(_, export)| export.used_at).map(|(id, _)| *id);
+            if let Some(oldest) = oldest.filter(|_| self.0.len() >= EXPORTS_MAX) {
+                self.0.remove(&oldest);
+            }
+            self.0.insert(id, export);
+        }
+        Ok(Chunk { holder, records, is_last })
+    }
+
+    /// Drops the exports that their clients have abandoned.
+    pub(super) fn drop_idle(&mut self, now: Instant) {
+        self.0.retain(|_, export| now.saturating_since(export.used_at) < IDLE_TIMEOUT);
+    }
+}

@@ -1,0 +1,95 @@
+//! Sends the items of a restore to the shards in batches, and skips those that a shard has applied
+//! in an earlier attempt.
+
+use super::cluster::{CallError, Cluster, retry};
+use super::error::BackupError;
+use crate::admin::backup::{BackupRequest, BackupResponse};
+use crate::base::ids::ShardId;
+use crate::shard::admin::restore::{RestoreItem, RestoreOp, RestoreProgress, RestoreStatus};
+
+/// The approximate size of a batch, which becomes one log entry.
+const BATCH_BYTES: u64 = 256 << 10;
+
+/// The items that wait to be sent to each shard.
+pub(super) struct Loader {
+    backup: u64,
+    shards: Vec<ShardBatch>,
+}
+
+struct ShardBatch {
+    /// The number of items that the shard had applied when this attempt began.
+    applied: u64,
+    /// The number of items that precede `items`.
+    first: u64,
+    items: Vec<RestoreItem>,
+    bytes: u64,
+}
+
+impl Loader {
+    /// Continues from the `progress` of each shard.
+    pub(super) fn new(backup: u64, progress: &[RestoreProgress]) -> Self {
+        let batch = |shard: &RestoreProgress| ShardBatch {
+            applied: shard.items,
+            first: 0,
+            items: Vec::new(),
+            bytes: 0,
+        };
+        Loader { backup, shards: progress.iter().map(batch).collect() }
+    }
+
+    /// Adds the next item for `shard`, and sends its batch if that is full.
+    pub(super) async fn push(
+        &mut self,
+        cluster: &mut impl Cluster,
+        shard: ShardId,
+        item: RestoreItem,
+    ) -> Result<(), BackupError> {
+        let batch = &mut self.shards[usize::from(shard.0)];
+        if batch.first < batch.applied {
+            batch.first += 1;
+            return Ok(());
+        }
+        batch.bytes += item.bytes();
+        batch.items.push(item);
+        if batch.bytes >= BATCH_BYTES || buggify!(SmallMigrationChunks) {
+            self.send(cluster, shard).await
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Sends all remaining items, and returns once the shards have committed them.
+    pub(super) async fn flush(&mut self, cluster: &mut impl Cluster) -> Result<(), BackupError> {
+        for shard in (0..).map(ShardId).take(self.shards.len()) {
+            self.send(cluster, shard).await?;
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self, cluster: &mut impl Cluster, shard: ShardId) -> Result<(), BackupError> {
+        let (backup, batch) = (self.backup, &mut self.shards[usize::from(shard.0)]);
+        if batch.items.is_empty() {
+            return Ok(());
+        }
+        let (first, items) = (batch.first, std::mem::take(&mut batch.items));
+        (batch.first, batch.bytes) = (first + items.len() as u64, 0);
+        match submit(cluster, shard, RestoreOp::Load { backup, first, items }).await?.progress {
+            Some(progress) if progress.backup == backup && progress.items >= batch.first => Ok(()),
+            _ => Err(BackupError::Refused(shard)),
+        }
+    }
+}
+
+/// Commits `op` in `shard`, with retries.
+pub(super) async fn submit(
+    cluster: &mut impl Cluster,
+    shard: ShardId,
+    op: RestoreOp,
+) -> Result<RestoreStatus, CallError> {
+    match retry(cluster, async |cluster| cluster.call(BackupRequest::Restore(shard, op.clone())).await)
+        .await?
+    {
+        BackupResponse::Restore(status) => Ok(status),
+        _ => Err(CallError::unexpected_response()),
+    }
+}

@@ -1,0 +1,149 @@
+//! Restores a backup into a running, empty node or cluster.
+//!
+//! 1. Read and check the whole file, before anything changes.
+//! 2. Check that all shards are empty, then make them refuse clients.
+//! 3. Store the settings, sessions, queues and retained messages.
+//! 4. Start the timers and publish the wills, whose messages must follow the restored ones.
+//! 5. Let the shards accept clients.
+
+use super::cluster::{Cluster, Progress, describe, percent, retry};
+use super::error::BackupError;
+use super::file::Reader;
+use super::load::{Loader, submit};
+use super::plan::Plan;
+use super::summary::Summary;
+use crate::membership::Placement;
+use crate::shard::admin::restore::{RestoreOp, RestoreProgress, RestoreStatus};
+use std::io::{Read, Seek, SeekFrom};
+
+/// The result of a restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Restored {
+    /// The contents of the backup.
+    pub summary: Summary,
+    /// The target's number of shards.
+    pub shards: u16,
+    /// Whether an interrupted restore was continued.
+    pub is_resumed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Store,
+    Activate,
+}
+
+/// Loads the backup in `input` into `cluster`. After an interruption, a second call continues.
+///
+/// # Errors
+/// If the backup is unusable or the cluster has data, in which case nothing has changed. If the
+/// cluster stays unavailable, it refuses clients until the restore is repeated.
+pub async fn restore(
+    cluster: &mut impl Cluster,
+    mut input: impl Read + Seek,
+) -> Result<Restored, BackupError> {
+    let total = input.seek(SeekFrom::End(0))?;
+    input.rewind()?;
+    let reader = Reader::new(&mut input)?;
+    let placement = Placement::new(describe(cluster).await?.shards);
+    let on_progress =
+        |bytes| cluster.on_progress(Progress { step: "verifying", bytes, percent: percent(bytes, total) });
+    let mut plan = Plan::new(reader, placement, on_progress)?;
+    let backup = plan.summary.header.id;
+
+    let progress = begin(cluster, placement, backup).await?;
+    plan.first_sessions = progress.iter().map(|shard| shard.first_session).collect();
+    // Once a shard accepts clients, the settings may have been changed on purpose.
+    if !progress.iter().any(|shard| shard.is_finished) {
+        retry(cluster, async |cluster| cluster.import_settings(plan.summary.settings.clone()).await).await?;
+        let mut loader = Loader::new(backup, &progress);
+        for pass in [Pass::Store, Pass::Activate] {
+            input.rewind()?;
+            load(cluster, Reader::new(&mut input)?, &plan, pass, &mut loader).await?;
+            loader.flush(cluster).await?;
+        }
+    }
+    for shard in placement.all() {
+        let status = submit(cluster, shard, RestoreOp::Finish { backup }).await?;
+        status.progress.filter(|progress| progress.backup == backup).ok_or(BackupError::Refused(shard))?;
+    }
+    let is_resumed = progress.iter().any(|shard| shard.items > 0 || shard.is_finished);
+    Ok(Restored { summary: plan.summary, shards: placement.shards(), is_resumed })
+}
+
+/// Makes all shards load `backup`, or none, and returns the progress of each.
+async fn begin(
+    cluster: &mut impl Cluster,
+    placement: Placement,
+    backup: u64,
+) -> Result<Vec<RestoreProgress>, BackupError> {
+    let own = |status: &RestoreStatus| status.progress.filter(|progress| progress.backup == backup);
+    let mut statuses = Vec::new();
+    for shard in placement.all() {
+        statuses.push(submit(cluster, shard, RestoreOp::Query).await?);
+    }
+    if statuses.iter().all(|status| own(status).is_some_and(|progress| progress.is_finished)) {
+        return Err(BackupError::AlreadyRestored);
+    }
+    for (shard, index) in placement.all().zip(0..) {
+        if own(&statuses[index]).is_none() && obstacle(&statuses, backup).is_none() {
+            statuses[index] = submit(cluster, shard, RestoreOp::Begin { backup }).await?;
+        }
+    }
+    if let Some(progress) = statuses.iter().map(own).collect() {
+        return Ok(progress);
+    }
+    // A client has stored data in a shard that had not begun yet. Let the others serve again.
+    for (shard, status) in placement.all().zip(&statuses) {
+        if own(status).is_some() {
+            submit(cluster, shard, RestoreOp::Abort { backup }).await?;
+        }
+    }
+    Err(obstacle(&statuses, backup).unwrap_or(BackupError::OtherRestore))
+}
+
+/// The reason why `backup` cannot be restored into shards with these statuses, if there is one.
+fn obstacle(statuses: &[RestoreStatus], backup: u64) -> Option<BackupError> {
+    let others =
+        statuses.iter().filter(|status| status.progress.is_none_or(|progress| progress.backup != backup));
+    let (mut sessions, mut retained) = (0, 0);
+    for status in others {
+        if status.progress.is_some_and(|progress| !progress.is_finished && progress.items > 0) {
+            return Some(BackupError::OtherRestore);
+        }
+        (sessions, retained) = (sessions + status.sessions, retained + status.retained);
+    }
+    (sessions + retained > 0).then_some(BackupError::TargetHasData { sessions, retained })
+}
+
+async fn load(
+    cluster: &mut impl Cluster,
+    mut reader: Reader<impl Read>,
+    plan: &Plan,
+    pass: Pass,
+    loader: &mut Loader,
+) -> Result<(), BackupError> {
+    if *reader.header() != plan.summary.header {
+        return Err(reader.damaged("the file has changed during the restore"));
+    }
+    let step = if pass == Pass::Store { "loading" } else { "starting timers" };
+    let mut items = Vec::new();
+    while let Some(records) = reader.next_records()? {
+        let wall = cluster.wall();
+        for record in records {
+            match pass {
+                Pass::Store => plan.store(record, wall, &mut items),
+                Pass::Activate if record.is_of_sessions() || plan.has_orphans() => {
+                    plan.activate(record, wall, &mut items)
+                }
+                Pass::Activate => return Ok(()),
+            }
+            for (shard, item) in items.drain(..) {
+                loader.push(cluster, shard, item).await?;
+            }
+        }
+        let bytes = reader.bytes();
+        cluster.on_progress(Progress { step, bytes, percent: percent(bytes, plan.summary.bytes) });
+    }
+    Ok(())
+}

@@ -1,0 +1,190 @@
+//! Merges the salvaged logs of cluster members, by taking the most recent replica of each shard.
+
+use super::Shards;
+use crate::admin::Settings;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Index, NodeId, ShardId, Term};
+use crate::base::time::{ClockOffset, Instant, WallTime};
+use crate::membership::identity::{Affiliation, ClusterId};
+use crate::membership::{Directory, META, Placement};
+use crate::replication::local;
+use crate::replication::node_log::{NodeLog, Opened};
+use crate::replication::replica::{EntryKind, Replica};
+use crate::shard::ShardState;
+use crate::wal::Recovered;
+use crate::wal::salvage::Salvaged;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The best of the data directories that have been read.
+#[derive(Default)]
+pub(super) struct Members {
+    directory: Option<Directory>,
+    cluster: Option<ClusterId>,
+    replicas: BTreeMap<ShardId, (Replica, ClockOffset)>,
+    /// For each Raft group, the members whose replicas were read without loss.
+    intact: BTreeMap<ShardId, BTreeSet<NodeId>>,
+}
+
+impl Members {
+    pub(super) fn is_empty(&self) -> bool {
+        self.directory.is_none()
+    }
+
+    pub(super) fn settings(&self) -> Option<&Settings> {
+        self.directory.as_ref().map(Directory::settings)
+    }
+
+    /// Adds one member's log. Raft entries cannot be applied past a gap, so the log ends at the
+    /// first lost record.
+    pub(super) fn add(&mut self, found: Salvaged, findings: &mut Vec<String>) -> Result<(), String> {
+        let Salvaged { node, snapshot, mut records, last, .. } = found;
+        let base = snapshot.as_ref().map_or(0, |snapshot| snapshot.upto.0);
+        let usable = records.iter().zip(1..).take_while(|(record, nth)| record.lsn.0 - base == *nth).count();
+        records.truncate(usable);
+        let first_lost = base + usable as u64 + 1;
+        if first_lost <= last.0 {
+            findings.push(format!(
+                "record {first_lost} is lost, so records {first_lost} to {last} cannot be used"
+            ));
+        }
+        let Opened { log, replicas, directory } =
+            NodeLog::open_as(FeatureLevel::NEWEST, &Recovered { snapshot, records }, Instant::ZERO)
+                .map_err(|error| error.to_string())?;
+        let directory =
+            directory.ok_or("the beginning of its log is lost; use the directory of another member")?;
+        let cluster = match log.affiliation() {
+            Some(Affiliation::Member(cluster)) => Some(cluster),
+            Some(Affiliation::Fenced { .. }) => {
+                return Err("the node was fenced, and has no data; omit it".to_owned());
+            }
+            None => None,
+        };
+        let is_foreign = cluster.zip(self.cluster).is_some_and(|(one, other)| one != other)
+            || self.directory.as_ref().is_some_and(|known| known.shape().0 != directory.shape().0);
+        if is_foreign {
+            return Err("it belongs to another cluster than the earlier directories".to_owned());
+        }
+        self.cluster = self.cluster.or(cluster);
+        if self.directory.as_ref().is_none_or(|known| known.version() < directory.version()) {
+            self.directory = Some(directory);
+        }
+        // A replica that has not received its first snapshot is empty.
+        for (group, replica) in replicas.into_iter().filter(|(_, replica)| replica.base.index > Index(0)) {
+            self.intact.entry(group).or_default().extend(node.filter(|_| first_lost > last.0));
+            if self.replicas.get(&group).is_none_or(|(known, _)| recency(known) < recency(&replica)) {
+                self.replicas.insert(group, (replica, log.clocks().get(&group).copied().unwrap_or_default()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of shards and the state of those that were found, and adds warnings on
+    /// the missing and possibly stale ones.
+    pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(u16, Shards), String> {
+        let directory = self.directory.take().ok_or("no data directory was given")?;
+        let count = directory.shape().0;
+        if !(1..=crate::api::SHARDS_MAX).contains(&count) {
+            return Err("the cluster's directory is malformed".to_owned());
+        }
+        let placement = Placement::new(count);
+        let (mut shards, mut missing, mut stale) = (Shards::new(), Vec::new(), Vec::new());
+        for shard in placement.all() {
+            let replica = self.replicas.remove(&shard);
+            match replica.and_then(|(replica, clock)| Some((replay(shard, placement, &replica)?, clock))) {
+                Some(state) => drop(shards.insert(shard, state)),
+                None => {
+                    missing.push(shard);
+                    continue;
+                }
+            }
+            stale.extend((!self.has_every_commit(shard, &directory)).then_some(shard));
+        }
+        let describe = |groups: &[ShardId]| self.describe(groups, &directory);
+        if !missing.is_empty() {
+            let (shards, nodes) = describe(&missing);
+            warnings.push(format!(
+                "MISSING: {shards} no usable replica here, so their sessions, queues and retained messages are not \
+                 in the backup. {nodes}"
+            ));
+        }
+        if !stale.is_empty() {
+            let last_entry = |shard| {
+                shards.get(shard).map(|(state, clock): &(ShardState, ClockOffset)| clock.wall(state.time()))
+            };
+            let newest = stale.iter().filter_map(last_entry).max().unwrap_or(WallTime::default());
+            let (shards, nodes) = describe(&stale);
+            warnings.push(format!(
+                "Possibly stale: {shards} too few intact replicas here to rule out that other members \
+                 acknowledged more. Their newest entry is from {}. {nodes}",
+                newest.to_utc_string()
+            ));
+        }
+        if directory.settings().revision() > 0 && !self.has_every_commit(META, &directory) {
+            warnings
+                .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
+        }
+        Ok((count, shards))
+    }
+
+    /// Whether the intact replicas of `group` intersect every majority of its replicas.
+    fn has_every_commit(&self, group: ShardId, directory: &Directory) -> bool {
+        let Some((assignment, intact)) = directory.assignments().get(&group).zip(self.intact.get(&group))
+        else {
+            return false;
+        };
+        let absent = assignment.replicas.iter().filter(|node| !intact.contains(node)).count();
+        assignment.settled && absent <= assignment.replicas.len() / 2
+    }
+
+    /// Returns the subject of a sentence on `groups`, and a sentence that names their other holders.
+    fn describe(&self, groups: &[ShardId], directory: &Directory) -> (String, String) {
+        let list = |items: Vec<String>| items.join(", ");
+        let count = directory.shape().0;
+        let subject = if groups.len() == usize::from(count) {
+            format!("all {count} shards have")
+        } else {
+            format!(
+                "{} of {count} shards ({}) have",
+                groups.len(),
+                list(groups.iter().map(ToString::to_string).collect())
+            )
+        };
+        let mut holders = BTreeSet::new();
+        for group in groups {
+            let assigned =
+                directory.assignments().get(group).into_iter().flat_map(|assignment| &assignment.replicas);
+            holders.extend(
+                assigned.filter(|node| self.intact.get(group).is_none_or(|intact| !intact.contains(node))),
+            );
+        }
+        let nodes = list(holders.into_iter().map(NodeId::to_string).collect());
+        let advice = if nodes.is_empty() {
+            "Replicas were being moved.".to_owned()
+        } else {
+            format!("Add any directory that remains of these nodes: {nodes}.")
+        };
+        (subject, advice)
+    }
+}
+
+/// Orders replicas as a Raft election does. The greatest in a majority has all committed entries.
+fn recency(replica: &Replica) -> (Term, Index) {
+    (replica.entries.last().map_or(replica.base.term, |entry| entry.term), replica.last())
+}
+
+/// Applies a replica's whole log. Entries beyond its commit index are included, because the commit
+/// index is stored lazily, so they may have been acknowledged.
+fn replay(shard: ShardId, placement: Placement, replica: &Replica) -> Option<ShardState> {
+    let mut state = match &replica.machine[..] {
+        [] => ShardState::new(shard, placement),
+        chunks => ShardState::restore(chunks, placement).ok().filter(|state| state.shard() == shard)?,
+    };
+    let mut effects = Vec::new();
+    for entry in
+        replica.entries.iter().filter(|entry| entry.kind == EntryKind::Machine && !entry.data.is_empty())
+    {
+        state.apply(&local::decode_entry(&entry.data).ok()?, &mut effects);
+        effects.clear();
+    }
+    Some(state)
+}

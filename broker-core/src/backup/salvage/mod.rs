@@ -1,0 +1,164 @@
+//! Takes a backup from the data directories of stopped nodes, which may be damaged or incomplete.
+
+mod member;
+mod standalone;
+
+use super::error::BackupError;
+use super::file::{Header, SettingsEntries, Writer};
+use super::summary::Summary;
+use crate::admin::Settings;
+use crate::base::ids::{Incarnation, ShardId};
+use crate::base::time::{ClockOffset, WallTime};
+use crate::message::is_node;
+use crate::shard::ShardState;
+use crate::shard::admin::record::{Exchanges, Record, SessionBackup};
+use crate::shard::session::NEVER_S;
+use crate::shard::state::export::ExportPart;
+use crate::wal::disk::Disk;
+use crate::wal::salvage::salvage;
+use bytestring::ByteString;
+use member::Members;
+use std::collections::BTreeMap;
+use std::io::{Seek, Write};
+
+/// The state of the shards that could be read, each with the offset of its clock.
+type Shards = BTreeMap<ShardId, (ShardState, ClockOffset)>;
+
+/// The data salvaged from one standalone node, or from members of one cluster.
+#[derive(Default)]
+pub struct Salvage {
+    standalone: Option<ShardState>,
+    members: Members,
+    warnings: Vec<String>,
+}
+
+impl Salvage {
+    /// Reads the data directory on `disk`, without changing it. `name` identifies it in messages.
+    ///
+    /// # Errors
+    /// If it holds no readable data, is too new, or does not belong with the earlier directories.
+    pub fn add(&mut self, name: &str, disk: &mut impl Disk) -> Result<(), BackupError> {
+        let fail = |why: String| BackupError::Unsalvageable(format!("cannot use {name}: {why}"));
+        let mut found = salvage(disk).map_err(|error| fail(error.to_string()))?;
+        if found.snapshot.is_none() && found.records.is_empty() {
+            let why = found
+                .findings
+                .pop()
+                .unwrap_or_else(|| "it holds no log; pass a node's data directory".to_owned());
+            return Err(fail(why));
+        }
+        let is_standalone = standalone::is_standalone(&found);
+        if self.standalone.is_some() || (is_standalone && !self.members.is_empty()) {
+            return Err(fail("only directories of members of one cluster can be merged".to_owned()));
+        }
+        let mut findings = std::mem::take(&mut found.findings);
+        if is_standalone {
+            self.standalone = Some(standalone::replay(found, &mut findings).map_err(fail)?);
+        } else {
+            self.members.add(found, &mut findings).map_err(fail)?;
+        }
+        self.warnings.extend(findings.into_iter().map(|finding| format!("In {name}, {finding}.")));
+        Ok(())
+    }
+
+    /// The most recent replicated settings that were found.
+    pub fn settings(&self) -> Settings {
+        self.standalone
+            .as_ref()
+            .map(ShardState::settings)
+            .or(self.members.settings())
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Writes the backup at Unix time `wall`. `id` must be random, and `source` describes the
+    /// directories. `on_progress` receives the number of bytes written.
+    ///
+    /// # Errors
+    /// If `out` cannot be written, or no directory was added.
+    pub fn write(
+        mut self,
+        out: impl Write + Seek,
+        (id, wall, source): (u64, WallTime, String),
+        settings: SettingsEntries,
+        mut on_progress: impl FnMut(u64),
+    ) -> Result<Summary, BackupError> {
+        let (count, shards): (u16, Shards) = match self.standalone {
+            Some(state) => (1, Shards::from([(state.shard(), (state.clone(), state.clock()))])),
+            None => self.members.merge(&mut self.warnings).map_err(BackupError::Unsalvageable)?,
+        };
+        if shards.values().any(|(state, _)| state.is_restoring()) {
+            self.warnings.push(
+                "A restore into these nodes was not finished, so they hold only part of that backup."
+                    .to_owned(),
+            );
+        }
+        if shards.values().any(|(state, _)| state.sessions().any(|record| is_node(&record.client_id))) {
+            self.warnings.push(super::take::FEDERATED.to_owned());
+        }
+        let mut rebuilt = rebuild_sessions(&shards);
+        if !rebuilt.is_empty() {
+            self.warnings.push(format!(
+                "{} sessions were rebuilt from their queues, because their own records are missing. They have no \
+                 owner, will or expiry, and may lack subscriptions.",
+                rebuilt.len()
+            ));
+        }
+        let mut writer = Writer::new(out, Header { id, created_at: wall, shards: count, source }, settings)?;
+        for part in [ExportPart::Sessions, ExportPart::Messages] {
+            for (state, clock) in shards.values() {
+                // Sessions must not expire because their nodes were down. Messages do.
+                let time = match part {
+                    ExportPart::Sessions => state.time(),
+                    ExportPart::Messages => clock.time_at_start(state.time(), wall),
+                };
+                let (mut exporter, mut is_last) = (state.export(part, time, wall), false);
+                while !is_last {
+                    let mut records;
+                    (records, is_last) = exporter.next_chunk();
+                    // A rebuilt session is newer than a session with the same client identifier.
+                    records.retain(|record| !matches!(record, Record::Session(old) if rebuilt.contains_key(&old.client_id)));
+                    writer.write_records(records)?;
+                    on_progress(writer.bytes());
+                }
+            }
+            for session in std::mem::take(&mut rebuilt).into_values() {
+                writer.write_records(vec![Record::Session(Box::new(session))])?;
+            }
+        }
+        Ok(writer.finish(self.warnings)?)
+    }
+}
+
+/// Rebuilds the durable sessions that have a queue in some shard, but whose home shard is missing or
+/// too stale to know them.
+fn rebuild_sessions(shards: &Shards) -> BTreeMap<ByteString, SessionBackup> {
+    let is_unknown =
+        |key: Incarnation| shards.get(&key.shard()).is_none_or(|(home, _)| key >= home.next_session());
+    let mut by_key: BTreeMap<Incarnation, SessionBackup> = BTreeMap::new();
+    let participants = shards.values().flat_map(|(state, _)| state.participants());
+    for (key, participant) in participants.filter(|(key, _)| is_unknown(*key)) {
+        let session = by_key.entry(key).or_insert_with(|| SessionBackup {
+            key,
+            client_id: participant.client_id.clone(),
+            owner: None,
+            expiry_s: NEVER_S,
+            expires_in_ms: None,
+            will: None,
+            subscriptions: Vec::new(),
+            read_rules: None,
+            exchanges: Exchanges::default(),
+        });
+        session
+            .subscriptions
+            .extend(participant.routes.iter().map(|(filter, options)| (filter.clone(), *options)));
+    }
+    // Shards hold only the shared subscriptions of a clean session.
+    by_key.retain(|_, session| session.subscriptions.iter().any(|(filter, _)| filter.share().is_none()));
+    let sessions = by_key.into_values().map(|mut session| {
+        session.subscriptions.sort_by(|one, other| one.0.cmp(&other.0));
+        session.subscriptions.dedup_by(|one, other| one.0 == other.0);
+        (session.client_id.clone(), session)
+    });
+    sessions.collect()
+}

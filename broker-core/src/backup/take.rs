@@ -1,0 +1,83 @@
+//! Takes a backup of a running node or cluster.
+//!
+//! Each shard is captured after a barrier, so it includes everything that was acknowledged before
+//! the backup began. The shards are captured at different times, and sessions and wills send state
+//! from their home shard to the shards of their topics. Capturing all sessions before any messages
+//! ensures that such state is seen at its origin, at its destination, or both.
+
+use super::cluster::{CallError, Cluster, Progress, Retries, describe, percent, retry};
+use super::error::BackupError;
+use super::file::{Header, Writer};
+use super::summary::Summary;
+use crate::admin::backup::{BackupRequest, BackupResponse, Chunk, ExportRequest};
+use crate::base::ids::ShardId;
+use crate::shard::state::export::ExportPart;
+use std::io::{Seek, Write};
+
+pub(super) const FEDERATED: &str = "The source is a federated node. The backup holds only that node's sessions, and not the \
+                         messages that it had yet to forward.";
+
+/// Writes a backup of `cluster` to `out`, which the caller must then truncate to
+/// [`Summary::bytes`]. `id` must be random, and `source` describes the cluster.
+///
+/// # Errors
+/// If `out` cannot be written, or the cluster stays unavailable.
+pub async fn take(
+    cluster: &mut impl Cluster,
+    out: impl Write + Seek,
+    id: u64,
+    source: String,
+) -> Result<Summary, BackupError> {
+    let created_at = cluster.wall();
+    let topology = describe(cluster).await?;
+    let settings = retry(cluster, async |cluster| cluster.export_settings().await).await?;
+    let mut writer = Writer::new(out, Header { id, created_at, shards: topology.shards, source }, settings)?;
+    let mut export_id = id;
+    for (part, step) in
+        [(ExportPart::Sessions, "reading sessions"), (ExportPart::Messages, "reading messages")]
+    {
+        for shard in (0..topology.shards).map(ShardId) {
+            let progress =
+                Progress { step, bytes: 0, percent: percent(shard.0.into(), topology.shards.into()) };
+            let (checkpoint, mut retries) = (writer.checkpoint(), Retries::default());
+            loop {
+                export_id = export_id.wrapping_add(1);
+                match copy(cluster, &mut writer, export_id, (shard, part), progress).await {
+                    Ok(()) => break,
+                    Err(BackupError::Cluster(error)) => retries.after(error, cluster).await?,
+                    Err(error) => return Err(error),
+                }
+                // Another capture of the shard has other records, so start this part again.
+                writer.rewind(checkpoint)?;
+            }
+        }
+    }
+    Ok(writer.finish(topology.is_federated.then(|| FEDERATED.to_owned()).into_iter().collect())?)
+}
+
+/// Copies one part of one shard.
+async fn copy(
+    cluster: &mut impl Cluster,
+    writer: &mut Writer<impl Write + Seek>,
+    id: u64,
+    (shard, part): (ShardId, ExportPart),
+    progress: Progress,
+) -> Result<(), BackupError> {
+    let BackupResponse::Barrier(barrier) = cluster.call(BackupRequest::Barrier(shard)).await? else {
+        return Err(CallError::unexpected_response().into());
+    };
+    let mut request = ExportRequest::Open { id, shard, part, barrier, wall: cluster.wall() };
+    for chunk in 1.. {
+        let response = cluster.call(BackupRequest::Export(request)).await?;
+        let BackupResponse::Chunk(Chunk { holder, records, is_last }) = response else {
+            return Err(CallError::unexpected_response().into());
+        };
+        writer.write_records(records)?;
+        cluster.on_progress(Progress { bytes: writer.bytes(), ..progress });
+        if is_last {
+            break;
+        }
+        request = ExportRequest::Next { id, holder, chunk };
+    }
+    Ok(())
+}

@@ -1,0 +1,97 @@
+//! Completes the QoS 2 exchanges that a session had open when its backup was taken.
+//!
+//! The packet identifiers of these exchanges belong to the source's shards, so no queue or shard of
+//! this cluster represents them. The client may also have completed them after the backup, and may
+//! reuse their identifiers. Therefore only a PUBLISH with DUP set, on the session's first
+//! connection, counts as a retransmission.
+
+use crate::base::ids::{ConnId, PacketId};
+use crate::codec::ReasonCode;
+use crate::codec::packet::{Ack, Packet, Publish, QoS};
+use crate::gateway::Gateway;
+use crate::gateway::client::Client;
+use crate::gateway::intent::Intent;
+use crate::replication::{Committed, Receipt, ResponseKind};
+use crate::shard::Attachment;
+use crate::shard::admin::record::Exchanges;
+
+impl Gateway {
+    /// Provides the open exchanges of the session whose attach is confirmed next.
+    pub(crate) fn expect_exchanges(&mut self, session: Attachment, exchanges: Exchanges) {
+        self.restored = Some(Box::new((session, exchanges)));
+    }
+
+    /// Whether the node has no memory for the messages of a backup.
+    pub(crate) fn is_memory_exhausted(&self) -> bool {
+        self.shared.load_shedder.is_exhausted()
+    }
+
+    /// Refuses a CONNECT because a backup is being loaded.
+    pub(crate) fn refuse_during_restore(&mut self, receipt: Receipt, committed: Committed) {
+        let id = receipt.conn();
+        assert_eq!(
+            receipt.spend(committed),
+            ResponseKind::ConnAck,
+            "the response to an attach must be CONNACK"
+        );
+        self.set_will_in_doubt(id, false);
+        self.close_unavailable(
+            id,
+            "a backup is being restored; if `quorate restore` was interrupted, run it again",
+        );
+    }
+
+    /// Takes over the exchanges of a connection that was just sent CONNACK. Its PUBRELs precede
+    /// every PUBLISH, so the client frees each identifier before the broker reuses it.
+    pub(super) fn resume_exchanges(&mut self, id: ConnId, session: Attachment) {
+        let Some((_, exchanges)) = self.restored.take().map(|boxed| *boxed).filter(|(of, _)| *of == session)
+        else {
+            return;
+        };
+        let Some(mut client) = self.client(id) else { return };
+        if !exchanges.inbound.is_empty() {
+            client.shared.intents.push_back(Intent::ForgetExchanges { session, releases_too: false });
+        }
+        let mut releases = exchanges.releases.iter();
+        let sent = releases
+            .try_for_each(|packet| client.send(Packet::PubRel(Ack::new(*packet, ReasonCode::Success))));
+        client.connected().cold.restored = Some(Box::new(exchanges));
+        if let Err(refusal) = sent {
+            self.close(id, refusal.reason, &refusal.why);
+        }
+    }
+}
+
+impl Client<'_> {
+    /// Whether `publish` repeats a message that the source of the backup had accepted.
+    pub(in crate::gateway) fn repeats_restored_publish(&mut self, publish: &Publish) -> bool {
+        let Some((packet, exchanges)) = publish.id.zip(self.restored_exchanges()) else { return false };
+        let is_repeat = publish.dup && publish.qos == QoS::ExactlyOnce && exchanges.inbound.contains(&packet);
+        if !is_repeat {
+            exchanges.inbound.remove(&packet);
+        }
+        is_repeat
+    }
+
+    /// Handles PUBREL. Returns whether it completes a restored exchange.
+    pub(in crate::gateway) fn release_restored_publish(&mut self, packet: PacketId) -> bool {
+        self.restored_exchanges().is_some_and(|exchanges| exchanges.inbound.remove(&packet))
+    }
+
+    /// Handles PUBCOMP. Returns whether it answers a restored PUBREL.
+    pub(in crate::gateway) fn complete_restored_release(&mut self, packet: PacketId) -> bool {
+        let Some(exchanges) = self.restored_exchanges() else { return false };
+        let is_answer = exchanges.releases.remove(&packet);
+        if is_answer && exchanges.releases.is_empty() {
+            let session = self.connected().session;
+            self.shared.intents.push_back(Intent::ForgetExchanges { session, releases_too: true });
+        }
+        is_answer
+    }
+
+    fn restored_exchanges(&mut self) -> Option<&mut Exchanges> {
+        // Check through a shared borrow first: a mutable borrow allocates the cold state.
+        let connected = self.conn.connected_mut().filter(|connected| connected.cold.restored.is_some())?;
+        connected.cold.restored.as_deref_mut()
+    }
+}

@@ -1,0 +1,260 @@
+//! Turns a point-in-time view of a shard into the records of a backup, a chunk at a time.
+//!
+//! The view shares its collections with the live state, copy-on-write, so entries continue to be
+//! applied in between.
+
+use super::ShardState;
+use crate::base::ids::{Incarnation, Offset, Position, ShardId};
+use crate::base::lazy_box::LazyBox;
+use crate::base::shared_map::{SharedMap, Walk};
+use crate::base::time::WallTime;
+use crate::message::{Message, is_node};
+use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
+use crate::shard::message_store::MessageStore;
+use crate::shard::participant::Participant;
+use crate::shard::peer::PeerOp;
+use crate::shard::queue::Slot;
+use crate::shard::session::SessionRecord;
+use crate::shard::session::owner::Owner;
+use crate::shard::session::read_rules::ReadRules;
+use crate::topic::retained_topics::ByLevels;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The approximate size of a chunk. It bounds the pause that a chunk causes for clients.
+const CHUNK_BYTES: u64 = 128 << 10;
+
+/// The maximum number of deliveries in one record.
+const DELIVERIES_MAX: usize = 2_048;
+
+/// The prefix of the statistics that nodes publish about themselves, which describe only the source.
+const NODE_STATISTICS: &str = "$SYS/brokers/";
+
+/// A part of a shard's state. A backup takes the sessions of all shards before any messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ExportPart {
+    /// The sessions whose home is the shard, and their wills.
+    Sessions,
+    /// The queues, QoS 2 state and retained messages of the shard's topics.
+    Messages,
+}
+
+/// The export of one part of a shard.
+pub(crate) enum Exporter {
+    Sessions(SessionExporter),
+    Messages(MessageExporter),
+}
+
+/// The result of one unit of work.
+enum Step {
+    Record(Record),
+    Skipped,
+    End,
+}
+
+impl ShardState {
+    /// Captures `part` of the current state, at a cost independent of its size. The shard time is
+    /// `time` when the Unix time is `wall`.
+    pub(crate) fn export(&self, part: ExportPart, time: WallTime, wall: WallTime) -> Exporter {
+        let time = time.max(self.context.time);
+        match part {
+            ExportPart::Sessions => Exporter::Sessions(SessionExporter {
+                time,
+                sent_wills: self.unconfirmed_wills(),
+                records: self.sessions.records().walk(),
+                owners: self.sessions.owners().clone(),
+                read_rules: self.topics.shared.read_rules().clone(),
+                exchanges: self.admin.exchanges.clone(),
+            }),
+            ExportPart::Messages => Exporter::Messages(MessageExporter {
+                shard: self.context.shard,
+                time,
+                wall,
+                messages: self.topics.messages.clone(),
+                participants: self.topics.participants.by_session().walk(),
+                heads: BTreeMap::new(),
+                retained: self.topics.retained.by_topic().walk(),
+            }),
+        }
+    }
+
+    /// The wills in the outboxes, which the shards of their topics may not have applied yet.
+    fn unconfirmed_wills(&self) -> Vec<WillBackup> {
+        let ops = self.outboxes.waiting().flat_map(|to| self.outboxes.from(to, 0));
+        let wills = ops.filter_map(|(_, op)| match op {
+            PeerOp::Publish { message, expiry_s } => {
+                Some(WillBackup { message: message.clone(), expiry_s: *expiry_s })
+            }
+            _ => None,
+        });
+        wills.collect()
+    }
+}
+
+impl Exporter {
+    /// Returns the next records, and whether they are the last.
+    pub(crate) fn next_chunk(&mut self) -> (Vec<Record>, bool) {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while bytes < CHUNK_BYTES {
+            let step = match self {
+                Exporter::Sessions(exporter) => exporter.step(),
+                Exporter::Messages(exporter) => exporter.step(),
+            };
+            match step {
+                Step::Record(record) => {
+                    bytes += record.bytes();
+                    records.push(record);
+                }
+                Step::Skipped => bytes += ITEM_BYTES,
+                Step::End => return (records, true),
+            }
+            if buggify!(SmallMigrationChunks) {
+                break;
+            }
+        }
+        (records, false)
+    }
+}
+
+pub(crate) struct SessionExporter {
+    time: WallTime,
+    sent_wills: Vec<WillBackup>,
+    records: Walk<Incarnation, Rc<SessionRecord>>,
+    owners: SharedMap<Incarnation, LazyBox<Owner>>,
+    read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    exchanges: SharedMap<Incarnation, Rc<Exchanges>>,
+}
+
+impl SessionExporter {
+    fn step(&mut self) -> Step {
+        if let Some(will) = self.sent_wills.pop() {
+            return Step::Record(Record::Will(will));
+        }
+        let Some(record) = self.records.next(|_, record| record.clone()) else { return Step::End };
+        let left_ms = |at: WallTime| at.as_millis().saturating_sub(self.time.as_millis());
+        let will = record.will.as_ref().map(|will| {
+            let delay_ms = record.will_due.map_or(u64::from(will.delay_s) * 1_000, left_ms);
+            (WillBackup { message: Rc::new(will.message.clone()), expiry_s: will.expiry_s }, delay_ms)
+        });
+        if is_node(&record.client_id) {
+            return Step::Skipped;
+        }
+        if !record.durable || record.expiry_s == 0 {
+            return will.map_or(Step::Skipped, |(will, _)| Step::Record(Record::Will(will)));
+        }
+        let key = record.incarnation;
+        Step::Record(Record::Session(Box::new(SessionBackup {
+            key,
+            client_id: record.client_id.clone(),
+            owner: self.owners.get(&key).map(|owner| Owner::clone(owner)),
+            expiry_s: record.expiry_s,
+            expires_in_ms: record.expires_at.map(left_ms),
+            will,
+            subscriptions: record
+                .subscriptions
+                .iter()
+                .map(|(filter, options)| (filter.clone(), *options))
+                .collect(),
+            read_rules: self.read_rules.get(&key).cloned(),
+            exchanges: self
+                .exchanges
+                .get(&key)
+                .map(|exchanges| Exchanges::clone(exchanges))
+                .unwrap_or_default(),
+        })))
+    }
+}
+
+/// Merges the queues by the offset of their next message, so that a message in many queues is
+/// written once, and each queue keeps its order.
+pub(crate) struct MessageExporter {
+    shard: ShardId,
+    time: WallTime,
+    wall: WallTime,
+    messages: MessageStore,
+    /// The sessions that have not been added to `heads` yet.
+    participants: Walk<Incarnation, Rc<Participant>>,
+    /// The next position of each unfinished queue, keyed by its message. `None` is a position that
+    /// awaits PUBREL.
+    heads: BTreeMap<(Option<Offset>, Incarnation), (Rc<Participant>, Position)>,
+    retained: Walk<ByLevels, Offset>,
+}
+
+impl MessageExporter {
+    fn step(&mut self) -> Step {
+        if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
+            if is_node(&participant.client_id) {
+                return Step::Skipped;
+            }
+            let ids: Vec<_> = participant.inbound.iter().copied().collect();
+            let base = participant.queue.base();
+            self.seek(session, participant, base);
+            return if ids.is_empty() {
+                Step::Skipped
+            } else {
+                Step::Record(Record::Inbound { session, ids })
+            };
+        }
+        match self.heads.first_key_value() {
+            Some(((Some(offset), _), _)) => return Step::Record(self.take_deliveries(*offset)),
+            Some(((None, _), _)) => {
+                let ((_, session), (participant, position)) =
+                    self.heads.pop_first().expect("a head was found");
+                self.seek(session, participant, position.next());
+                return Step::Record(Record::Release { session, shard: self.shard, position });
+            }
+            None => {}
+        }
+        match self.retained.next(|_, offset| self.messages.get(*offset).clone()) {
+            Some(message) if message.topic.as_str().starts_with(NODE_STATISTICS) => Step::Skipped,
+            Some(message) => Step::Record(Record::Retained(self.with_unix_expiry(message))),
+            None => Step::End,
+        }
+    }
+
+    /// Takes the message at `offset` from the heads of the queues.
+    fn take_deliveries(&mut self, offset: Offset) -> Record {
+        let mut deliveries = Vec::new();
+        while deliveries.len() < DELIVERIES_MAX
+            && let Some(head) = self.heads.first_entry().filter(|head| head.key().0 == Some(offset))
+        {
+            let ((_, session), (participant, position)) = head.remove_entry();
+            if let Some(Slot::Waiting(queued)) = participant.queue.get(position) {
+                let is_in_span = participant.bound.is_some() && position < participant.send_end();
+                deliveries.push(Delivery {
+                    session,
+                    position,
+                    maybe_sent: is_in_span || position < participant.queue.sent(),
+                    qos: queued.qos,
+                    retain: queued.retain,
+                    subscription_ids: queued.subscription_ids.clone(),
+                    group: queued.group.clone(),
+                });
+            }
+            self.seek(session, participant, position.next());
+        }
+        Record::Queued { message: self.with_unix_expiry(self.messages.get(offset).clone()), deliveries }
+    }
+
+    /// Makes the first incomplete position from `position` on the head of the session's queue.
+    fn seek(&mut self, session: Incarnation, participant: Rc<Participant>, mut position: Position) {
+        let offset = loop {
+            match participant.queue.get(position) {
+                Some(Slot::Waiting(queued)) => break Some(queued.offset),
+                Some(Slot::Received) => break None,
+                Some(Slot::Done) => position = position.next(),
+                None => return,
+            }
+        };
+        self.heads.insert((offset, session), (participant, position));
+    }
+
+    fn with_unix_expiry(&self, message: Rc<Message>) -> Rc<Message> {
+        let Some(at) = message.expires_at else { return message };
+        Rc::new(Message {
+            expires_at: Some(self.wall + at.saturating_since(self.time)),
+            ..Message::clone(&message)
+        })
+    }
+}

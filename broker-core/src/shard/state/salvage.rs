@@ -1,0 +1,83 @@
+//! Replays a standalone node's log past lost entries.
+//!
+//! The later entries refer to queue positions, connection epochs and session IDs that the lost ones
+//! may have shifted. This replay therefore errs towards delivering a message again.
+
+use super::ShardState;
+use crate::base::ids::Incarnation;
+use crate::shard::deadlines::Timeout;
+use crate::shard::entry::{Entry, Op, QueueLimits};
+
+/// The queues must hold the messages whose acknowledgements are ignored.
+const UNLIMITED: QueueLimits = QueueLimits {
+    queue_messages_max: u32::MAX,
+    queue_bytes_max: u64::MAX,
+    subscriptions_max: u32::MAX,
+    sessions_max: u32::MAX,
+    retained_messages_max: u32::MAX,
+    retained_bytes_max: u64::MAX,
+};
+
+/// The outcome of replaying an entry after a gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Replayed {
+    /// The entry was applied or safely ignored.
+    Applied,
+    /// The entry adds a subscription to a session that is unknown.
+    OrphanedSubscription,
+    /// The entry shows that the gap created this many more sessions than assumed. Nothing changed.
+    MissingSessions(u64),
+}
+
+impl ShardState {
+    /// The ID that the next new session will get.
+    pub(crate) fn next_session(&self) -> Incarnation {
+        self.sessions.next_incarnation()
+    }
+
+    /// Accounts for lost entries that created `sessions` sessions. Any client may have reconnected
+    /// in them, so running expiry intervals stop.
+    pub(crate) fn skip_gap(&mut self, sessions: u64) {
+        self.sessions.skip_ids(sessions);
+        let expiring = self.sessions().filter(|record| record.expires_at.is_some());
+        for session in expiring.map(|record| record.incarnation).collect::<Vec<_>>() {
+            let expires_at = self.sessions.get_mut(session).and_then(|record| record.expires_at.take());
+            self.context.deadlines.cancel(expires_at, || Timeout::Session(session));
+        }
+    }
+
+    /// Applies an entry that follows a gap.
+    pub(crate) fn apply_after_gap(&mut self, entry: &Entry) -> Replayed {
+        let mut op = entry.op.clone();
+        let is_subscribe = matches!(op, Op::Subscribe { .. });
+        let session = match &mut op {
+            Op::Publish(publish) => Some(&mut publish.session),
+            Op::Detach(detach) => Some(&mut detach.session),
+            Op::Subscribe { session, .. }
+            | Op::Unsubscribe { session, .. }
+            | Op::Progress { session, .. }
+            | Op::Release { session, .. }
+            | Op::SetReadRules { session, .. } => Some(session),
+            _ => None,
+        };
+        if let Some(session) = session {
+            if let Some(beyond) = session.incarnation.0.checked_sub(self.next_session().0) {
+                return Replayed::MissingSessions(beyond.saturating_add(1));
+            }
+            match self.session(session.incarnation) {
+                Some(record) => *session = record.attachment(),
+                None if is_subscribe => return Replayed::OrphanedSubscription,
+                None => {}
+            }
+        }
+        let op = match op {
+            // Neither fence nor deduplicate: a lost CONNECT or PUBREL would suppress the message.
+            Op::Publish(publish) => Op::Report(publish.message),
+            Op::Progress { .. } => Op::Tick,
+            op => op,
+        };
+        self.context.limits = UNLIMITED;
+        self.apply(&Entry { at: entry.at, stamp: None, op }, &mut Vec::new());
+        Replayed::Applied
+    }
+}
