@@ -2,6 +2,7 @@
 
 use crate::config::ClusterOptions;
 use crate::error::Failure;
+use crate::node::member_calls::UNKNOWN_CALL;
 use crate::peer::Secret;
 use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode, uses_host_name};
 use crate::peer::frames::read_frame;
@@ -166,6 +167,19 @@ impl<N: Net> OperatorClient<N> {
             Ok(AdminResponse::Seen(json)) => json.map(Some).map_err(Failure::run),
             Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
             Err(error) => Err(unreachable_failure(&[(node, address, error)])),
+        }
+    }
+
+    /// Runs the member call `name` on the current member, and returns its JSON response.
+    ///
+    /// # Errors
+    /// If the member does not respond, does not know the call, or reports an error.
+    pub(crate) async fn call(&mut self, name: &str, json: String) -> Result<String, String> {
+        let (node, address) = self.members[self.current].clone();
+        match self.request_from(node, &address, &AdminRequest::Call { name: name.to_owned(), json }).await {
+            Ok(AdminResponse::Seen(response)) => response,
+            Ok(_) | Err(AdminError::NotUnderstood) => Err(UNKNOWN_CALL.to_owned()),
+            Err(error) => Err(format!("no response from {address}: {error}")),
         }
     }
 

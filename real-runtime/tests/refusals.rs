@@ -26,7 +26,7 @@ fn config(folder: &TempDir, text: &str) -> PathBuf {
 /// The contents of every file in the data directory.
 fn contents(data: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let files = fs::read_dir(data).expect("a folder").map(|entry| entry.expect("readable").path());
-    files.map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+    files.filter(|path| path.is_file()).map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
 }
 
 /// Creates a data directory with a session and a queued message, by running a broker and shutting

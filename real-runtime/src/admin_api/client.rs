@@ -1,27 +1,34 @@
-//! An HTTP client for the monitoring API of a node.
+//! An HTTP client for the API of a node, over TCP, TLS or the admin socket.
 
+use super::socket;
+use crate::transport::Stream;
+use crate::transport::tls::{TlsConfigError, trust};
 use crate::util::text_file;
-use futures_util::future::{Either, select};
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
-use hyper::header::{AUTHORIZATION, CONNECTION, HOST, HeaderValue};
-use hyper::{Request, StatusCode, Uri};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
+use hyper::{Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use rustls::pki_types::ServerName;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 
-/// Maximum size of a response body, in bytes.
-const RESPONSE_BYTES_MAX: usize = 64 << 20;
+/// Maximum size of a response body, in bytes. A part of a backup can hold the largest MQTT packet.
+const RESPONSE_BYTES_MAX: usize = 512 << 20;
+/// Limits for reusing a connection. They are half of the server's limits, so that a request does
+/// not race with the server closing the connection.
+const REUSE_AGE_MAX: Duration = Duration::from_secs(30);
+const REUSE_IDLE_MAX: Duration = Duration::from_secs(5);
 /// Maximum size of a token file, in bytes.
 const TOKEN_BYTES_MAX: u64 = 4_096;
-/// The default port, for a URL without a port.
+/// The default ports, for a URL without a port.
 const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
 
-/// An HTTP client for one node. Each request opens a new connection.
+/// An HTTP client for one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     /// The host name or IP address, without IPv6 brackets.
@@ -30,6 +37,26 @@ pub(crate) struct Client {
     /// The prefix of every request path, such as a reverse proxy's base path. No trailing slash.
     prefix: String,
     token: Option<HeaderValue>,
+    transport: Transport,
+}
+
+#[derive(Clone, Debug)]
+enum Transport {
+    Tcp,
+    /// Without a CA file, the system's root certificates are trusted.
+    Tls {
+        ca_file: Option<PathBuf>,
+    },
+    /// The admin socket in this data directory.
+    Socket(PathBuf),
+}
+
+/// An open connection that can be reused for further requests.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    sender: http1::SendRequest<Full<Bytes>>,
+    opened: Instant,
+    used: Instant,
 }
 
 /// The status and body of an HTTP response.
@@ -44,7 +71,9 @@ pub(crate) struct Response {
 pub(crate) enum ClientError {
     #[error("`{url}` {cause}; write it like http://127.0.0.1:9883")]
     InvalidUrl { url: String, cause: UrlError },
-    #[error("cannot use the token in {path}: {cause}; use a copy of the node's `monitoring.token_file`")]
+    #[error(
+        "cannot use the token in {path}: {cause}; use a copy of the node's `monitoring.token_file` or `admin.token_file`"
+    )]
     InvalidTokenFile { path: PathBuf, cause: TokenFileError },
     #[error("cannot query {address}: {cause}")]
     Request { address: String, cause: HttpError },
@@ -57,7 +86,7 @@ pub(crate) enum ClientError {
 pub(crate) enum UrlError {
     #[error("is not a valid URL ({0})")]
     Malformed(http::uri::InvalidUri),
-    #[error("does not start with http://, the only scheme that this command supports")]
+    #[error("does not start with http:// or https://")]
     UnsupportedScheme,
     #[error("has no host")]
     MissingHost,
@@ -83,6 +112,12 @@ pub(crate) enum HttpError {
     InvalidRequest(http::Error),
     #[error("{}", without_os_code(.0))]
     Connect(io::Error),
+    #[error(transparent)]
+    Trust(Box<TlsConfigError>),
+    #[error(
+        "the TLS handshake failed: {0}; use a name that the node's certificate has, and pass its CA with --ca-file"
+    )]
+    Tls(io::Error),
     #[error("{}", with_sources(.0))]
     Protocol(hyper::Error),
     #[error("{0}")]
@@ -99,9 +134,11 @@ impl Client {
         let invalid = |cause| ClientError::InvalidUrl { url: url.to_owned(), cause };
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let parsed: Uri = full.parse().map_err(|error| invalid(UrlError::Malformed(error)))?;
-        if parsed.scheme_str() != Some("http") {
-            return Err(invalid(UrlError::UnsupportedScheme));
-        }
+        let (transport, default_port) = match parsed.scheme_str() {
+            Some("http") => (Transport::Tcp, HTTP_PORT),
+            Some("https") => (Transport::Tls { ca_file: None }, HTTPS_PORT),
+            _ => return Err(invalid(UrlError::UnsupportedScheme)),
+        };
         let authority = parsed.authority().ok_or_else(|| invalid(UrlError::MissingHost))?;
         if authority.as_str().contains('@') {
             return Err(invalid(UrlError::HasUser));
@@ -109,9 +146,10 @@ impl Client {
         let host = authority.host().trim_start_matches('[').trim_end_matches(']');
         Ok(Client {
             host: host.to_owned(),
-            port: authority.port_u16().unwrap_or(HTTP_PORT),
+            port: authority.port_u16().unwrap_or(default_port),
             prefix: parsed.path().trim_end_matches('/').to_owned(),
             token: None,
+            transport,
         })
     }
 
@@ -123,7 +161,7 @@ impl Client {
         let invalid = |cause| ClientError::InvalidTokenFile { path: path.to_owned(), cause };
         let text = text_file::read(path, TOKEN_BYTES_MAX)
             .map_err(|error| invalid(TokenFileError::Unreadable(error)))?;
-        let token = match text.lines().next().unwrap_or_default().trim() {
+        let token = match text.trim_start_matches('\u{FEFF}').lines().next().unwrap_or_default().trim() {
             "" => return Err(invalid(TokenFileError::Empty)),
             token => HeaderValue::from_str(&format!("Bearer {token}")),
         };
@@ -132,48 +170,135 @@ impl Client {
         Ok(Client { token: Some(token), ..self })
     }
 
-    /// The node's address, as `HOST:PORT`.
+    /// Creates a client for the admin socket in the data directory `data`.
+    pub(crate) fn for_socket(data: &Path) -> Self {
+        let transport = Transport::Socket(data.to_owned());
+        Client {
+            host: "localhost".to_owned(),
+            port: HTTP_PORT,
+            prefix: String::new(),
+            token: None,
+            transport,
+        }
+    }
+
+    /// Trusts only the CAs in the file at `path`, instead of the system's. Has no effect without TLS.
+    pub(crate) fn with_ca_file(mut self, path: &Path) -> Self {
+        if let Transport::Tls { ca_file } = &mut self.transport {
+            *ca_file = Some(path.to_owned());
+        }
+        self
+    }
+
+    /// The node's address, as `HOST:PORT` or as the path of its socket.
     pub(crate) fn address(&self) -> String {
+        match &self.transport {
+            Transport::Socket(data) => socket::path(data).display().to_string(),
+            Transport::Tcp | Transport::Tls { .. } => self.authority(),
+        }
+    }
+
+    fn authority(&self) -> String {
         match self.host.contains(':') {
             true => format!("[{}]:{}", self.host, self.port),
             false => format!("{}:{}", self.host, self.port),
         }
     }
 
-    /// Sends a GET request for `path`, such as `/ready`.
+    /// Sends a GET request for `path`, such as `/ready`, on a new connection.
     ///
     /// # Errors
     /// If the request fails, or does not complete within `timeout`.
     pub(crate) async fn get(&self, path: &str, timeout: Duration) -> Result<Response, ClientError> {
-        match tokio::time::timeout(timeout, self.exchange(path)).await {
+        self.send(&mut None, Method::GET, path, None, timeout).await
+    }
+
+    /// Sends a request with an optional body and its media type. Reuses `connection` if that is
+    /// still usable, and leaves the connection there afterwards. A request is never sent twice.
+    ///
+    /// # Errors
+    /// If the request fails, or does not complete within `timeout`.
+    pub(crate) async fn send(
+        &self,
+        connection: &mut Option<Connection>,
+        method: Method,
+        path: &str,
+        body: Option<(&'static str, Bytes)>,
+        timeout: Duration,
+    ) -> Result<Response, ClientError> {
+        match tokio::time::timeout(timeout, self.exchange(connection, method, path, body)).await {
             Ok(result) => result.map_err(|cause| ClientError::Request { address: self.address(), cause }),
             Err(_) => Err(ClientError::Timeout { address: self.address(), timeout }),
         }
     }
 
-    async fn exchange(&self, path: &str) -> Result<Response, HttpError> {
-        let mut request = Request::get(format!("{}{path}", self.prefix))
-            .header(HOST, self.address())
-            .header(CONNECTION, "close");
+    async fn exchange(
+        &self,
+        idle: &mut Option<Connection>,
+        method: Method,
+        path: &str,
+        body: Option<(&'static str, Bytes)>,
+    ) -> Result<Response, HttpError> {
+        let uri = format!("{}{path}", self.prefix);
+        let mut request = Request::builder().method(method).uri(uri).header(HOST, self.authority());
         if let Some(token) = &self.token {
             request = request.header(AUTHORIZATION, token);
         }
-        let request = request.body(Empty::<Bytes>::new()).map_err(HttpError::InvalidRequest)?;
-        let stream = TcpStream::connect((&*self.host, self.port)).await.map_err(HttpError::Connect)?;
-        let (mut sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(HttpError::Protocol)?;
-        let response = pin!(async move {
-            let response = sender.send_request(request).await.map_err(HttpError::Protocol)?;
-            let status = response.status();
-            let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-            Ok(Response { status, body: body.map_err(HttpError::Body)?.to_bytes() })
-        });
-        // The connection future must be polled until the response is complete. It may finish before
-        // the body has been read.
-        match select(response, pin!(connection)).await {
-            Either::Left((result, _)) => result,
-            Either::Right((_, response)) => response.await,
+        if let Some((media_type, _)) = body {
+            request = request.header(CONTENT_TYPE, media_type);
         }
+        let body = Full::new(body.map(|(_, content)| content).unwrap_or_default());
+        let request = request.body(body).map_err(HttpError::InvalidRequest)?;
+        let mut reusable = idle.take().filter(Connection::is_fresh);
+        if let Some(connection) = &mut reusable
+            && connection.sender.ready().await.is_err()
+        {
+            reusable = None;
+        }
+        let mut connection = match reusable {
+            Some(connection) => connection,
+            None => self.connect().await?,
+        };
+        let response = connection.sender.send_request(request).await.map_err(HttpError::Protocol)?;
+        let status = response.status();
+        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
+        let body = body.map_err(HttpError::Body)?.to_bytes();
+        *idle = Some(Connection { used: Instant::now(), ..connection });
+        Ok(Response { status, body })
+    }
+
+    async fn connect(&self) -> Result<Connection, HttpError> {
+        let tcp = async || {
+            let stream = TcpStream::connect((&*self.host, self.port)).await?;
+            stream.set_nodelay(true).map(|()| stream)
+        };
+        match &self.transport {
+            Transport::Tcp => Connection::open(tcp().await).await,
+            Transport::Socket(data) => Connection::open(socket::connect(data).await).await,
+            Transport::Tls { ca_file } => {
+                let connector = ca_file.as_deref().map_or_else(trust::with_system_roots, trust::with_ca_file);
+                let connector = connector.map_err(|error| HttpError::Trust(Box::new(error)))?;
+                let name = ServerName::try_from(self.host.clone())
+                    .map_err(|error| HttpError::Tls(io::Error::other(error)))?;
+                let stream = connector.connect(name, tcp().await.map_err(HttpError::Connect)?).await;
+                Connection::open(Ok(stream.map_err(HttpError::Tls)?)).await
+            }
+        }
+    }
+}
+
+impl Connection {
+    async fn open(stream: io::Result<impl Stream + Send>) -> Result<Self, HttpError> {
+        let stream = TokioIo::new(stream.map_err(HttpError::Connect)?);
+        let (sender, driver) = http1::handshake(stream).await.map_err(HttpError::Protocol)?;
+        // The task ends when `sender` is dropped. Its errors are also the errors of the requests.
+        tokio::spawn(driver);
+        Ok(Connection { sender, opened: Instant::now(), used: Instant::now() })
+    }
+
+    /// Whether the server will keep the connection open long enough for another request.
+    fn is_fresh(&self) -> bool {
+        self.opened.elapsed() < REUSE_AGE_MAX && self.used.elapsed() < REUSE_IDLE_MAX
     }
 }
 
@@ -205,13 +330,14 @@ mod tests {
             ("http://127.0.0.1:9883", "127.0.0.1:9883", ""),
             ("127.0.0.1:9883", "127.0.0.1:9883", ""),
             ("http://[::1]:9883/", "[::1]:9883", ""),
+            ("https://lab-1", "lab-1:443", ""),
             ("lab-1", "lab-1:80", ""),
             ("http://proxy/quorate/", "proxy:80", "/quorate"),
         ] {
             let client = Client::new(url).expect(url);
             assert_eq!((client.address().as_str(), client.prefix.as_str()), (address, prefix), "{url}");
         }
-        for url in ["", "https://127.0.0.1:9883", "http://", "http://me@host:1", "a b", "::1"] {
+        for url in ["", "mqtt://127.0.0.1:9883", "http://", "http://me@host:1", "a b", "::1"] {
             let message = Client::new(url).expect_err(url).to_string();
             assert!(message.contains("write it like http://127.0.0.1:9883"), "{message}");
         }

@@ -3,16 +3,18 @@
 use super::merge::{self, Responses};
 use super::overview::{self, MemberLink};
 use crate::admin_client::OperatorClient;
-use crate::admin_types::cluster as types;
+use crate::admin_types::{cluster as types, to_json};
 use crate::config::ClusterOptions;
 use crate::node::SharedNode;
 use crate::node::inspect::request::{ApiRequest, RequestError};
+use crate::node::member_calls::MemberCall;
 use crate::peer::Secret;
 use crate::transport::Net;
 use crate::util::address::Address;
 use crate::util::clock;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
+use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,12 +24,14 @@ use tokio::time::timeout;
 
 /// Timeout for a member's response. A slower member is omitted from the result.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for a member's response to a [`MemberCall`].
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The node ID of a standalone node.
 const STANDALONE: NodeId = NodeId(1);
 
 /// The reason why a request below `/api` fails.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ApiError {
+pub(crate) enum QueryError {
     #[error(
         "unknown route {0}; use /api/cluster, /api/clients, /api/sessions, /api/topics, /api/events or /api/trace"
     )]
@@ -39,7 +43,7 @@ pub(super) enum ApiError {
 }
 
 /// Serves cluster-wide API requests from this node.
-pub(super) struct Cluster<N: Net> {
+pub(crate) struct Cluster<N: Net> {
     node: SharedNode<N::Stream>,
     own: NodeId,
     /// The `[cluster]` options, and the admin client that is the template for the client of each
@@ -67,8 +71,59 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self.node
     }
 
+    /// The ID of the local node.
+    pub(crate) fn own_id(&self) -> NodeId {
+        self.own
+    }
+
+    /// Runs `request` on this node and, concurrently, on all other members. The result has an entry
+    /// for every member: its response, or the reason why there is none.
+    pub(crate) async fn call_all<C: MemberCall>(
+        &self,
+        request: &C,
+    ) -> BTreeMap<NodeId, Result<C::Response, String>> {
+        let json = to_json(request).to_string();
+        let mut links = self.member_links();
+        links.remove(&self.own);
+        let others = links.iter().map(|(node, link)| (*node, Some(link)));
+        let calls = others.chain([(self.own, None)]).map(async |(node, link)| {
+            let response = match link {
+                Some(link) => self.call_member(node, link, C::NAME, &json).await,
+                None => {
+                    let calls = self.node.borrow().member_calls();
+                    calls.run(C::NAME, &json).await
+                }
+            };
+            let decode = |body: String| {
+                serde_json::from_str(&body).map_err(|error| format!("the response is malformed: {error}"))
+            };
+            (node, response.and_then(decode))
+        });
+        join_all(calls).await.into_iter().collect()
+    }
+
+    async fn call_member(
+        &self,
+        node: NodeId,
+        link: &MemberLink,
+        name: &str,
+        json: &str,
+    ) -> Result<String, String> {
+        let Some((_, template)) = self.membership.as_ref().filter(|_| link.is_connected) else {
+            return Err("the node is unreachable".to_owned());
+        };
+        let address = link.address.parse::<Address>().map_err(|error| error.to_string())?;
+        let idle = self.connections.borrow_mut().remove(&node);
+        let mut client = idle.unwrap_or_else(|| template.for_one(node, address));
+        let response = timeout(CALL_TIMEOUT, client.call(name, json.to_owned()))
+            .await
+            .map_err(|_| format!("no response within {} s", CALL_TIMEOUT.as_secs()))??;
+        self.connections.borrow_mut().insert(node, client);
+        Ok(response)
+    }
+
     /// The nodes, shards, health and alerts of the cluster.
-    pub(super) async fn overview(&self) -> Result<types::Cluster, ApiError> {
+    pub(super) async fn overview(&self) -> Result<types::Cluster, QueryError> {
         let responses = self.query_all(|_| "/node".to_owned()).await?;
         let links = self.member_links();
         let node = self.node.borrow();
@@ -94,19 +149,19 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         query: &str,
         sort: &str,
         limit: usize,
-    ) -> Result<types::Clients, ApiError> {
+    ) -> Result<types::Clients, QueryError> {
         Ok(merge::clients(self.query_all(|_| format!("/clients?{query}")).await?, sort, limit))
     }
 
     /// The first `limit` sessions that match the query string `query`.
-    pub(super) async fn sessions(&self, query: &str, limit: usize) -> Result<types::Sessions, ApiError> {
+    pub(super) async fn sessions(&self, query: &str, limit: usize) -> Result<types::Sessions, QueryError> {
         let responses = self.query_all(|_| format!("/sessions?{query}")).await?;
         let is_complete = overview::is_complete(&self.node.borrow().health(), &responses);
         Ok(merge::sessions(responses, limit, is_complete))
     }
 
     /// The first `limit` retained messages and topic filters that match the query string `query`.
-    pub(super) async fn topics(&self, query: &str, limit: usize) -> Result<types::Topics, ApiError> {
+    pub(super) async fn topics(&self, query: &str, limit: usize) -> Result<types::Topics, QueryError> {
         let responses = self.query_all(|_| format!("/topics?{query}")).await?;
         let is_complete = overview::is_complete(&self.node.borrow().health(), &responses);
         Ok(merge::topics(responses, limit, is_complete))
@@ -114,7 +169,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
 
     /// The log lines of all nodes after `cursors`, which gives the sequence number of the last line
     /// read from each node, as in `1:881,3:200`.
-    pub(super) async fn events(&self, cursors: &str) -> Result<types::Events, ApiError> {
+    pub(super) async fn events(&self, cursors: &str) -> Result<types::Events, QueryError> {
         let after = parse_cursors(cursors);
         let path = |node: NodeId| format!("/events?after={}", after.get(&node).unwrap_or(&0));
         Ok(merge::events(self.query_all(path).await?))
@@ -156,7 +211,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
     pub(super) async fn query_all<T: DeserializeOwned + 'static>(
         &self,
         path: impl Fn(NodeId) -> String,
-    ) -> Result<Responses<T>, ApiError> {
+    ) -> Result<Responses<T>, QueryError> {
         let own = self.node.borrow_mut().inspect(&ApiRequest::parse(&path(self.own))?)?;
         let mut responses = Responses::from([(self.own, serde_json::from_value(own)?)]);
         let Some((_, client)) = &self.membership else { return Ok(responses) };

@@ -1,21 +1,27 @@
-//! HTTP monitoring of a node and its cluster: a dashboard, a JSON API, Prometheus metrics, and
+//! The HTTP server of a node: a dashboard, a JSON API, Prometheus metrics, and
 //! health checks.
 //!
 //! ```text
 //!   browser, `quorate top` ──► routes ──► cluster ──┬─► this node: `Node::inspect`
 //!   Prometheus ──────────────► routes ──► metrics   └─► other members, via the admin protocol
 //! ```
-//! All routes are read-only, and data is collected only on request. [`crate::admin_types`] defines
-//! the JSON.
+//! Only the routes of [`v1`] can change anything. The server listens on the `[monitoring]` addresses
+//! and on the admin [`socket`]. [`crate::admin_types`] defines the JSON.
 
 mod access_control;
 pub(crate) mod client;
+#[allow(dead_code, reason = "the routes that use these items follow")]
 mod cluster;
 mod merge;
 mod overview;
+mod response;
 mod routes;
 mod server;
+pub(crate) mod socket;
 mod state;
 mod trace_stream;
+#[allow(dead_code, reason = "the routes that use these items follow")]
+mod v1;
 
-pub(crate) use server::{Access, start};
+pub(crate) use access_control::Guard;
+pub(crate) use server::start;

@@ -1,18 +1,21 @@
 //! The HTTP server of a node: startup, the accept loop and connection limits.
 
-use super::access_control::{Guard, TokenError};
+use super::access_control::{Guard, Peer};
 use super::cluster::Cluster;
-use super::state::Server;
+use super::socket::{self, SocketFile};
+use super::state::{ApiNet, ApiNode, Server};
 use super::trace_stream;
-use crate::config::{Config, MonitoringOptions};
-use crate::node::SharedNode;
+use super::v1::Router;
+use crate::config::{Config, ExtraOptions};
 use crate::peer::Secret;
-use crate::transport::tls::Keys;
-use crate::transport::{Listener, Net, Stream};
+use crate::transport::{Listener, Stream};
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
+use std::io;
 use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -31,56 +34,58 @@ const LAST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(trace_stream::TRACE_
 /// The delay after `accept` fails with an operating system error.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// The access control of the monitoring server, which decides whether an HTTP request is
-/// authorized.
-pub(crate) struct Access(Guard);
-
-impl Access {
-    /// Reads the token, if one is configured. Returns `None` if there is no `[monitoring]` section.
-    ///
-    /// # Errors
-    /// If the token file is unreadable or the token is invalid.
-    pub(crate) fn read(config: &Config) -> Result<Option<Self>, TokenError> {
-        let Some(MonitoringOptions { token_file, .. }) = &config.monitoring else { return Ok(None) };
-        Guard::new(token_file.as_deref()).map(|guard| Some(Access(guard)))
-    }
-}
-
-/// Spawns a server task for each listener. The tasks run until the runtime shuts down.
-pub(crate) fn start<N, L>(
-    node: &SharedNode<N::Stream>,
-    net: &N,
+/// Spawns a server task for each listener and for the admin socket. The tasks run until the runtime
+/// shuts down. The caller must hold the lock on the data directory.
+///
+/// Returns the socket's file, or `None` if the socket cannot be created.
+pub(crate) fn start<L: Listener<Stream: Stream> + 'static>(
+    node: &ApiNode,
+    net: &ApiNet,
     config: &Config,
+    extra: &ExtraOptions,
     secret: Secret,
-    keys: &Keys,
-    Access(guard): Access,
+    guard: Guard,
     listeners: Vec<L>,
-) where
-    N: Net + Clone + 'static,
-    L: Listener + 'static,
-    L::Stream: Stream,
-{
+) -> Option<SocketFile> {
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret);
-    let certificate = config.tls.as_ref().map(|tls| tls.certificate.clone());
-    let server = Rc::new(Server { cluster, guard, keys: keys.clone(), certificate });
-    for listener in listeners {
-        spawn_local(serve(listener, server.clone()));
+    let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
+    let server = Rc::new(Server { cluster, guard, keys, config, extra });
+    let router = Rc::new(Router::new(server.clone()));
+    for mut listener in listeners {
+        let accept =
+            async move || listener.accept().await.map(|(stream, from)| (stream, Peer::Network(from)));
+        spawn_local(serve(accept, server.clone(), router.clone()));
     }
+    let (listener, file) = socket::bind(&server.config.data)
+        .inspect_err(|error| {
+            tracing::warn!(
+                name: "admin_socket_failed", target: "monitoring",
+                path = %socket::path(&server.config.data).display(), %error,
+                "cannot create the admin socket, so admin commands need `[monitoring]` and `admin.token_file`"
+            );
+        })
+        .ok()?;
+    let accept = async move || {
+        let (stream, _) = listener.accept().await?;
+        let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
+        Ok((stream, Peer::Socket { uid }))
+    };
+    spawn_local(serve(accept, server, router));
+    Some(file)
 }
 
-/// Accepts connections from `listener` and serves them. Never returns.
-async fn serve<N, L>(mut listener: L, server: Rc<Server<N>>)
-where
-    N: Net + Clone + 'static,
-    L: Listener,
-    L::Stream: Stream,
-{
+/// Serves the connections that `accept` returns. Never returns.
+async fn serve<S: Stream>(
+    mut accept: impl AsyncFnMut() -> io::Result<(S, Peer)>,
+    server: Rc<Server>,
+    router: Rc<Router>,
+) {
     // Each connection holds a clone, so the reference count is the number of connections plus one.
     let slots = Rc::new(());
     loop {
-        let stream = match listener.accept().await {
-            Ok((stream, _)) => stream,
+        let (stream, peer) = match accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 if server.cluster.node().borrow_mut().on_accept_error("the dashboard", error) {
                     sleep(ACCEPT_BACKOFF).await;
@@ -95,12 +100,17 @@ where
             );
             continue;
         }
-        let (slot, server) = (slots.clone(), server.clone());
+        let (slot, server, router) = (slots.clone(), server.clone(), router.clone());
         spawn_local(async move {
             let _slot = slot;
-            let service = service_fn(|request| {
-                let server = server.clone();
-                async move { Ok::<_, Infallible>(server.route(&request).await) }
+            let service = service_fn(|request: Request<Incoming>| {
+                let (server, router) = (server.clone(), router.clone());
+                async move {
+                    Ok::<_, Infallible>(match Router::serves(request.uri().path()) {
+                        true => router.dispatch(request, peer).await,
+                        false => server.route(&request, peer).await,
+                    })
+                }
             });
             let mut connection = pin!(
                 http1::Builder::new()

@@ -1,23 +1,24 @@
-//! The state and the response body type that all HTTP handlers share.
+//! The state that all HTTP handlers share.
 
 use super::access_control::Guard;
 use super::cluster::Cluster;
-use crate::transport::Net;
+use crate::config::{Config, ExtraOptions};
+use crate::node::SharedNode;
 use crate::transport::tls::Keys;
-use bytes::Bytes;
-use hyper::body::Body as HttpBody;
-use std::convert::Infallible;
-use std::path::PathBuf;
-use std::pin::Pin;
+use crate::transport::{Net, SecureNet, TokioNet};
 
-/// A response body. It is not `Send`, because it stays on the node's thread.
-pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
+/// The network of `quorate serve`. Naming it keeps the route table and its handlers non-generic.
+pub(crate) type ApiNet = SecureNet<TokioNet>;
+/// The node of `quorate serve`.
+pub(crate) type ApiNode = SharedNode<<ApiNet as Net>::Stream>;
 
-/// The state shared by all monitoring connections of a node.
-pub(super) struct Server<N: Net> {
-    pub(super) cluster: Cluster<N>,
+/// The state shared by all HTTP connections of a node.
+pub(super) struct Server {
+    pub(super) cluster: Cluster<ApiNet>,
     pub(super) guard: Guard,
-    /// The TLS certificates in use. `certificate` is the path of the node's own certificate.
+    /// The TLS certificates in use.
     pub(super) keys: Keys,
-    pub(super) certificate: Option<PathBuf>,
+    /// The configuration with which the node started.
+    pub(super) config: Config,
+    pub(super) extra: ExtraOptions,
 }

@@ -1,13 +1,13 @@
 //! Streams a cluster-wide packet trace as newline-delimited JSON, one object per packet.
 
-use super::cluster::ApiError;
+use super::cluster::QueryError;
 use super::merge::from_node;
-use super::state::{Body, Server};
+use super::response::Body;
+use super::state::Server;
 use crate::admin_types::cluster::TraceLine;
 use crate::admin_types::node::TracePage;
 use crate::admin_types::{Verbatim, to_json};
 use crate::node::inspect::request::{ApiRequest, Query};
-use crate::transport::Net;
 use broker_core::ids::NodeId;
 use bytes::Bytes;
 use futures_util::stream;
@@ -25,8 +25,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) const TRACE_DURATION_MAX: Duration = Duration::from_secs(600);
 
 /// The state of one streaming trace response.
-struct TraceReader<N: Net> {
-    server: Rc<Server<N>>,
+struct TraceReader {
+    server: Rc<Server>,
     /// The query string that selects the traced client or topic.
     filter: String,
     /// The sequence number of the last packet read from each node.
@@ -38,10 +38,7 @@ struct TraceReader<N: Net> {
 ///
 /// # Errors
 /// If the query does not name exactly one client or one valid topic filter.
-pub(super) fn start<N: Net + Clone + 'static>(
-    server: Rc<Server<N>>,
-    query: &Query,
-) -> Result<Body, ApiError> {
+pub(super) fn start(server: Rc<Server>, query: &Query) -> Result<Body, QueryError> {
     let pair = |name: &str| query.get(name).map(|value| (name.to_owned(), value.to_owned()));
     let pairs: Vec<(String, String)> = ["client", "topic"].into_iter().filter_map(pair).collect();
     let filter = form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish();
@@ -55,7 +52,7 @@ pub(super) fn start<N: Net + Clone + 'static>(
     Ok(Box::pin(StreamBody::new(lines)))
 }
 
-impl<N: Net + Clone + 'static> TraceReader<N> {
+impl TraceReader {
     /// Waits for the next lines. Returns `None` when the trace has ended.
     async fn next(&mut self) -> Option<Bytes> {
         while Instant::now() < self.end {

@@ -40,8 +40,8 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// With the same error that a real start would report. Also if the node would start with a
 /// certificate that its peers reject.
 pub fn run(path: &Path) -> Result<(), Failure> {
-    let config = Source::read(path)?.checked()?;
-    let report = dry_run(&config)?;
+    let (config, extra) = Source::read(path)?.checked_all()?;
+    let report = dry_run(&config, &extra)?;
     print(&summary(&config, &report))
 }
 

@@ -182,7 +182,7 @@ fn join_cluster(
     let text = configure(node.0)?;
     // Check that the node can start before adding it. A member that never starts would reduce the
     // fault tolerance of every shard assigned to it.
-    if serve::dry_run(&checked(text.clone())?)?.lacks_address {
+    if serve::dry_run(&checked(text.clone())?, &crate::config::ExtraOptions::default())?.lacks_address {
         return Err(Failure::run(format!(
             "the token is for {host}, which is not an address of this host; use the token on that host, \
              or create a new token with `quorate invite`"

@@ -22,6 +22,8 @@ pub mod serve;
 mod top;
 
 // Helper modules that several subcommands share.
+#[allow(dead_code, reason = "the commands that use these items follow")]
+mod admin;
 mod args;
 mod invitation;
 mod node_selector;

@@ -1,16 +1,17 @@
-//! Selects the node that `quorate health` and `quorate top` query over HTTP.
+//! Selects the node that a command queries over HTTP.
 
 use crate::admin_api::client::{Client, ClientError};
+use crate::admin_api::socket;
 use crate::commands::dev;
 use crate::commands::dev::DevArgs;
-use crate::config::{MONITORING_PORT, MonitoringOptions, Source};
+use crate::config::{Config, ExtraOptions, MONITORING_PORT, MonitoringOptions, Source};
 use crate::error::Failure;
 use crate::util::address::Address;
 use clap::{Arg, ArgMatches, value_parser};
 use std::fmt;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Connect timeout for probing a port. A closed loopback port refuses immediately, so a timeout
@@ -24,8 +25,10 @@ pub(super) enum SelectError {
     Config(Failure),
     /// This configuration file has no `[monitoring]` section.
     MonitoringDisabled(PathBuf),
-    /// `monitoring.listen` is empty.
-    NoPlaintextListener,
+    /// The admin socket at this path is unusable, and the node has no other address.
+    Socket(PathBuf, io::Error),
+    /// `monitoring.listen` and `monitoring.listen_tls` are empty.
+    NoListener,
     /// The URL or the token file is invalid.
     Client(ClientError),
 }
@@ -40,10 +43,16 @@ impl fmt::Display for SelectError {
                  restart the node",
                 path.display()
             ),
-            Self::NoPlaintextListener => f.write_str(
-                "`monitoring.listen` is empty, and this command does not support TLS; add a loopback address \
-                 to that option",
-            ),
+            Self::NoListener => {
+                f.write_str("`monitoring.listen` is empty; add a loopback address to that option")
+            }
+            Self::Socket(path, error) => {
+                let remedy = match error.kind() {
+                    ErrorKind::PermissionDenied => "run this command as the user that runs the node",
+                    _ => "start the node, or pass the configuration of a running node",
+                };
+                write!(f, "cannot connect to the admin socket {}: {error}; {remedy}", path.display())
+            }
             Self::Client(error) => error.fmt(f),
         }
     }
@@ -52,13 +61,13 @@ impl fmt::Display for SelectError {
 impl std::error::Error for SelectError {}
 
 /// The options that select the node to query.
-pub(super) fn node_args() -> [Arg; 3] {
+pub(super) fn node_args() -> [Arg; 4] {
     [
         Arg::new("config")
             .long("config")
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
-            .help("The node's configuration file; its [monitoring] section supplies the address"),
+            .help("The node's configuration file, which supplies the address and the token"),
         Arg::new("url")
             .long("url")
             .value_name("URL")
@@ -68,6 +77,11 @@ pub(super) fn node_args() -> [Arg; 3] {
             .value_name("FILE")
             .value_parser(value_parser!(PathBuf))
             .help("The token file, if the node requires a token and the configuration names no file"),
+        Arg::new("ca-file")
+            .long("ca-file")
+            .value_name("FILE")
+            .value_parser(value_parser!(PathBuf))
+            .help("The CA of an https:// URL [default: `cluster.ca`, or else the system's CAs]"),
     ]
 }
 
@@ -94,30 +108,76 @@ fn first_listening(addresses: impl IntoIterator<Item = SocketAddr>) -> Option<So
     })
 }
 
-/// Creates a client from `--config`, `--url` and `--token-file`.
+/// Creates a client from the options of [`node_args`].
 ///
 /// # Errors
 /// If an option is invalid, or a file that it names cannot be used.
 fn client(options: &ArgMatches) -> Result<Client, SelectError> {
-    let configured = match options.get_one::<PathBuf>("config") {
-        Some(path) => read_monitoring(path)?,
-        None => MonitoringOptions::default(),
+    let Some((path, config, _)) = read_config(options)? else { return from_url(options, None, None) };
+    let monitoring = config.monitoring.as_ref().ok_or(SelectError::MonitoringDisabled(path))?;
+    from_url(options, Some(&config), monitoring.token_file.as_ref())
+}
+
+/// Creates a client for a command that needs the admin role. With only `--config`, it uses the
+/// node's admin socket or, if that is unusable, the monitoring address with the admin token.
+/// Without options, it uses the socket of a node that runs with the default configuration, or of a
+/// node of `quorate dev`.
+///
+/// # Errors
+/// If an option is invalid, a file that it names cannot be used, or the node is not running.
+pub(super) fn find_admin(options: &ArgMatches) -> Result<Client, SelectError> {
+    let is_remote = options.contains_id("url") || options.contains_id("token-file");
+    let Some((_, config, extra)) = read_config(options)? else {
+        let mut local = [Config::default().data].into_iter().chain(dev::data_dirs(&DevArgs::default()));
+        return match local.find(|data| !is_remote && socket::probe(data).is_ok()) {
+            Some(data) => Ok(Client::for_socket(&data)),
+            None => find(options),
+        };
     };
-    let client = match options.get_one::<String>("url") {
-        Some(url) => Client::new(url),
-        None => Client::new(&format!("http://{}", local_address(&configured.listen)?)),
+    if !is_remote {
+        match socket::probe(&config.data) {
+            Ok(()) => return Ok(Client::for_socket(&config.data)),
+            Err(error) if config.monitoring.is_none() => {
+                return Err(SelectError::Socket(socket::path(&config.data), error));
+            }
+            Err(_) => {}
+        }
+    }
+    let read_only = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_ref());
+    from_url(options, Some(&config), extra.admin.token_file.as_ref().or(read_only))
+}
+
+/// Reads the file of `--config`, if that option is given.
+fn read_config(options: &ArgMatches) -> Result<Option<(PathBuf, Config, ExtraOptions)>, SelectError> {
+    let Some(path) = options.get_one::<PathBuf>("config") else { return Ok(None) };
+    let (config, extra) =
+        Source::read(path).and_then(|source| source.parse_all()).map_err(SelectError::Config)?;
+    Ok(Some((path.clone(), config, extra)))
+}
+
+/// Creates a client for `--url` or the monitoring address of `config`. The options override
+/// `token_file` and the CA of `config`.
+fn from_url(
+    options: &ArgMatches,
+    config: Option<&Config>,
+    token_file: Option<&PathBuf>,
+) -> Result<Client, SelectError> {
+    let MonitoringOptions { listen, listen_tls, .. } =
+        config.and_then(|config| config.monitoring.clone()).unwrap_or_default();
+    let url = match options.get_one::<String>("url") {
+        Some(url) => url.clone(),
+        None if listen.is_empty() => format!("https://{}", local_address(&listen_tls)?),
+        None => format!("http://{}", local_address(&listen)?),
     };
-    let client = client.map_err(SelectError::Client)?;
-    match options.get_one::<PathBuf>("token-file").or(configured.token_file.as_ref()) {
+    let mut client = Client::new(&url).map_err(SelectError::Client)?;
+    let cluster_ca = config.and_then(|config| config.cluster.as_ref()?.ca.as_ref());
+    if let Some(path) = options.get_one::<PathBuf>("ca-file").or(cluster_ca) {
+        client = client.with_ca_file(path);
+    }
+    match options.get_one::<PathBuf>("token-file").or(token_file) {
         Some(path) => client.with_token_file(path).map_err(SelectError::Client),
         None => Ok(client),
     }
-}
-
-/// Reads the `[monitoring]` section of the configuration at `path`.
-fn read_monitoring(path: &Path) -> Result<MonitoringOptions, SelectError> {
-    let config = Source::read(path).and_then(|source| source.parse()).map_err(SelectError::Config)?;
-    config.monitoring.ok_or_else(|| SelectError::MonitoringDisabled(path.to_owned()))
 }
 
 /// Picks the address at which to reach a local node that listens on `listen`, preferring loopback.
@@ -132,7 +192,7 @@ fn local_address(listen: &[Address]) -> Result<Address, SelectError> {
     };
     let mut addresses = listen.iter().map(connect_address);
     let first = addresses.clone().next();
-    addresses.find(Address::is_loopback).or(first).ok_or(SelectError::NoPlaintextListener)
+    addresses.find(Address::is_loopback).or(first).ok_or(SelectError::NoListener)
 }
 
 #[cfg(test)]
@@ -187,10 +247,7 @@ mod tests {
                 .contains("has no [monitoring] section")
         );
         assert!(
-            configured("[monitoring]\nlisten = []")
-                .expect_err("only TLS")
-                .to_string()
-                .contains("does not support TLS")
+            configured("[monitoring]\nlisten = []").expect_err("no address").to_string().contains("is empty")
         );
     }
 }

@@ -1,5 +1,6 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
+use super::extra::ExtraOptions;
 use super::host_names::{HostNames, InvalidValue};
 use super::hostname_node_id::HostnameNodeId;
 use super::invalid_option::InvalidOption;
@@ -61,6 +62,11 @@ impl Source {
     /// On a syntax error, an unknown key or a malformed value. The message gives file, line, key
     /// and remedy.
     pub fn parse(&self) -> Result<Config, Failure> {
+        self.parse_all().map(|(config, _)| config)
+    }
+
+    /// Like [`Source::parse`], and also returns the sections that are not part of `Config`.
+    pub(crate) fn parse_all(&self) -> Result<(Config, ExtraOptions), Failure> {
         let table = DeTable::parse(&self.text).map_err(|error| self.toml_failure(&error, None))?;
         self.reject_unknown_keys(table.get_ref())?;
         let value_failure =
@@ -68,14 +74,17 @@ impl Source {
         let mut preprocessed = table.clone();
         let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
         let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
+        let extra = Spanned::new(table.span(), ExtraOptions::extract(preprocessed.get_mut()));
+        let mut extra = ExtraOptions::deserialize(toml::Deserializer::from(extra))
+            .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
         let mut config = Config::deserialize(toml::Deserializer::from(preprocessed))
             .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
         node_id.apply(&mut config);
         names.apply(&mut config);
         if self.resolves_paths {
-            paths::resolve(&mut config, &self.path);
+            paths::resolve(&mut config, &mut extra, &self.path);
         }
-        Ok(config)
+        Ok((config, extra))
     }
 
     /// Parses and validates the file.
@@ -84,9 +93,14 @@ impl Source {
     /// If parsing fails, or values are contradictory or unsafe. The message gives file, line, key
     /// and remedy.
     pub fn checked(&self) -> Result<Config, Failure> {
-        let config = self.parse()?;
+        self.checked_all().map(|(config, _)| config)
+    }
+
+    /// Like [`Source::checked`], and also returns the sections that are not part of `Config`.
+    pub(crate) fn checked_all(&self) -> Result<(Config, ExtraOptions), Failure> {
+        let (config, extra) = self.parse_all()?;
         config.check().map_err(|error| self.failure(&error))?;
-        Ok(config)
+        Ok((config, extra))
     }
 
     /// Converts `error` to a `Failure` that names the file and, if the file sets the key, its

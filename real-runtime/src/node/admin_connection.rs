@@ -1,6 +1,7 @@
 //! Serves admin connections on the cluster port: membership queries, membership changes, and joins
 //! by invitation.
 
+use super::member_calls::MemberCalls;
 use super::{Node, SharedNode};
 use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
@@ -38,6 +39,7 @@ pub(super) struct AdminState {
     last_request: u64,
     pending: BTreeMap<u64, PendingChange>,
     join_bundle: Option<JoinBundleSource>,
+    member_calls: MemberCalls,
 }
 
 impl fmt::Debug for AdminState {
@@ -74,6 +76,16 @@ impl<S: Stream> Node<S> {
     /// refused.
     pub(crate) fn set_join_bundle_source(&mut self, join_bundle: JoinBundleSource) {
         self.admin.join_bundle = Some(join_bundle);
+    }
+
+    /// Writes a line to the audit log, if there is one.
+    pub(crate) fn record_audit(&mut self, event: &str, details: serde_json::Value) {
+        self.audit.record(event, details);
+    }
+
+    /// The operations that other members can ask of this node.
+    pub(crate) fn member_calls(&self) -> MemberCalls {
+        self.admin.member_calls.clone()
     }
 
     /// Answers a node that has authenticated with an invitation.
@@ -160,6 +172,10 @@ async fn handle_request<S: Stream>(
             let response =
                 ApiRequest::parse(&path).and_then(|api_request| shared.borrow_mut().inspect(&api_request));
             AdminResponse::Seen(response.map(|json| json.to_string()).map_err(|error| error.to_string()))
+        }
+        AdminRequest::Call { name, json } => {
+            let calls = shared.borrow().member_calls();
+            AdminResponse::Seen(calls.run(&name, &json).await)
         }
         AdminRequest::Change(change) if is_valid_change(&change) && shared.borrow().can_dial(&change) => {
             let request = shared.borrow_mut().request_change(change.clone());

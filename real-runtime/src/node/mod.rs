@@ -21,6 +21,8 @@ mod auth;
 mod client;
 mod idle_socket_parking;
 pub(crate) mod inspect;
+#[allow(dead_code, reason = "calls follow")]
+pub(crate) mod member_calls;
 mod offload;
 mod outbox;
 mod peers;

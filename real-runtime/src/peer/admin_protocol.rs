@@ -34,6 +34,14 @@ pub enum AdminRequest {
     /// Get the secrets and settings for joining. Only an invited node may send this request, and it
     /// may send no other.
     Papers,
+    /// Run a member call, an operation that one node asks of every member. The response is
+    /// [`AdminResponse::Seen`].
+    Call {
+        /// The name under which the member has registered the operation.
+        name: String,
+        /// The request, in JSON.
+        json: String,
+    },
 }
 
 /// A member's response to an admin request.

@@ -62,6 +62,8 @@ impl Volume {
         let files: io::Result<Vec<PathBuf>> =
             fs::read_dir(self.data())?.map(|entry| Ok(entry?.path())).collect();
         let mut files = files?;
+        // A killed node leaves its admin socket behind.
+        files.retain(|path| path.is_file());
         if files.is_empty() {
             return Ok(());
         }

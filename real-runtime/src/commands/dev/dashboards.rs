@@ -1,9 +1,10 @@
-//! Finds the monitoring addresses of `quorate dev`, for commands that are given no address.
+//! Finds the monitoring addresses and data directories of `quorate dev`, for commands that are given no address.
 
 use super::args::DevArgs;
 use super::layout::{DASHBOARD_PORT_OFFSET, read_config};
 use crate::util::address::Address;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 
 /// The loopback addresses at which the nodes of `quorate dev` may serve monitoring: first the
 /// addresses in the configurations under `args.data`, then those derived from `args.port`.
@@ -16,6 +17,12 @@ pub(crate) fn dashboards(args: &DevArgs) -> Vec<SocketAddr> {
     let by_port =
         (0..args.nodes).map(|index| (Ipv4Addr::LOCALHOST, args.port + DASHBOARD_PORT_OFFSET + index).into());
     listed.chain(by_port).collect()
+}
+
+/// The data directories of the nodes of `quorate dev` under `args.data`.
+pub(crate) fn data_dirs(args: &DevArgs) -> Vec<PathBuf> {
+    let configs = (1..=u16::MAX).map_while(|number| read_config(&args.data, number).ok().flatten());
+    configs.map(|config| config.data).collect()
 }
 
 #[cfg(test)]

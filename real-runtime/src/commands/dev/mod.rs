@@ -10,7 +10,7 @@ mod supervise;
 
 pub use args::DevArgs;
 pub(super) use args::command;
-pub(super) use dashboards::dashboards;
+pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::runtime;
 use crate::error::Failure;

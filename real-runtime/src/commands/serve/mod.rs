@@ -23,7 +23,7 @@ use crate::commands::runtime::{signals_failure, start_failure};
 use crate::commands::serve::reload::{
     AccessFiles, log_nothing_to_reload, reload_access, reload_certificates, reload_log,
 };
-use crate::config::{ClusterOptions, Config, DurabilityOption, Source};
+use crate::config::{ClusterOptions, Config, DurabilityOption, ExtraOptions, Source};
 use crate::discovery::{Announcement, discover};
 use crate::error::Failure;
 use crate::node::run::{NodeHandles, RunError, run_node};
@@ -40,7 +40,7 @@ use crate::storage::StorageError;
 use crate::transport::HANDSHAKES_MAX;
 use crate::transport::io_threads::IoThreads;
 use crate::transport::tls::Keys;
-use crate::transport::{Net, Stream, TokioNet};
+use crate::transport::{Stream, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use clap::ArgMatches;
@@ -51,7 +51,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::task::spawn_local;
 
@@ -73,7 +72,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// # Errors
 /// If startup fails, which changes nothing on disk, or if the node stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
-    let mut config = load_config(args)?;
+    let (mut config, extra) = load_config(args)?;
     log::start(&config.log);
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
@@ -89,8 +88,9 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
                 ))
             })?;
         }
-        let prepared = startup::prepare(TokioNet, &config, handshakes, Mode::Serve(&mut signals)).await?;
-        serve(prepared, &config, args.config.as_deref(), bundle_source, refused, signals).await
+        let prepared =
+            startup::prepare(TokioNet, &config, &extra, handshakes, Mode::Serve(&mut signals)).await?;
+        serve(prepared, &config, &extra, args.config.as_deref(), bundle_source, refused, signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
@@ -152,11 +152,11 @@ fn listener_count(addresses: &[Address]) -> usize {
 }
 
 /// Loads the configuration file that `args` names, and applies the command-line overrides.
-fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
+fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
     let source = args.config.as_deref().map(Source::read).transpose()?;
-    let mut config = match &source {
-        Some(source) => source.parse()?,
-        None => Config::default(),
+    let (mut config, extra) = match &source {
+        Some(source) => source.parse_all()?,
+        None => Default::default(),
     };
     if !args.listen.is_empty() || !args.listen_names.is_empty() {
         config.listen.clone_from(&args.listen);
@@ -169,7 +169,7 @@ fn load_config(args: &ServeArgs) -> Result<Config, Failure> {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
-    Ok(config)
+    Ok((config, extra))
 }
 
 fn runtime(config: &Config) -> Result<LocalRuntime, Failure> {
@@ -202,17 +202,15 @@ fn secret(config: &Config) -> Result<Secret, Failure> {
 
 /// Takes ownership of the data directory and runs the node. Any step that can fail because of the
 /// configuration belongs in [`startup::prepare`], where `quorate check` runs it too.
-async fn serve<N>(
-    prepared: Prepared<N>,
+async fn serve(
+    prepared: Prepared<TokioNet>,
     config: &Config,
+    extra: &ExtraOptions,
     config_path: Option<&Path>,
     bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
     mut signals: StopSignals,
-) -> Result<(), Failure>
-where
-    N: Net<Stream = TcpStream> + Clone + 'static,
-{
+) -> Result<(), Failure> {
     let Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data } = prepared;
     let (Some(BoundListeners { clients, monitoring: monitoring_listeners, members }), Some(data)) =
         (listeners, data)
@@ -226,9 +224,8 @@ where
         dashboard_lines.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
     }
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
-    if let Some(access) = monitoring {
-        admin_api::start(&node, net, config, secret.clone(), net.keys(), access, monitoring_listeners);
-    }
+    let admin_socket =
+        admin_api::start(&node, net, config, extra, secret.clone(), monitoring, monitoring_listeners);
     watch_alerts(node.clone());
     if let Some(path) = &config.audit_file {
         let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
@@ -285,6 +282,8 @@ where
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
     let outcome = run_node(net, handles, &mut signals).await;
     drop(announcement);
+    // Remove the socket while this process still holds the lock on the data directory.
+    drop(admin_socket);
     node.borrow_mut().close_audit();
     outcome.map_err(|error| run_failure(config, &error))?;
     disk.close().map_err(|error| disk_failure(config, &error))?;

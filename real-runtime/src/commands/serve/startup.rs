@@ -9,7 +9,7 @@ use super::open::{self, Loaded};
 use super::{member_certificate, secret, writable};
 use crate::admin_api;
 use crate::auth::Passwords;
-use crate::config::{AclRule, Config};
+use crate::config::{AclRule, Config, ExtraOptions};
 use crate::error::Failure;
 use crate::node::SharedNode;
 use crate::observability::alerts;
@@ -43,7 +43,7 @@ pub(super) struct Prepared<N: Net> {
     pub(super) net: SecureNet<N>,
     pub(super) secret: Secret,
     pub(super) passwords: Option<Passwords>,
-    pub(super) monitoring: Option<admin_api::Access>,
+    pub(super) monitoring: admin_api::Guard,
     pub(super) watch_alerts: NodeTask<N::Stream>,
     /// The listeners. `None` if the host lacks a configured address.
     pub(super) listeners: Option<BoundListeners<N::Listener>>,
@@ -59,6 +59,7 @@ pub(super) struct Prepared<N: Net> {
 pub(super) async fn prepare<N: Net + Clone>(
     net: N,
     config: &Config,
+    extra: &ExtraOptions,
     handshakes: usize,
     mut mode: Mode<'_>,
 ) -> Result<Prepared<N>, Failure> {
@@ -69,7 +70,8 @@ pub(super) async fn prepare<N: Net + Clone>(
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
     }
-    let monitoring = admin_api::Access::read(config).map_err(|error| Failure::run(error.to_string()))?;
+    let monitoring =
+        admin_api::Guard::read(config, extra).map_err(|error| Failure::run(error.to_string()))?;
     let watch = alerts::watch(config, keys.clone()).map_err(|error| Failure::run(error.to_string()))?;
     let watch_alerts: NodeTask<N::Stream> = Box::new(move |node| drop(spawn_local(watch(node))));
     let admission = Admission::new(config.protection.admission());

@@ -3,10 +3,12 @@
 
 use super::Config;
 use super::acl::AclTable;
+use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    alerts, auth, cluster, limits, log, monitoring, net, protection, proxy, storage, tls, websocket,
+    admin, alerts, auth, cluster, limits, log, monitoring, net, protection, proxy, storage, tls, websocket,
 };
+use serde::Serialize;
 use toml::Table;
 
 /// All sections, in the order of the documentation.
@@ -18,6 +20,7 @@ const SECTIONS: &[Section] = &[
     tls::TlsOptions::SECTION,
     websocket::WebSocketOptions::SECTION,
     monitoring::MonitoringOptions::SECTION,
+    admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,
     log::LogOptions::SECTION,
     auth::AuthOptions::SECTION,
@@ -115,10 +118,11 @@ fn defaults() -> Table {
             }
         }
     }
-    to_table(&toml::from_str(&text).expect("the examples are a valid configuration"))
+    let (config, extra) = parse_examples(&text).expect("the examples are a valid configuration");
+    to_table(&config).into_iter().chain(to_table(&extra)).collect()
 }
 
-fn to_table(config: &Config) -> Table {
+fn to_table(config: &impl Serialize) -> Table {
     Table::try_from(config).expect("a configuration serializes to TOML")
 }
 

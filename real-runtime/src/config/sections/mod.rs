@@ -1,5 +1,6 @@
 //! The sections of the configuration file, one module each.
 
+pub(super) mod admin;
 pub(super) mod alerts;
 pub(super) mod auth;
 pub(super) mod cluster;

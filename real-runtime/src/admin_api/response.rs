@@ -1,0 +1,40 @@
+//! Builds HTTP responses with the security headers that all routes share.
+
+use bytes::Bytes;
+use http_body_util::Full;
+use hyper::body::Body as HttpBody;
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+};
+use hyper::http::{self, HeaderValue, Response, StatusCode};
+use std::convert::Infallible;
+use std::pin::Pin;
+
+/// A response body. It is not `Send`, because it stays on the node's thread.
+pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
+
+/// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+                      frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
+
+pub(super) fn text(status: StatusCode, line: &str) -> Response<Body> {
+    respond(status, "text/plain; charset=utf-8", format!("{line}\n").into())
+}
+
+pub(super) fn respond(status: StatusCode, media_type: &'static str, content: Bytes) -> Response<Body> {
+    with_headers(status, media_type, Box::pin(Full::new(content)))
+}
+
+pub(super) fn with_headers(status: StatusCode, media_type: &'static str, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    let headers: [(http::HeaderName, &'static str); 5] = [
+        (CONTENT_TYPE, media_type),
+        (CONTENT_SECURITY_POLICY, POLICY),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (REFERRER_POLICY, "no-referrer"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response
+}

@@ -1,0 +1,92 @@
+//! The types of request and response bodies, with their encodings and schemas.
+
+use super::error::ApiError;
+use crate::admin_api::response::{Body, respond};
+use bytes::Bytes;
+use hyper::{Response, StatusCode};
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+const JSON: &str = "application/json";
+const BINARY: &str = "application/octet-stream";
+
+/// A JSON request or response body.
+#[derive(Debug)]
+pub(super) struct Json<T>(pub(super) T);
+
+/// A type that a handler accepts as the request body.
+pub(super) trait RequestBody: Sized + 'static {
+    fn decode(bytes: Bytes) -> Result<Self, ApiError>;
+    /// The OpenAPI `content` object, or `None` if the request has no body.
+    fn content(schemas: &mut SchemaGenerator) -> Option<Value>;
+}
+
+/// A type that a handler returns as the response body.
+pub(super) trait ResponseBody: 'static {
+    fn encode(self) -> Response<Body>;
+    /// The OpenAPI `content` object.
+    fn content(schemas: &mut SchemaGenerator) -> Value;
+}
+
+impl RequestBody for () {
+    fn decode(bytes: Bytes) -> Result<Self, ApiError> {
+        match bytes.trim_ascii() {
+            b"" | b"{}" | b"null" => Ok(()),
+            _ => Err(ApiError::bad_request("this route takes no request body; pass parameters in the query")),
+        }
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Option<Value> {
+        None
+    }
+}
+
+impl<T: DeserializeOwned + JsonSchema + 'static> RequestBody for Json<T> {
+    fn decode(bytes: Bytes) -> Result<Self, ApiError> {
+        let invalid = |error: &dyn std::error::Error| ApiError {
+            quotes_body: true,
+            ..ApiError::bad_request(format!("invalid JSON body: {error}; see /api/v1/openapi.json"))
+        };
+        let mut deserializer = serde_json::Deserializer::from_slice(&bytes);
+        let value = serde_path_to_error::deserialize(&mut deserializer).map_err(|error| invalid(&error))?;
+        deserializer.end().map_err(|error| invalid(&error))?;
+        Ok(Json(value))
+    }
+
+    fn content(schemas: &mut SchemaGenerator) -> Option<Value> {
+        Some(json!({ JSON: { "schema": schemas.subschema_for::<T>() } }))
+    }
+}
+
+impl RequestBody for Bytes {
+    fn decode(bytes: Bytes) -> Result<Self, ApiError> {
+        Ok(bytes)
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Option<Value> {
+        Some(json!({ BINARY: {} }))
+    }
+}
+
+impl<T: Serialize + JsonSchema + 'static> ResponseBody for Json<T> {
+    fn encode(self) -> Response<Body> {
+        let json = serde_json::to_vec(&self.0).expect("API types are representable as JSON");
+        respond(StatusCode::OK, JSON, json.into())
+    }
+
+    fn content(schemas: &mut SchemaGenerator) -> Value {
+        json!({ JSON: { "schema": schemas.subschema_for::<T>() } })
+    }
+}
+
+impl ResponseBody for Bytes {
+    fn encode(self) -> Response<Body> {
+        respond(StatusCode::OK, BINARY, self)
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Value {
+        json!({ BINARY: {} })
+    }
+}

@@ -1,0 +1,3 @@
+//! The handlers of the routes, one module for each kind of resource.
+
+pub(super) mod status;

@@ -1,0 +1,72 @@
+//! Cursor pagination. A cursor encodes the sort key of the last item of a page, so the following
+//! pages neither repeat nor skip items when others are added or removed.
+
+use super::error::ApiError;
+use crate::admin_types::to_json;
+use crate::admin_types::v1::List;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+const LIMIT_DEFAULT: usize = 100;
+const LIMIT_MAX: usize = 1_000;
+
+/// The requested page of a list that is sorted by a unique key of type `K`.
+pub(super) struct Pager<K> {
+    pub(super) limit: usize,
+    /// The key of the last item of the previous page.
+    pub(super) after: Option<K>,
+}
+
+impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
+    /// Validates the query parameters `limit` and `cursor`.
+    pub(super) fn new(limit: Option<usize>, cursor: Option<&str>) -> Result<Self, ApiError> {
+        let limit = limit.unwrap_or(LIMIT_DEFAULT);
+        if !(1..=LIMIT_MAX).contains(&limit) {
+            return Err(ApiError::bad_request(format!("`limit` must be from 1 to {LIMIT_MAX}")));
+        }
+        let decode = |cursor: &str| {
+            let key = URL_SAFE_NO_PAD.decode(cursor).ok().and_then(|json| serde_json::from_slice(&json).ok());
+            key.ok_or_else(|| {
+                ApiError::bad_request("`cursor` is invalid; pass the `next_cursor` of the previous page")
+            })
+        };
+        Ok(Pager { limit, after: cursor.filter(|cursor| !cursor.is_empty()).map(decode).transpose()? })
+    }
+
+    /// Selects the page from `items`, which may be in any order. The total is their number.
+    pub(super) fn page<T>(&self, mut items: Vec<T>, key: impl Fn(&T) -> K) -> List<T> {
+        let total = items.len() as u64;
+        items.retain(|item| self.after.as_ref().is_none_or(|after| key(item) > *after));
+        items.sort_by_cached_key(&key);
+        let last = (items.len() > self.limit).then(|| key(&items[self.limit - 1]));
+        items.truncate(self.limit);
+        let next_cursor = last.map(|last| URL_SAFE_NO_PAD.encode(to_json(&last).to_string()));
+        List { items, total, next_cursor, is_complete: true }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Pager;
+
+    #[test]
+    fn next_page_continues_after_the_last_key_even_if_that_item_is_removed() {
+        let page = |cursor: Option<&str>, items| {
+            Pager::<u32>::new(Some(2), cursor).expect("valid").page(items, |n| *n)
+        };
+        let first = page(None, vec![4, 1, 3, 2]);
+        assert_eq!((first.items, first.total), (vec![1, 2], 4));
+        let second = page(first.next_cursor.as_deref(), vec![4, 3]);
+        assert_eq!((second.items, second.next_cursor), (vec![3, 4], None));
+    }
+
+    #[test]
+    fn invalid_limit_or_cursor_is_refused() {
+        for (limit, cursor) in [(Some(0), None), (Some(1_001), None), (None, Some("?")), (None, Some("e30"))]
+        {
+            assert!(Pager::<u32>::new(limit, cursor).is_err(), "{limit:?} {cursor:?}");
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The blocking client of `/api/v1` that all admin commands share.
+
+use crate::admin_api::client::{Client, Connection, Response};
+use crate::admin_types::to_json;
+use crate::admin_types::v1::{ErrorBody, List};
+use crate::commands::node_selector::{self, SelectError, node_args};
+use crate::commands::runtime;
+use crate::error::Failure;
+use crate::util::escape::plain;
+use bytes::Bytes;
+use clap::{Arg, ArgMatches};
+use hyper::{Method, StatusCode};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+/// Timeout for one request. It is longer than the node's own timeouts, whose errors say more.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The largest page that the API serves.
+const PAGE_ITEMS_MAX: usize = 1_000;
+
+/// `--config`, `--url`, `--token-file` and `--ca-file`. They are global, so a command with
+/// subcommands declares them once.
+pub(crate) fn connection_args() -> [Arg; 4] {
+    node_args().map(|arg| arg.global(true))
+}
+
+/// Appends the fields of the flat struct or list of pairs `query` to `path`, as a query string.
+pub(crate) fn with_query(path: &str, query: &impl Serialize) -> String {
+    let query = serde_urlencoded::to_string(query).expect("a query consists of names and scalar values");
+    let separator = if path.contains('?') { "&" } else { "?" };
+    if query.is_empty() { path.to_owned() } else { format!("{path}{separator}{query}") }
+}
+
+/// A client that keeps its connection open between requests. Paths are relative to `/api/v1`, as in
+/// `/clients`. An error response becomes a [`Failure`] with the node's message.
+pub(crate) struct Api {
+    client: Client,
+    connection: Option<Connection>,
+    runtime: Runtime,
+}
+
+impl Api {
+    /// Creates a client for the node that the [`connection_args`] select.
+    pub(crate) fn connect(matches: &ArgMatches) -> Result<Self, Failure> {
+        let client = node_selector::find_admin(matches).map_err(|error| match error {
+            SelectError::Socket(..) => Failure::run(error.to_string()),
+            _ => Failure::usage(error.to_string()),
+        })?;
+        Ok(Api { client, connection: None, runtime: runtime::current_thread()? })
+    }
+
+    pub(crate) fn get<R: DeserializeOwned>(&mut self, path: &str) -> Result<R, Failure> {
+        self.json(Method::GET, path, None)
+    }
+
+    pub(crate) fn delete<R: DeserializeOwned>(&mut self, path: &str) -> Result<R, Failure> {
+        self.json(Method::DELETE, path, None)
+    }
+
+    /// Sends `body` as JSON. Pass `&()` to a route without a request body.
+    pub(crate) fn post<R: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<R, Failure> {
+        self.json(Method::POST, path, Some(to_json(body).to_string()))
+    }
+
+    pub(crate) fn put<R: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<R, Failure> {
+        self.json(Method::PUT, path, Some(to_json(body).to_string()))
+    }
+
+    /// Sends a binary body, and returns the body of the response.
+    pub(crate) fn post_bytes(&mut self, path: &str, body: Bytes) -> Result<Bytes, Failure> {
+        let response = self.send(Method::POST, path, Some(("application/octet-stream", body)))?;
+        self.success_body(response)
+    }
+
+    /// Fetches the pages of the list at `path`, until it ends or has `limit` items.
+    pub(crate) fn list<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+        limit: Option<usize>,
+    ) -> Result<List<T>, Failure> {
+        let mut list = List { items: Vec::new(), total: 0, next_cursor: None, is_complete: true };
+        let limit = limit.unwrap_or(usize::MAX);
+        loop {
+            let page_items = (limit - list.items.len()).min(PAGE_ITEMS_MAX).to_string();
+            let query = [("limit", Some(page_items)), ("cursor", list.next_cursor.take())];
+            let page: List<T> = self.get(&with_query(path, &query))?;
+            list.items.extend(page.items);
+            (list.total, list.next_cursor) = (page.total, page.next_cursor);
+            list.is_complete &= page.is_complete;
+            if list.next_cursor.is_none() || list.items.len() >= limit {
+                return Ok(list);
+            }
+        }
+    }
+
+    /// Sends a request with an optional body and its media type. Returns the response regardless of
+    /// its status, for a caller that retries on some errors.
+    pub(crate) fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<(&'static str, Bytes)>,
+    ) -> Result<Response, Failure> {
+        let path = format!("/api/v1{path}");
+        let request = self.client.send(&mut self.connection, method, &path, body, REQUEST_TIMEOUT);
+        self.runtime.block_on(request).map_err(|error| {
+            Failure::run(format!(
+                "{error}; check that the node is running, or select it with --config or --url"
+            ))
+        })
+    }
+
+    /// The body of a successful response, or else the node's error.
+    pub(crate) fn success_body(&self, Response { status, body }: Response) -> Result<Bytes, Failure> {
+        if status.is_success() {
+            return Ok(body);
+        }
+        let Ok(ErrorBody { error }) = serde_json::from_slice(&body) else {
+            return Err(Failure::run(format!(
+                "{} returned {status} without an error of API version 1; check the address, or upgrade the node",
+                self.client.address()
+            )));
+        };
+        let error = plain(&error);
+        Err(match status {
+            StatusCode::BAD_REQUEST => Failure::usage(error),
+            StatusCode::UNAUTHORIZED => {
+                Failure::run(format!("{error} (for this command: --token-file FILE)"))
+            }
+            _ => Failure::run(error),
+        })
+    }
+
+    fn json<R: DeserializeOwned>(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<String>,
+    ) -> Result<R, Failure> {
+        let response = self.send(method, path, body.map(|body| ("application/json", body.into())))?;
+        serde_json::from_slice(&self.success_body(response)?).map_err(|error| {
+            Failure::run(format!(
+                "cannot decode the response of {}: {}; use the `quorate` binary of the node's version",
+                self.client.address(),
+                plain(&error.to_string())
+            ))
+        })
+    }
+}

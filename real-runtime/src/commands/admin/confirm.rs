@@ -1,0 +1,35 @@
+//! Asks before a destructive command runs.
+
+use crate::commands::args::flag;
+use crate::error::Failure;
+use crate::util::escape::plain;
+use clap::{Arg, ArgMatches};
+use std::io::{self, IsTerminal as _, Write as _};
+
+/// The `--yes` switch.
+pub(crate) fn yes_arg() -> Arg {
+    flag("yes", "Do not ask for confirmation").short('y')
+}
+
+/// Asks whether to carry out `action`, a phrase such as `delete 3 retained messages`, unless
+/// [`yes_arg`] is given.
+///
+/// # Errors
+/// If the answer is not yes, or standard input is not a terminal.
+pub(crate) fn confirm(matches: &ArgMatches, action: &str) -> Result<(), Failure> {
+    if matches.get_flag("yes") {
+        return Ok(());
+    }
+    let action = plain(action);
+    if !io::stdin().is_terminal() {
+        return Err(Failure::usage(format!("this would {action}; pass --yes to confirm without a terminal")));
+    }
+    let mut answer = String::new();
+    write!(io::stderr(), "This will {action}. Continue? [y/N] ")
+        .and_then(|()| io::stdin().read_line(&mut answer))
+        .map_err(|error| Failure::run(format!("cannot ask for confirmation: {error}; pass --yes")))?;
+    match answer.trim().to_lowercase().as_str() {
+        "y" | "yes" => Ok(()),
+        _ => Err(Failure::run("cancelled; nothing was changed")),
+    }
+}

@@ -1,0 +1,5 @@
+//! The commands that administer a running cluster through the HTTP API, and their shared parts.
+
+pub(super) mod api;
+pub(super) mod confirm;
+pub(super) mod render;

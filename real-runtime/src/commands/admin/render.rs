@@ -1,0 +1,64 @@
+//! Prints the results of admin commands, as JSON or as text. Text that clients control is escaped.
+
+use crate::admin_types::to_json;
+use crate::commands::args::flag;
+use crate::commands::output::print_line;
+use crate::error::Failure;
+use crate::util::escape::{escape_json, plain};
+use clap::{Arg, ArgMatches};
+use ratatui::text::Span;
+use serde::Serialize;
+
+/// The `--json` switch. It is global, so a command with subcommands declares it once.
+pub(crate) fn json_arg() -> Arg {
+    flag("json", "Print the result as one line of JSON").global(true)
+}
+
+/// Prints `result` as JSON if [`json_arg`] is given, and otherwise the lines that `text` returns.
+pub(crate) fn print_result<T: Serialize>(
+    matches: &ArgMatches,
+    result: &T,
+    text: impl FnOnce(&T) -> String,
+) -> Result<(), Failure> {
+    match matches.get_flag("json") {
+        true => print_line(&escape_json(&to_json(result).to_string())),
+        false => print_line(text(result).trim_end_matches('\n')),
+    }
+}
+
+/// Formats a table with a header line. Cells are escaped and left-aligned.
+pub(crate) fn table<const N: usize>(
+    header: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
+    align([header.map(str::to_owned)].into_iter().chain(rows))
+}
+
+/// Formats one line for each label and value. Values are escaped.
+pub(crate) fn fields<'a>(fields: impl IntoIterator<Item = (&'a str, String)>) -> String {
+    align(fields.into_iter().map(|(label, value)| [label.to_owned(), value]))
+}
+
+fn align<const N: usize>(rows: impl Iterator<Item = [String; N]>) -> String {
+    let width = |cell: &str| Span::raw(cell).width();
+    let rows: Vec<[String; N]> = rows.map(|row| row.map(|cell| plain(&cell).into_owned())).collect();
+    let widths: [usize; N] =
+        std::array::from_fn(|column| rows.iter().map(|row| width(&row[column])).max().unwrap_or(0));
+    let line = |row: &[String; N]| {
+        let padded =
+            row.iter().zip(widths).map(|(cell, column)| cell.clone() + &" ".repeat(column + 2 - width(cell)));
+        padded.collect::<String>().trim_end().to_owned() + "\n"
+    };
+    rows.iter().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::table;
+
+    #[test]
+    fn cells_are_escaped_and_aligned() {
+        let rows = [["\u{1b}[2J", "1"], ["温度", "22"]].map(|row| row.map(str::to_owned));
+        assert_eq!(table(["client", "n"], rows), "client     n\n\\u{1b}[2J  1\n温度       22\n");
+    }
+}
