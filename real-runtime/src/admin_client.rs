@@ -3,10 +3,10 @@
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use crate::node::member_calls::UNKNOWN_CALL;
-use crate::peer::Secret;
 use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode, uses_host_name};
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::{ANY_NODE, HandshakeError, Identity, OPERATOR, dial, nonce, with_timeout};
+use crate::peer::{Secret, address_overrides};
 use crate::transport::{Net, connect_to_any};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
@@ -67,6 +67,9 @@ pub(crate) enum AdminError {
     /// The member's version cannot change the replica count.
     #[error("{}", ReplicaCountError::NotUpgraded)]
     FixedReplicaCount,
+    /// The member's version cannot change an address.
+    #[error("{}", Refusal::FixedAddresses)]
+    FixedAddresses,
     #[error("this node is not a member of the cluster; pass the configuration of a member with --config")]
     NotMember,
 }
@@ -111,9 +114,9 @@ impl<N: Net> OperatorClient<N> {
         self.grace = RESTART_GRACE;
     }
 
-    /// The members' addresses in the configuration, which override those in the cluster directory.
-    pub(crate) fn configured(&self) -> &BTreeMap<NodeId, Address> {
-        &self.configured
+    /// The members' addresses in the configuration that override those in `directory`.
+    pub(crate) fn configured(&self, directory: &Directory) -> BTreeMap<NodeId, Address> {
+        address_overrides(&self.configured, directory)
     }
 
     /// Stops sending requests to `node`, unless it is the only known member.
@@ -233,9 +236,9 @@ impl<N: Net> OperatorClient<N> {
                 self.request_from_any_member(&AdminRequest::Change(change.clone())).await?;
             match response {
                 AdminResponse::Changed(Ok(version)) => return Ok(version),
-                AdminResponse::Changed(Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded)))
-                    if level_retries > 0 =>
-                {
+                AdminResponse::Changed(Err(
+                    Refusal::ReplicaCount(ReplicaCountError::NotUpgraded) | Refusal::FixedAddresses,
+                )) if level_retries > 0 => {
                     level_retries -= 1;
                     self.advance_to_next_member();
                     sleep(FEATURE_LEVEL_RETRY_DELAY).await;
@@ -316,6 +319,11 @@ impl<N: Net> OperatorClient<N> {
             let (node, address) = self.members[self.current].clone();
             match self.request_from(node, &address, request).await {
                 Ok(response) => return Ok((node, response)),
+                Err(AdminError::NotUnderstood)
+                    if matches!(request, AdminRequest::Change(Change::Address { .. })) =>
+                {
+                    errors.push((node, address, AdminError::FixedAddresses));
+                }
                 Err(AdminError::NotUnderstood) if matches!(request, AdminRequest::Change(change) if uses_host_name(change)) =>
                 {
                     errors.push((node, address, AdminError::HostNamesUnsupported));

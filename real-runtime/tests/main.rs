@@ -3,6 +3,7 @@
 #![cfg(not(madsim))]
 
 mod addresses;
+mod alerts;
 mod checking;
 mod encrypted;
 mod events;
@@ -10,6 +11,7 @@ mod invitation;
 mod measuring;
 mod protection;
 mod proxied;
+mod recovery;
 mod refusals;
 mod scram;
 mod serving;

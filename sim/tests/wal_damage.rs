@@ -208,8 +208,7 @@ fn the_same_gap_is_damage_when_a_later_record_proves_that_it_was_synced() {
     assert_eq!(
         error,
         "wal-0000000000000001 is damaged: record 2 at byte 952 is unreadable, although all records up to 2 were \
-         durable; nothing was changed; restore the data directory from a backup, or move it away and start with an \
-         empty one (a cluster member must then join as a new member)",
+         durable; nothing was changed",
     );
 }
 

@@ -1,8 +1,10 @@
 //! The error type for opening a node.
 
 use crate::architecture::ownership;
+use crate::base::format::FormatError;
 use crate::ids::Lsn;
 use crate::replication::local::RecordError;
+use crate::replication::node_log::NodeLogError;
 use crate::shard::SnapshotError;
 use std::fmt;
 
@@ -27,6 +29,25 @@ pub enum OpenError {
     Member(ownership::MemberOpenError),
 }
 
+impl OpenError {
+    /// Whether the recovered data is corrupt or incomplete, so that the directory can only be
+    /// salvaged or replaced.
+    pub fn is_damage(&self) -> bool {
+        use ownership::MemberOpenError::{Group, Log};
+        matches!(
+            self,
+            OpenError::Gap { .. }
+                | OpenError::Member(
+                    Group { why: FormatError::Malformed, .. }
+                        | Log(NodeLogError::Malformed(_)
+                            | NodeLogError::Gap { .. }
+                            | NodeLogError::UnknownGroup(..)
+                            | NodeLogError::SnapshotMalformed)
+                )
+        )
+    }
+}
+
 impl fmt::Display for OpenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -38,10 +59,7 @@ impl fmt::Display for OpenError {
             ),
             OpenError::Member(error) => error.fmt(f),
             OpenError::Gap { expected, found } => {
-                write!(
-                    f,
-                    "WAL record {expected} is missing (the next record is {found}); restore the data directory"
-                )
+                write!(f, "WAL record {expected} is missing (the next record is {found})")
             }
         }
     }

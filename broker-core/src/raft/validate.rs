@@ -55,7 +55,7 @@ impl fmt::Display for StepError {
             StepError::LostEntries { last, had } => write!(
                 f,
                 "this replica acknowledged entry {had}, but its log now ends at entry {last}. Was the data directory restored from a \
-                 copy? Replace this node with `quorate members replace`; see docs/guide/recovery.md"
+                 copy? Replace this node with `quorate join --replace`; see docs/guide/recovery.md"
             ),
             StepError::Diverged { index } => {
                 write!(

@@ -85,6 +85,18 @@ impl WalError {
     pub fn is_refusal(&self) -> bool {
         matches!(self, WalError::Disk(error) if error.is_refusal())
     }
+
+    /// Whether durable data is corrupt or missing, so that the directory can only be salvaged or
+    /// replaced.
+    pub fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            WalError::Damaged { .. }
+                | WalError::Unreadable { .. }
+                | WalError::Missing { .. }
+                | WalError::NoSegments { .. }
+        )
+    }
 }
 
 impl From<DiskError> for WalError {
@@ -93,8 +105,8 @@ impl From<DiskError> for WalError {
     }
 }
 
-const RESTORE: &str = "nothing was changed; restore the data directory from a backup, or move it away and start with an \
-     empty one (a cluster member must then join as a new member)";
+/// The remedy for damage depends on whether the node is a cluster member, so the driver appends it.
+const UNCHANGED: &str = "nothing was changed";
 
 impl fmt::Display for WalError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -103,9 +115,9 @@ impl fmt::Display for WalError {
             WalError::Damaged { file, offset, lsn, proven } => write!(
                 f,
                 "{file} is damaged: record {lsn} at byte {offset} is unreadable, although all records \
-                 up to {proven} were durable; {RESTORE}"
+                 up to {proven} were durable; {UNCHANGED}"
             ),
-            WalError::Unreadable { file, reason } => write!(f, "{file} is damaged: {reason}; {RESTORE}"),
+            WalError::Unreadable { file, reason } => write!(f, "{file} is damaged: {reason}; {UNCHANGED}"),
             WalError::NotOurs { file } => write!(
                 f,
                 "{file} is not a Quorate file, or its header is damaged; nothing was changed; choose \
@@ -134,12 +146,12 @@ impl fmt::Display for WalError {
                 if let Some(file) = unreadable {
                     write!(f, ", and {file}, which may cover them, is unreadable")?;
                 }
-                write!(f, "; {RESTORE}")
+                write!(f, "; {UNCHANGED}")
             }
             WalError::NoSegments { newest } => write!(
                 f,
                 "the WAL is missing: there is a snapshot up to record {newest}, but no wal-* segment; \
-                 {RESTORE}"
+                 {UNCHANGED}"
             ),
         }
     }

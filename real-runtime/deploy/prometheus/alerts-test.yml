@@ -218,3 +218,16 @@ tests:
             exp_annotations:
               summary: "quorate-1:9883 dropped acknowledged messages at a full queue"
               description: "`quorate top` names the client. Let it catch up, or raise the queue limits."
+
+  - interval: 1m
+    input_series:
+      - { series: 'quorate_alert_active{instance="quorate-1:9883", job="quorate", alert="snapshot_damaged"}', values: "_ 1x10" }
+    alert_rule_test:
+      - { alertname: QuorateSnapshotDamaged, eval_time: 0m }
+      - alertname: QuorateSnapshotDamaged
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: { instance: "quorate-1:9883", job: "quorate", alert: "snapshot_damaged", severity: "warning" }
+            exp_annotations:
+              summary: "quorate-1:9883 recovered from a damaged snapshot"
+              description: "No data is lost. Check the disk, and take a backup with `quorate backup`."

@@ -96,6 +96,13 @@ groups:
           summary: "{{ $labels.instance }} drops {{ $value | humanize }} messages a second: {{ $labels.reason }}"
           description: "A client reads too slowly, or has been offline long enough to fill its queue."
 
+      - alert: QuorateSnapshotDamaged
+        expr: quorate_alert_active{alert="snapshot_damaged"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} recovered from a damaged snapshot"
+          description: "No data is lost. Check the disk, and take a backup with `quorate backup`."
+
       # Alerts that the nodes raise themselves and that no other metric covers. `docs/reference/events.md` explains the names.
       - alert: QuorateNoticed
         expr: quorate_alert_active{alert=~"queue_nearly_full|failed_logins"} == 1

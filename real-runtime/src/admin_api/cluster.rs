@@ -181,6 +181,10 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let lost = node.lost_members();
         let directory = node.directory().map(Directory::members).filter(|members| !members.is_empty());
         let configured = self.membership.as_ref().map(|(cluster, _)| cluster.member_addresses());
+        let configured = configured.map(|configured| match node.directory() {
+            Some(directory) => crate::peer::address_overrides(&configured, directory),
+            None => configured,
+        });
         let configured = configured.into_iter().flatten().map(|(node, address)| (node, address.to_string()));
         let configured: BTreeMap<NodeId, String> = configured.collect();
         let addresses: BTreeMap<NodeId, String> = match directory {

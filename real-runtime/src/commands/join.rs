@@ -1,7 +1,9 @@
 //! `quorate join`: creates the directory of a new member, adds the member to the cluster, and runs
 //! it.
 
-use crate::commands::args::value;
+mod in_place;
+
+use crate::commands::args::{flag, value};
 use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::members::{client_from_config, members_at, request_from_any_node};
@@ -54,7 +56,7 @@ pub(super) fn command() -> Command {
         .arg(
             Arg::new("token")
                 .value_name("TOKEN")
-                .required(true)
+                .required_unless_present("config")
                 .help("The token; `-` reads it from standard input, which hides it from other users"),
         )
         .arg(
@@ -72,10 +74,30 @@ pub(super) fn command() -> Command {
                 .value_parser(value_parser!(u32).range(1..))
                 .help("Replace this member, for example after a disk failure"),
         )
+        .arg(
+            Arg::new("config")
+                .long("config")
+                .value_name("FILE")
+                .value_parser(value_parser!(PathBuf))
+                .requires("replace")
+                .conflicts_with_all(["token", "folder"])
+                .help("Instead of a token: the replaced member's configuration, which gets a new node ID"),
+        )
+        .arg(
+            flag("no-serve", "With --config: exit after joining, so that a service manager starts the node")
+                .conflicts_with("token"),
+        )
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    if let Some(path) = matches.get_one::<PathBuf>("config") {
+        in_place::replace(NodeId(value(matches, "replace")), path)?;
+        return match matches.get_flag("no-serve") {
+            true => Ok(()),
+            false => serve::run(&ServeArgs { config: Some(path.clone()), ..ServeArgs::default() }),
+        };
+    }
     let args = JoinArgs { token: value(matches, "token"), folder: value(matches, "folder") };
     run_replacing(matches.get_one::<u32>("replace").copied(), &args)
 }
@@ -170,8 +192,10 @@ fn join_cluster(
     let mut client = client_from_config(&checked(configure(provisional)?)?, Path::new(CONFIG_FILE))?;
     let directory = tasks.block_on(runtime, client.directory())?;
     let address = host.at(token.ports.members);
-    let node = choose_node_id(&address.to_string(), pending_node_id(), &directory);
+    let node =
+        choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &directory);
     let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect();
+    let listed = crate::peer::address_overrides(&listed, &directory);
     let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(
@@ -233,9 +257,9 @@ fn write_files(
     Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
 }
 
-/// The node ID requested by an earlier attempt in this directory.
-fn pending_node_id() -> Option<NodeId> {
-    let config = Source::read(Path::new(PENDING_CONFIG_FILE)).and_then(|source| source.parse()).ok()?;
+/// The node ID requested by an earlier attempt, which wrote the configuration `pending`.
+fn pending_node_id(pending: &Path) -> Option<NodeId> {
+    let config = Source::read(pending).and_then(|source| source.parse()).ok()?;
     config.cluster.map(|cluster| NodeId(cluster.node))
 }
 

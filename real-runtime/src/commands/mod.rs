@@ -62,13 +62,14 @@ pub(crate) fn command() -> Command {
              quorate members --config quorate.toml    list the cluster members\n  \
              quorate bench localhost:1883             measure a broker",
         )
-        .subcommands([dev::command(), serve::command(), members::command(), passwd::command(), config::command(), top::command(), health::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
+        .subcommands([dev::command(), serve::command(), members::command(), passwd::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
 }
 
 /// Runs the subcommand in `matches`, or `quorate dev` with its defaults if there is none.
 pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else { return dev::run(&dev::DevArgs::default()) };
     match name {
+        "alerts" => admin::alerts::execute(matches),
         "bench" => bench::execute(matches),
         "certs" => certs::execute(matches),
         "check" => check::execute(matches),

@@ -4,7 +4,9 @@
 //! fields. A new section is a field of [`ExtraOptions`] instead, and is listed in
 //! [`ExtraOptions::SECTIONS`] and in `options::SECTIONS`.
 
+use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
+use super::sections::notifications::{EmailOptions, WebhookOptions};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use toml::de::DeTable;
@@ -14,11 +16,20 @@ use toml::de::DeTable;
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ExtraOptions {
     pub(crate) admin: AdminOptions,
+    pub(crate) webhooks: WebhookOptions,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) email: Option<EmailOptions>,
 }
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] = &["admin"];
+    const SECTIONS: &[&str] = &["admin", "webhooks", "email"];
+
+    /// Rejects contradictory or unsafe values.
+    pub(crate) fn check(&self) -> Result<(), InvalidOption> {
+        self.webhooks.check()?;
+        self.email.as_ref().map_or(Ok(()), EmailOptions::check)
+    }
 
     /// Removes the extra sections from the parsed `file`, and returns them.
     pub(super) fn extract<'i>(file: &mut DeTable<'i>) -> DeTable<'i> {
@@ -27,7 +38,11 @@ impl ExtraOptions {
 
     /// The keys and paths of all configured input files.
     pub(crate) fn input_files(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
-        let files = [("admin.token_file", self.admin.token_file.as_mut())];
+        let mut files = vec![("admin.token_file", self.admin.token_file.as_mut())];
+        if let Some(email) = &mut self.email {
+            files.push(("email.ca", email.ca.as_mut()));
+            files.push(("email.password_file", email.password_file.as_mut()));
+        }
         files.into_iter().filter_map(|(key, path)| Some((key, path?))).collect()
     }
 }

@@ -99,7 +99,7 @@ impl Source {
     /// Like [`Source::checked`], and also returns the sections that are not part of `Config`.
     pub(crate) fn checked_all(&self) -> Result<(Config, ExtraOptions), Failure> {
         let (config, extra) = self.parse_all()?;
-        config.check().map_err(|error| self.failure(&error))?;
+        config.check().and_then(|()| extra.check()).map_err(|error| self.failure(&error))?;
         Ok((config, extra))
     }
 

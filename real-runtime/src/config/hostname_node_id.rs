@@ -49,12 +49,12 @@ impl HostnameNodeId {
 }
 
 #[cfg(target_os = "macos")]
-fn host_name() -> io::Result<String> {
+pub(crate) fn host_name() -> io::Result<String> {
     Ok(rustix::system::uname().nodename().to_string_lossy().into_owned())
 }
 
 #[cfg(not(target_os = "macos"))]
-fn host_name() -> io::Result<String> {
+pub(crate) fn host_name() -> io::Result<String> {
     std::fs::read_to_string("/proc/sys/kernel/hostname").map(|name| name.trim().to_owned())
 }
 

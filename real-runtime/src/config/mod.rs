@@ -33,6 +33,8 @@ pub use discovery::{Discovery, ParseDiscoveryError};
 pub(crate) use extra::ExtraOptions;
 pub use file::Source;
 pub use host_names::MemberNames;
+#[cfg(not(madsim))]
+pub(crate) use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
@@ -41,6 +43,8 @@ pub use sections::cluster::{ClusterOptions, MemberOption};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use sections::net::NetOptions;
+#[cfg(not(madsim))]
+pub(crate) use sections::notifications::{EmailOptions, Encryption};
 pub use sections::protection::{AdmissionLimits, ProtectionOptions};
 pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
 pub use sections::storage::StorageOptions;

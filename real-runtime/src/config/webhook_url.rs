@@ -44,17 +44,20 @@ impl fmt::Display for UrlError {
 
 impl std::error::Error for UrlError {}
 
-/// The error returned when the value of `alerts.webhook` is invalid.
+/// The error returned when the value of a webhook option is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct InvalidWebhook(UrlError);
+pub(crate) struct InvalidWebhook {
+    key: &'static str,
+    defect: UrlError,
+}
 
 impl fmt::Display for InvalidWebhook {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "`alerts.webhook` is invalid: {}; write it like \"https://chat.example/hook\", with special \
+            "`{}` is invalid: {}; write it like \"https://chat.example/hook\", with special \
              characters percent-encoded",
-            self.0
+            self.key, self.defect
         )
     }
 }
@@ -67,7 +70,12 @@ impl WebhookUrl {
     /// # Errors
     /// If the URL is invalid. The message names the option, the defect and the expected form.
     pub(crate) fn from_option(text: &str) -> Result<Self, InvalidWebhook> {
-        Self::parse(text).map_err(InvalidWebhook)
+        Self::from_named_option("alerts.webhook", text)
+    }
+
+    /// Like [`WebhookUrl::from_option`], for the option `key`.
+    pub(crate) fn from_named_option(key: &'static str, text: &str) -> Result<Self, InvalidWebhook> {
+        Self::parse(text).map_err(|defect| InvalidWebhook { key, defect })
     }
 
     fn parse(text: &str) -> Result<Self, UrlError> {

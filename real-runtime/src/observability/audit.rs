@@ -192,7 +192,7 @@ impl fmt::Debug for Writer {
 }
 
 /// Formats `at` as an RFC 3339 timestamp in UTC.
-fn time(at: SystemTime) -> String {
+pub(super) fn time(at: SystemTime) -> String {
     let elapsed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let (days, seconds) = (elapsed.as_secs() / 86_400, elapsed.as_secs() % 86_400);
     let (year, month, day) = date(days);

@@ -109,6 +109,7 @@ pub fn is_valid_change(change: &Change) -> bool {
     match change {
         Change::Join { node, member } => can_be(node, &member.address) && member.seat == *node,
         Change::Replace { new, address, .. } => can_be(new, address),
+        Change::Address { node, address } => can_be(node, address),
         Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => true,
     }
 }
@@ -118,7 +119,7 @@ pub fn is_valid_change(change: &Change) -> bool {
 pub fn uses_host_name(change: &Change) -> bool {
     let address = match change {
         Change::Join { member, .. } => &member.address,
-        Change::Replace { address, .. } => address,
+        Change::Replace { address, .. } | Change::Address { address, .. } => address,
         Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return false,
     };
     matches!(address.parse(), Ok(Address::Name(..)))

@@ -22,10 +22,12 @@ pub mod frames;
 pub mod handshake;
 mod hello;
 pub(crate) mod links;
+mod member_address;
 mod refusal;
 mod secret;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use member_address::address_overrides;
 pub use refusal::Refusal;
 pub use secret::{SECRET_BYTES_MIN, Secret, new_secret};

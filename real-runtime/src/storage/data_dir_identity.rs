@@ -5,6 +5,8 @@
 use crate::config::{ArchitectureOption, ClusterOptions};
 use crate::error::Failure;
 use crate::storage::file_disk::FileDisk;
+use broker_core::ids::NodeId;
+use broker_core::view::health::replacement_advice;
 use broker_core::wal::disk::Disk as _;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
@@ -140,7 +142,12 @@ pub fn verify(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<P
         disk.list().map_err(|error| Failure::run(format!("cannot use the data in {shown}: {error}")))?;
     let is_used = is_used.iter().any(|name| name != NAME && name != TEMPORARY);
     let on_disk = read(&dir).map_err(|error| {
-        Failure::run(format!("cannot use the data in {shown}: {NAME}: {error}; restore that file"))
+        let member = cluster.filter(|cluster| cluster.federation().is_none());
+        let advice = member.map(|cluster| format!(", or, {}", replacement_advice(NodeId(cluster.node))));
+        Failure::run(format!(
+            "cannot use the data in {shown}: {NAME}: {error}; restore that file{}",
+            advice.unwrap_or_default()
+        ))
     })?;
     match (cluster.map(DataDirIdentity::from_options), on_disk) {
         (None, None) => Ok(PendingIdentity(None)),

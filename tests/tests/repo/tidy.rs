@@ -63,9 +63,10 @@ const LONG_FILES: [(&str, &str); 2] = [
 /// `raft` is at its newest release, and consensus is not written anew for a few small crates.
 /// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
 /// (broker-core/src/replication/raft).
-const SEVERAL_VERSIONS: [(&str, &str); 9] = [
+const SEVERAL_VERSIONS: [(&str, &str); 10] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
+    ("nom", "x509-parser has version 7, lettre version 8"),
     ("protobuf", "one version, built for raft's build script too"),
     ("rand", "raft"),
     ("rand_chacha", "raft, by rand 0.8"),

@@ -71,13 +71,7 @@ impl fmt::Display for MemberOpenError {
                  {newest}; upgrade this node to the version that the other members run"
             ),
             MemberOpenError::Group { group, why } => {
-                write!(f, "cannot load the replica of shard {group}: {why}")?;
-                if *why == FormatError::Malformed {
-                    f.write_str(
-                        "; keep this data directory, and run `quorate members replace` for this node",
-                    )?;
-                }
-                Ok(())
+                write!(f, "cannot load the replica of shard {group}: {why}")
             }
             MemberOpenError::NotFounder(node) => {
                 write!(f, "node {node} has no data and is not among the cluster's initial members")

@@ -3,6 +3,8 @@
 //! It is the state machine of the meta group, a deterministic function of that group's entries.
 //! Every member has a copy, which may be stale.
 
+mod address;
+mod encoding;
 mod refusal;
 mod replica_count;
 mod settings;
@@ -14,10 +16,7 @@ use super::layout;
 use super::ring::{Ring, RingParams, Weight};
 use super::settings::{ChangeId, Settings, SettingsChange};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::format;
-use crate::base::format::{FormatError, UNMARKED, Versions};
 use crate::base::ids::{NodeId, ShardId};
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,6 +108,13 @@ pub enum Change {
     },
     /// Sets the replica count of every group, including the meta group.
     Replicas(u8),
+    /// Changes a member's address. The member keeps its ID and its replicas.
+    Address {
+        /// The member.
+        node: NodeId,
+        /// The address at which peers reach the member from now on.
+        address: String,
+    },
 }
 
 /// An operation in the meta group's log. The order of variants is part of the format: append new
@@ -166,18 +172,10 @@ pub struct Directory {
     founding_replicas: Option<u8>,
     #[serde(skip)]
     settings: Settings,
+    /// The earlier addresses of each member whose address has changed.
+    #[serde(skip)]
+    former_addresses: BTreeMap<NodeId, BTreeSet<String>>,
 }
-
-/// The format versions of a [`Directory`], each with the feature level that introduced it.
-const VERSIONS: Versions = Versions(&[
-    (UNMARKED, FeatureLevel::FIRST),
-    (1, FeatureLevel::OWNED_SESSIONS),
-    (2, FeatureLevel::THIRD),
-    (WITH_SETTINGS, FeatureLevel::THIRD),
-]);
-
-/// The format version of a [`Directory`] whose settings have been changed.
-const WITH_SETTINGS: u8 = 3;
 
 impl Directory {
     /// Creates the directory of a new cluster with these members.
@@ -215,47 +213,9 @@ impl Directory {
             assignments: BTreeMap::new(),
             level: FeatureLevel::FIRST,
             founding_replicas: None,
+            former_addresses: BTreeMap::new(),
             settings: Settings::default(),
         }
-    }
-
-    /// Encodes the directory for storage or transmission.
-    pub fn encode(&self) -> Bytes {
-        if self.settings.revision() > 0 {
-            let value = (self, self.level, self.founding_replicas, &self.settings);
-            return format::encode_marked(WITH_SETTINGS, &value);
-        }
-        if let Some(founding) = self.founding_replicas {
-            return format::encode_marked(VERSIONS.of(FeatureLevel::THIRD), &(self, self.level, founding));
-        }
-        match VERSIONS.of(self.level.min(FeatureLevel::OWNED_SESSIONS)) {
-            UNMARKED => format::encode_marked(UNMARKED, self),
-            version => format::encode_marked(version, &(self, self.level)),
-        }
-    }
-
-    /// Decodes the output of `encode`.
-    ///
-    /// # Errors
-    /// If the bytes are malformed, or their format version is not supported.
-    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
-        let (version, value) = format::split_marked(bytes)?;
-        if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
-            return Err(FormatError::Version(version));
-        }
-        let directory = match version {
-            UNMARKED => format::exactly(value),
-            1 => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
-            WITH_SETTINGS => format::exactly(value).map(|(directory, level, founding_replicas, settings)| {
-                Directory { level, founding_replicas, settings, ..directory }
-            }),
-            _ => format::exactly(value).map(|(directory, level, founding)| Directory {
-                level,
-                founding_replicas: Some(founding),
-                ..directory
-            }),
-        };
-        directory.ok_or(FormatError::Malformed)
     }
 
     /// The feature level that the cluster uses.
@@ -412,6 +372,7 @@ impl Directory {
             Change::Leave(node) => self.set_member_state(*node, MemberState::Leaving),
             Change::Replace { old, new, address } => self.replace(*old, *new, address),
             Change::Replicas(replicas) => self.set_replicas(*replicas),
+            Change::Address { node, address } => self.set_address(*node, address),
         }
     }
 
@@ -486,6 +447,7 @@ impl Directory {
         if gone {
             self.members.remove(&node);
             self.former.insert(node);
+            self.former_addresses.remove(&node);
         }
         gone
     }

@@ -24,6 +24,10 @@ pub enum Refusal {
     },
     /// The replica count cannot change as requested.
     ReplicaCount(ReplicaCountError),
+    /// The cluster has not reached the feature level that supports changing an address.
+    FixedAddresses,
+    /// The requested address belongs to this other member.
+    AddressTaken(NodeId),
 }
 
 impl fmt::Display for Refusal {
@@ -42,6 +46,13 @@ impl fmt::Display for Refusal {
                 "{left} serving members would remain, but each shard needs {replicas} replicas; add a member first, or replace this one"
             ),
             Refusal::ReplicaCount(error) => error.fmt(f),
+            Refusal::FixedAddresses => f.write_str(
+                "an address cannot change until every member runs a version that supports it; upgrade all \
+                 members, start those that are down, and try again",
+            ),
+            Refusal::AddressTaken(node) => {
+                write!(f, "node {node} is already a member at this address; choose another address")
+            }
         }
     }
 }

@@ -47,7 +47,7 @@ impl Change {
     /// The lowest feature level that can decode and apply this change.
     pub(crate) fn level(&self) -> FeatureLevel {
         match self {
-            Change::Replicas(_) => FeatureLevel::THIRD,
+            Change::Replicas(_) | Change::Address { .. } => FeatureLevel::THIRD,
             Change::Join { .. }
             | Change::Drain(_)
             | Change::Serve(_)
@@ -69,6 +69,8 @@ impl Directory {
     pub(crate) fn check_level(&self, change: &Change) -> Result<(), Refusal> {
         if change.level() <= self.level {
             Ok(())
+        } else if matches!(change, Change::Address { .. }) {
+            Err(Refusal::FixedAddresses)
         } else {
             Err(Refusal::ReplicaCount(ReplicaCountError::NotUpgraded))
         }

@@ -132,8 +132,7 @@ impl fmt::Display for NodeLogError {
             NodeLogError::Malformed(lsn) => write!(f, "WAL record {lsn} cannot be decoded"),
             NodeLogError::Gap { lsn, group, expected, found } => write!(
                 f,
-                "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}; \
-                 replace this node with `quorate members replace`, using a new node ID and an empty data directory"
+                "WAL record {lsn} continues shard {group} at entry {found}, but the next entry must be {expected}"
             ),
             NodeLogError::UnknownGroup(lsn, group) => write!(
                 f,

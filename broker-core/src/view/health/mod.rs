@@ -23,7 +23,7 @@ use crate::base::ids::NodeId;
 use crate::membership::{Directory, META};
 pub use group::{GroupHealth, GroupState};
 pub(crate) use problem::HealthLog;
-pub use problem::{Problem, QueueDrops};
+pub use problem::{Problem, QueueDrops, replacement_advice};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt;

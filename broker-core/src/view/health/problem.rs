@@ -30,6 +30,14 @@ impl fmt::Display for Problem {
     }
 }
 
+/// Tells an operator how to replace the member `node`, whose data is lost or unusable.
+pub fn replacement_advice(node: NodeId) -> String {
+    format!(
+        "to replace node {node}, stop it and run `quorate join --replace {node} --config FILE` on its host \
+         (docs/guide/recovery.md)"
+    )
+}
+
 /// Client messages that a node has dropped because a queue was full, since its process started.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -76,8 +84,7 @@ pub(crate) struct HealthLog {
 impl HealthLog {
     /// Records an event, if it concerns the node's health.
     pub(crate) fn note(&mut self, event: &Event) {
-        const REPLACE: &str = "restore the latest data directory of the node, or replace the node with `quorate members \
-             replace`";
+        const RESTORE: &str = "put back the latest data directory of the node if it still exists";
         const UPGRADE: &str = "upgrade the node to the version that the other members run";
         let (subject, kind, text) = match event {
             // Ignore the node's own `$SYS` reports and alerts, which no client published.
@@ -90,17 +97,17 @@ impl HealthLog {
                 return;
             }
             Event::StrangerRefused { peer, why } => {
-                (Subject::Peer(*peer), "data_lost", format!("{why}; {REPLACE}"))
+                (Subject::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }
             Event::TakenForStranger { peer, why } => {
-                (Subject::RefusedBy(*peer), "data_lost", format!("{why}; {REPLACE}"))
+                (Subject::RefusedBy(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }
             Event::EmptyMemberFenced { by } => (
                 Subject::Own,
                 "data_lost",
                 format!(
                     "the data directory is empty, but node {by} has seen this node with data before; \
-                     {REPLACE}"
+                     {RESTORE}"
                 ),
             ),
             Event::ForeignCluster { peer, .. } => {
@@ -117,8 +124,7 @@ impl HealthLog {
                 "replica_diverged",
                 format!(
                     "the node has committed entries that node {leader} lacks, which can happen after \
-                     a restore from copies; back up the data directory, then replace the node with \
-                     `quorate members replace`"
+                     a restore from copies"
                 ),
             ),
             Event::PeerProgramTooOld { peer, level, newest } => (
@@ -158,7 +164,10 @@ impl HealthLog {
         distinct.into_iter().map(|((node, kind), text)| Problem {
             node,
             kind: kind.to_owned(),
-            text: text.clone(),
+            text: match kind {
+                "data_lost" | "replica_diverged" => format!("{text}; {}", replacement_advice(node)),
+                _ => text.clone(),
+            },
         })
     }
 

@@ -40,6 +40,14 @@ enum Content {
 }
 
 impl<D: Disk> ScannedWal<D> {
+    /// The damaged snapshots that recovery has skipped, newest first.
+    pub fn unreadable_snapshots(&self) -> &[crate::wal::UnreadableSnapshot] {
+        match &self.content {
+            Content::Log(scan) => &scan.report.unreadable,
+            Content::Nothing(_) => &[],
+        }
+    }
+
     pub(super) fn read(mut disk: D, mut options: WalOptions) -> Result<(Self, Recovered), WalError> {
         options.segment_bytes = options.segment_bytes.max(SEGMENT_BYTES_MIN).next_multiple_of(SECTOR);
         let files = Files::list(&mut disk)?;

@@ -14,6 +14,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/openapi.json", "Get this document", openapi_document),
         Route::new(Method::GET, "/whoami", "Get the role of the caller", handlers::status::whoami),
+        Route::new(Method::POST, "/alerts/test", "Send a test alert to this node's destinations", handlers::alerts::test),
     ]
 }
 

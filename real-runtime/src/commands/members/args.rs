@@ -46,7 +46,7 @@ pub(crate) fn command() -> Command {
     };
     let change = |name: &'static str, about: &'static str| Command::new(name).about(about);
     Command::new("members")
-        .about("Show the cluster members and their shards; add, drain, remove or replace a member")
+        .about("Show the cluster members and their shards; add, drain, move, remove or replace a member")
         .arg(
             Arg::new("config")
                 .long("config")
@@ -89,6 +89,11 @@ pub(crate) fn command() -> Command {
                 .arg(address()),
         )
         .subcommand(
+            change("address", "Change a member's address; the member keeps its ID and data")
+                .arg(node("NODE", "The member"))
+                .arg(address()),
+        )
+        .subcommand(
             change("replicas", "Change the number of replicas per shard; 5 tolerate two node failures")
                 .arg(replicas_argument().required(true).help("The new replica count")),
         )
@@ -108,6 +113,7 @@ fn change(name: &str, matches: &ArgMatches) -> Change {
         "drain" => Change::Drain(node("NODE")),
         "serve" => Change::Serve(node("NODE")),
         "leave" => Change::Leave(node("NODE")),
+        "address" => Change::Address { node: node("NODE"), address: address() },
         "replicas" => Change::Replicas(value::<u8>(matches, "replicas")),
         _ => Change::Replace { old: node("OLD"), new: node("NEW"), address: address() },
     }

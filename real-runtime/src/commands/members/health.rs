@@ -49,7 +49,7 @@ impl HealthReport {
             sleep(TRANSITION_GRACE).await;
             report = HealthReport::merge(directory, &query_all(client, directory).await);
         }
-        HealthReport { configured: client.configured().clone(), ..report }
+        HealthReport { configured: client.configured(directory), ..report }
     }
 
     fn merge(directory: &Directory, responses: &BTreeMap<NodeId, Response>) -> Self {
@@ -152,7 +152,7 @@ async fn query_all<N: Net + Clone + 'static>(
 ) -> BTreeMap<NodeId, Response> {
     let mut queries = JoinSet::new();
     for (&node, member) in directory.members() {
-        let configured = client.configured().get(&node).cloned();
+        let configured = client.configured(directory).remove(&node);
         let Some(address) = configured.or_else(|| member.address.parse().ok()) else { continue };
         let mut one = client.for_one(node, address);
         let ask = async move {

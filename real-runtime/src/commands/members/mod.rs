@@ -20,7 +20,7 @@ use crate::transport::tls::Keys;
 use crate::transport::{Net, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
-use broker_core::membership::{Change, Directory, MemberState};
+use broker_core::membership::{Change, Directory, MemberState, Refusal};
 use clap::ArgMatches;
 use health::HealthReport;
 use std::collections::BTreeMap;
@@ -95,9 +95,10 @@ async fn operate<N: Net + Clone + 'static>(
     let before = client.directory().await?;
     let mut version = before.version();
     if let Some(change) = &args.change {
-        check_address_is_free(change, &before, client.configured())?;
-        if let Change::Leave(old) | Change::Replace { old, .. } = change {
-            // Send no requests to the departing node, which may be the last to learn of the change.
+        check_address_is_free(change, &before, &client.configured(&before))?;
+        check_new_address(change, &before, &client.configured(&before))?;
+        if let Change::Leave(old) | Change::Replace { old, .. } | Change::Address { node: old, .. } = change {
+            // Send no requests to the affected node, which may be the last to learn of the change.
             client.avoid(*old);
         }
         version = client.decide(change, print_line).await?;
@@ -147,7 +148,11 @@ fn check_address_is_free(
     let (new, address, replaced) = match change {
         Change::Join { node, member } => (node, &member.address, None),
         Change::Replace { old, new, address } => (new, address, Some(*old)),
-        Change::Drain(_) | Change::Serve(_) | Change::Leave(_) | Change::Replicas(_) => return Ok(()),
+        Change::Drain(_)
+        | Change::Serve(_)
+        | Change::Leave(_)
+        | Change::Replicas(_)
+        | Change::Address { .. } => return Ok(()),
     };
     // Skip this check for an invalid address or a node ID that has been used before, because the
     // cluster itself rejects those changes.
@@ -162,6 +167,36 @@ fn check_address_is_free(
     }
 }
 
+/// Refuses an address change that would not take effect, or would make the member unreachable.
+fn check_new_address(
+    change: &Change,
+    directory: &Directory,
+    configured: &BTreeMap<NodeId, Address>,
+) -> Result<(), Failure> {
+    let Change::Address { node, address } = change else { return Ok(()) };
+    // The cluster itself rejects an unknown member or a malformed address.
+    let (Some(member), Ok(address)) = (directory.members().get(node), address.parse::<Address>()) else {
+        return Ok(());
+    };
+    if address.port() == 0 || address.socket_addr().is_some_and(|number| number.ip().is_unspecified()) {
+        return Err(Failure::usage(format!(
+            "node {node} cannot be reached at {address}; specify the address and port at which other members \
+             connect to it"
+        )));
+    }
+    if let Some(other) = members_at(&address, directory, configured).find(|other| other != node) {
+        return Err(Failure::run(Refusal::AddressTaken(other).to_string()));
+    }
+    let recorded = member.address.parse::<Address>().ok();
+    match configured.get(node).filter(|listed| **listed != address && Some(*listed) != recorded.as_ref()) {
+        None => Ok(()),
+        Some(listed) => Err(Failure::run(format!(
+            "`cluster.members` lists node {node} at {listed}, which would override the new address; record it \
+             with `quorate members address {node} {listed}`, then repeat this command"
+        ))),
+    }
+}
+
 /// Describes a committed membership change.
 fn describe_change(change: &Change) -> String {
     match change {
@@ -170,6 +205,7 @@ fn describe_change(change: &Change) -> String {
         Change::Serve(node) => format!("node {node} serves"),
         Change::Leave(node) => format!("node {node} leaves"),
         Change::Replace { old, new, .. } => format!("node {new} takes the place of node {old}"),
+        Change::Address { node, address } => format!("node {node} has the address {address}"),
         Change::Replicas(count) => format!(
             "the replica count is {count}; once all replicas are in place, {}",
             replica_count::fault_tolerance(usize::from(*count))

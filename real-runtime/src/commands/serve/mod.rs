@@ -165,7 +165,7 @@ fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
-    config.check().map_err(|error| match &source {
+    config.check().and_then(|()| extra.check()).map_err(|error| match &source {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
@@ -218,6 +218,7 @@ async fn serve(
         return Ok(());
     };
     let net = &net;
+    let damaged_snapshots = data.damaged_snapshots();
     let Opened { node, disk, boot_epoch } = open(config, data, passwords)?;
     let mut dashboard_lines = Vec::new();
     for (protocol, listener) in &monitoring_listeners {
@@ -226,7 +227,7 @@ async fn serve(
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
     let admin_socket =
         admin_api::start(&node, net, config, extra, secret.clone(), monitoring, monitoring_listeners);
-    watch_alerts(node.clone());
+    watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
         let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);

@@ -13,7 +13,8 @@ use crate::util::clock;
 use crate::util::clock::Clock;
 use broker_core::ids::NodeId;
 use broker_core::membership::Directory;
-use broker_core::wal::{DataId, ScannedWal, Wal, WalOptions};
+use broker_core::view::health::replacement_advice;
+use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, Wal, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
 use std::fmt::Display;
 use std::sync::Arc;
@@ -47,6 +48,11 @@ pub(super) struct Loaded {
 }
 
 impl Loaded {
+    /// The file names of the damaged snapshots that recovery has skipped.
+    pub(super) fn damaged_snapshots(&self) -> Vec<String> {
+        self.scanned.unreadable_snapshots().iter().map(|snapshot| snapshot.file.clone()).collect()
+    }
+
     /// The members of the cluster and their replicas, if this node is a member.
     pub(super) fn directory(&self) -> Option<&Directory> {
         self.broker.directory()
@@ -63,10 +69,21 @@ pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified
 pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
     let Identified { disk, identity } = identified;
     let node = config.cluster.as_ref().map_or(STANDALONE_NODE, |cluster| NodeId(cluster.node));
-    let cannot_use = |error: &dyn Display| data_failure(config, error);
+    let cannot_use = |error: &dyn Display, is_damage: bool| match is_damage {
+        true => data_failure(config, &format_args!("{error}; {}", damage_advice(config))),
+        false => data_failure(config, error),
+    };
     let options =
         WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
-    let (scanned, recovered) = Wal::read(disk, options).map_err(|error| cannot_use(&error))?;
+    let (scanned, recovered) =
+        Wal::read(disk, options).map_err(|error| cannot_use(&error, error.is_damage()))?;
+    for UnreadableSnapshot { file, reason } in scanned.unreadable_snapshots() {
+        tracing::warn!(
+            name: "snapshot_damaged", target: "storage",
+            "the snapshot {file} is damaged ({reason}), so the state is recovered from older files; no data is \
+             lost, but check the disk and take a backup with `quorate backup`"
+        );
+    }
     let clock = Clock::start_with_system();
     let setup = Setup {
         node,
@@ -82,7 +99,7 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
         None => broker::open(setup, recovered, clock.now()),
     };
-    let broker = broker.map_err(|error| cannot_use(&error))?;
+    let broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
     }
@@ -134,6 +151,18 @@ pub(super) fn open<S: Stream>(
 
 fn data_failure(config: &Config, error: &dyn Display) -> Failure {
     Failure::run(format!("cannot use the data in {}: {error}", config.data.display()))
+}
+
+/// The remedy for a damaged data directory.
+fn damage_advice(config: &Config) -> String {
+    match config.cluster.as_ref().filter(|cluster| cluster.federation().is_none()) {
+        Some(cluster) => replacement_advice(NodeId(cluster.node)),
+        None => format!(
+            "salvage the readable data with `quorate backup --data {} OUT`, move the directory away, start the \
+             node, and run `quorate restore --config FILE OUT` (docs/guide/backup.md)",
+            config.data.display()
+        ),
+    }
 }
 
 fn report_every(seconds: u32) -> Option<Duration> {

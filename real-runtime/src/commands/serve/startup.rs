@@ -34,8 +34,8 @@ pub(super) enum Mode<'a> {
     },
 }
 
-/// A callback that spawns a background task once the node has been created.
-pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>)>;
+/// A callback that spawns the alert task, given the node and its damaged snapshots.
+pub(super) type NodeTask<S> = Box<dyn FnOnce(SharedNode<SecureStream<S>>, Vec<String>)>;
 
 /// The result of the read-only phase of startup: the secrets, listeners and recovered state that a
 /// node needs in order to run.
@@ -72,8 +72,10 @@ pub(super) async fn prepare<N: Net + Clone>(
     }
     let monitoring =
         admin_api::Guard::read(config, extra).map_err(|error| Failure::run(error.to_string()))?;
-    let watch = alerts::watch(config, keys.clone()).map_err(|error| Failure::run(error.to_string()))?;
-    let watch_alerts: NodeTask<N::Stream> = Box::new(move |node| drop(spawn_local(watch(node))));
+    let watch =
+        alerts::watch(config, extra, keys.clone()).map_err(|error| Failure::run(error.to_string()))?;
+    let watch_alerts: NodeTask<N::Stream> =
+        Box::new(move |node, damaged| drop(spawn_local(watch(node, damaged))));
     let admission = Admission::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)

@@ -6,7 +6,8 @@ use super::acl::AclTable;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, cluster, limits, log, monitoring, net, protection, proxy, storage, tls, websocket,
+    admin, alerts, auth, cluster, limits, log, monitoring, net, notifications, protection, proxy, storage,
+    tls, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -22,6 +23,8 @@ const SECTIONS: &[Section] = &[
     monitoring::MonitoringOptions::SECTION,
     admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,
+    notifications::WebhookOptions::SECTION,
+    notifications::EmailOptions::SECTION,
     log::LogOptions::SECTION,
     auth::AuthOptions::SECTION,
     net::NetOptions::SECTION,

@@ -8,6 +8,7 @@ pub(super) mod limits;
 pub(super) mod log;
 pub(super) mod monitoring;
 pub(super) mod net;
+pub(super) mod notifications;
 pub(super) mod protection;
 pub(super) mod proxy;
 pub(super) mod storage;

@@ -60,6 +60,7 @@ impl<S: Stream> Node<S> {
         N: Net<Stream = S> + Clone + 'static,
     {
         let Membership { identity, addresses, shards, queue_bytes_max, seed } = membership;
+        shared.borrow_mut().events.set_node(identity.node);
         // `peers` is replaced below. Keep the waker of any task that is already waiting in
         // `leaders_known` for this node to become ready.
         let readiness_waker = shared.borrow().peers.readiness_waker.clone();

@@ -2,11 +2,13 @@
 //! same line forever.
 
 use crate::observability::log::LogLimiter;
+use crate::peer::Refusal;
 use crate::peer::handshake::HandshakeError;
 use crate::peer::links::CloseReason;
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use broker_core::view::health::replacement_advice;
 use std::net::SocketAddr;
 use tracing::{info, warn};
 
@@ -52,6 +54,7 @@ impl PeerLog {
     pub(super) fn dial_failed(
         &mut self,
         now: Instant,
+        own: NodeId,
         peer: NodeId,
         address: &Address,
         error: &HandshakeError,
@@ -68,9 +71,14 @@ impl PeerLog {
                 );
             }
             error => {
+                let advice = match error {
+                    HandshakeError::RefusedByThem(Some(Refusal::OlderLife)) => outdated_advice(own),
+                    HandshakeError::Refused { why: Refusal::OlderLife, .. } => outdated_advice(NodeId(peer)),
+                    _ => String::new(),
+                };
                 warn!(
                     name: "peer_link_refused", target: "peers",
-                    peer, %address, suppressed, "the handshake with a member failed: {error}; retrying"
+                    peer, %address, suppressed, "the handshake with a member failed: {error}{advice}; retrying"
                 );
             }
         }
@@ -93,9 +101,11 @@ impl PeerLog {
                 );
             }
             HandshakeError::Refused { who: Some(claimed), why } => {
+                let advice =
+                    if *why == Refusal::OlderLife { outdated_advice(*claimed) } else { String::new() };
                 warn!(
                     name: "peer_turned_away", target: "peers",
-                    %from, claims_to_be = claimed.0, suppressed, "refused an inbound cluster connection: {why}"
+                    %from, claims_to_be = claimed.0, suppressed, "refused an inbound cluster connection: {why}{advice}"
                 );
             }
             error => {
@@ -106,6 +116,11 @@ impl PeerLog {
             }
         }
     }
+}
+
+/// The remedy for a `node` whose boot epoch is outdated, as after the loss of its data.
+fn outdated_advice(node: NodeId) -> String {
+    format!("; if that directory is lost: {}", replacement_advice(node))
 }
 
 /// The rate-limiting key of an error. Each kind is limited independently.

@@ -6,10 +6,12 @@
 
 use super::{Member, Peers};
 use crate::node::Node;
+use crate::peer::address_overrides;
 use crate::peer::links::Links;
 use crate::transport::Stream;
 use crate::util::address::Address;
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::Directory;
 use broker_core::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,11 +35,17 @@ impl<S> Peers<S> {
     }
 
     /// Determines the dial addresses of the members reported by the core. A configured address
-    /// takes precedence, so that an operator can correct a stale one.
-    fn addresses(&self, reported: &BTreeMap<NodeId, String>) -> BTreeMap<NodeId, Address> {
+    /// takes precedence, unless `directory` has superseded it.
+    fn addresses(
+        &self,
+        reported: &BTreeMap<NodeId, String>,
+        directory: Option<&Directory>,
+    ) -> BTreeMap<NodeId, Address> {
+        let overrides = directory.map(|directory| address_overrides(&self.configured, directory));
+        let overrides = overrides.as_ref().unwrap_or(&self.configured);
         let mut addresses = BTreeMap::new();
         for (node, address) in reported.iter().filter(|(node, _)| **node != self.links.own()) {
-            match self.configured.get(node).cloned().map_or_else(|| address.parse(), Ok) {
+            match overrides.get(node).cloned().map_or_else(|| address.parse(), Ok) {
                 Ok(address) => addresses.extend([(*node, address)]),
                 Err(_) => tracing::error!(
                     name: "member_address_wrong", target: "peers",
@@ -71,7 +79,8 @@ impl<S: Stream> Node<S> {
                 "this node is no member of the cluster any more, and holds no data: it may be switched off"
             );
         }
-        let wanted = if has_left { BTreeMap::new() } else { self.peers.addresses(reported) };
+        let wanted =
+            if has_left { BTreeMap::new() } else { self.peers.addresses(reported, self.broker.directory()) };
         let known: Vec<NodeId> = self.peers.members.keys().copied().collect();
         for peer in known.into_iter().filter(|peer| !wanted.contains_key(peer)) {
             self.peers.members.remove(&peer);

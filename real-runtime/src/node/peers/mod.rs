@@ -222,7 +222,7 @@ impl<S: Stream> Node<S> {
             }
             Action::DialFailed { peer, error } => {
                 if let Some(member) = peers.members.get(&peer) {
-                    peers.log.dial_failed(self.clock.now(), peer, &member.address, &error);
+                    peers.log.dial_failed(self.clock.now(), peers.links.own(), peer, &member.address, &error);
                 }
             }
             Action::AcceptFailed { id, error } => {

@@ -2,15 +2,21 @@
 //! resolved.
 //!
 //! ```text
-//!   node, disk, certificate ─► rules: conditions ─► tracker: state changes ─► log, MQTT, webhook
+//!   node, disk, certificate ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery
 //! ```
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
 //! node being down, is reported by the reachable node with the lowest ID.
 
+mod delivery;
+mod destination;
+mod email;
+mod notification;
 mod rules;
+mod test_alert;
 mod tracker;
 mod watch;
 mod webhook;
 
+pub(crate) use test_alert::{AlertTestReport, send_test_alert};
 pub(crate) use tracker::AlertTracker;
 pub(crate) use watch::{AlertHost, watch};

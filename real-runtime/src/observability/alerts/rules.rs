@@ -36,6 +36,8 @@ pub(super) struct RuleInput {
     pub(super) certificate: Option<Duration>,
     /// Connections refused for bad credentials or missing authorization in the last minute.
     pub(super) failed_logins: u64,
+    /// The damaged snapshots that a recent startup has skipped.
+    pub(super) damaged_snapshots: Vec<String>,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -138,6 +140,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             }
         };
         add("certificate_expires", here(), text, Duration::ZERO, false);
+    }
+    if !input.damaged_snapshots.is_empty() {
+        let text = format!(
+            "startup skipped damaged snapshots ({}) and recovered the state from older files; no data is lost, but \
+             check the disk and take a backup with `quorate backup`",
+            input.damaged_snapshots.join(", ")
+        );
+        add("snapshot_damaged", here(), text, Duration::ZERO, false);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
@@ -258,6 +268,7 @@ mod tests {
                 "certificate_expires",
                 RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..healthy() },
             ),
+            ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
             ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
         ];
         for (alert, input) in cases {

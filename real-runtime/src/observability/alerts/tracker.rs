@@ -31,6 +31,14 @@ impl AlertTracker {
         self.0.values().filter(|entry| entry.reporter.is_some()).map(|entry| entry.alert(AlertState::Active))
     }
 
+    /// The active alerts that the node `own` reports.
+    pub(super) fn reported_by(&self, own: NodeId) -> impl Iterator<Item = Alert> {
+        self.0
+            .values()
+            .filter(move |entry| entry.reporter == Some(own))
+            .map(|entry| entry.alert(AlertState::Active))
+    }
+
     /// Records the current conditions, and returns the notifications that this node
     /// must send. A condition that all members observe is reported by the lowest node ID in `up`.
     /// If that node fails, the next one takes over.

@@ -1,11 +1,12 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
+use super::delivery::Notifier;
+use super::destination::{Destination, DestinationError};
 use super::rules::{RuleInput, evaluate};
 use super::tracker::AlertTracker;
-use super::webhook::{Webhook, WebhookError};
 use crate::admin_types::node::{Alert, AlertState};
 use crate::admin_types::to_json;
-use crate::config::Config;
+use crate::config::{Config, ExtraOptions};
 use crate::os::host_stats::HostStats;
 use crate::transport::tls::Keys;
 use crate::util::clock;
@@ -22,6 +23,10 @@ use tokio::time::sleep;
 /// The evaluation interval. An evaluation visits every queue, so it is not free.
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(5);
 const MINUTE: Duration = Duration::from_secs(60);
+/// How long after startup the recovery from a damaged snapshot stays an active alert.
+const SNAPSHOT_ALERT_DURATION: Duration = Duration::from_secs(60 * 60);
+
+type Shared<H> = Rc<RefCell<H>>;
 
 /// The node on which the alert rules are evaluated.
 pub(crate) trait AlertHost {
@@ -36,22 +41,22 @@ pub(crate) trait AlertHost {
     fn announce(&mut self, topic: &str, text: String);
 }
 
-/// Returns an async function that monitors a node for alerts and never returns.
+/// Returns an async function that monitors a node for alerts and never returns. Its second argument
+/// lists the damaged snapshots that startup has skipped.
 ///
 /// # Errors
-/// If the configured webhook is unusable.
+/// If a configured destination is unusable.
 pub(crate) fn watch<H: AlertHost>(
     config: &Config,
+    extra: &ExtraOptions,
     keys: Keys,
-) -> Result<impl AsyncFnOnce(Rc<RefCell<H>>) + use<H>, WebhookError> {
+) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
-    let sender = match &config.cluster {
-        Some(cluster) => format!("quorate {}, node {own}", cluster.name),
-        None => "quorate".to_owned(),
-    };
     let (options, data) = (config.alerts.clone(), config.data.clone());
-    let webhook = options.webhook.as_deref().map(|url| Webhook::new(url, sender)).transpose()?;
-    Ok(async move |node: Rc<RefCell<H>>| {
+    let notifiers: Vec<_> = Destination::all(config, extra)?.into_iter().map(Notifier::new).collect();
+    Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
+        let started = node.borrow().now();
+        let mut refreshed = started;
         let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
         loop {
             sleep(EVALUATION_INTERVAL).await;
@@ -60,7 +65,11 @@ pub(crate) fn watch<H: AlertHost>(
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
             let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
+            if now.saturating_since(started) >= SNAPSHOT_ALERT_DURATION {
+                damaged_snapshots.clear();
+            }
             let input = RuleInput {
+                damaged_snapshots: damaged_snapshots.clone(),
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 host: HostStats::sample_disk(&data),
                 certificate: keys.time_left(),
@@ -74,7 +83,13 @@ pub(crate) fn watch<H: AlertHost>(
             for alert in &changes {
                 log_alert(alert);
                 node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
-                webhook.iter().for_each(|webhook| webhook.post(alert));
+                notifiers.iter().for_each(|notifier| notifier.notify(alert));
+            }
+            if now.saturating_since(refreshed) >= MINUTE {
+                refreshed = now;
+                for alert in node.alert_tracker().reported_by(own) {
+                    notifiers.iter().for_each(|notifier| notifier.refresh(&alert));
+                }
             }
         }
     })

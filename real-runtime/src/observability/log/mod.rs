@@ -38,6 +38,8 @@ pub struct EventLog {
     outdated_self: LogLimiter<()>,
     accepts: LogLimiter<&'static str>,
     is_disk_full: bool,
+    /// This node's ID, if it is a cluster member.
+    own: Option<NodeId>,
 }
 
 /// A rate limiter that allows one log line per key and interval.
@@ -60,11 +62,17 @@ impl Default for EventLog {
             outdated_self: LogLimiter::new(PROBLEM_LOG_INTERVAL),
             accepts: LogLimiter::new(PROBLEM_LOG_INTERVAL),
             is_disk_full: false,
+            own: None,
         }
     }
 }
 
 impl EventLog {
+    /// Sets the node ID that recovery advice refers to.
+    pub(crate) fn set_node(&mut self, own: NodeId) {
+        self.own = Some(own);
+    }
+
     /// Logs `event`, which happened at `now`.
     pub fn write(&mut self, now: Instant, event: &Event) {
         match event {
@@ -212,26 +220,12 @@ impl EventLog {
                     );
                 }
             }
-            Event::StrangerRefused { peer, why } => {
-                error!(
-                    name: "stranger_refused", target: "peers",
-                    peer = peer.0,
-                    "refused the node that claims to be member {peer}: {why}; use `quorate members replace` to \
-                     replace it with a node that has a new ID and an empty data directory"
-                );
-            }
-            Event::TakenForStranger { peer, why } => {
-                error!(
-                    name: "taken_for_stranger", target: "peers",
-                    peer = peer.0,
-                    "node {peer} refuses this node: {why}; restore the original data directory, or use \
-                     `quorate members replace` to replace this node with a new ID and an empty data directory"
-                );
-            }
-            Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(*by),
+            Event::StrangerRefused { peer, why } => recovery::stranger_refused(*peer, why),
+            Event::TakenForStranger { peer, why } => recovery::taken_for_stranger(self.own, *peer, why),
+            Event::EmptyMemberFenced { by } => recovery::empty_member_fenced(self.own, *by),
             Event::ForeignCluster { peer, own, theirs } => recovery::foreign_cluster(*peer, *own, *theirs),
             Event::ReplicaDiverged { shard, leader, index } => {
-                recovery::replica_diverged(*shard, *leader, *index);
+                recovery::replica_diverged(self.own, *shard, *leader, *index);
             }
             Event::LevelRisen { level } => {
                 info!(

@@ -1,15 +1,39 @@
 //! Log lines about data directories that were lost, rolled back or mixed up.
 
 use broker_core::ids::{NodeId, ShardId};
+use broker_core::view::health::replacement_advice;
+use std::fmt::Display;
 use tracing::error;
 
-pub(super) fn empty_member_fenced(by: NodeId) {
+/// How to replace this node. `own` is `None` if the driver has not told the log its node ID.
+fn own_replacement(own: Option<NodeId>) -> String {
+    own.map_or_else(|| "replace this node with `quorate join --replace`".to_owned(), replacement_advice)
+}
+
+pub(super) fn stranger_refused(peer: NodeId, why: &dyn Display) {
+    error!(
+        name: "stranger_refused", target: "peers",
+        peer = peer.0,
+        "refused the node that claims to be member {peer}: {why}; {}", replacement_advice(peer)
+    );
+}
+
+pub(super) fn taken_for_stranger(own: Option<NodeId>, peer: NodeId, why: &dyn Display) {
+    error!(
+        name: "taken_for_stranger", target: "peers",
+        peer = peer.0,
+        "node {peer} refuses this node: {why}; put back the latest data directory if it still exists; {}",
+        own_replacement(own)
+    );
+}
+
+pub(super) fn empty_member_fenced(own: Option<NodeId>, by: NodeId) {
     error!(
         name: "empty_member_fenced", target: "peers",
         peer = by.0,
         "this node started with an empty data directory, but node {by} has seen it with different data, so it neither votes nor serves. \
-         Restore the original data directory, or replace this node under a new ID with `quorate members replace`. If a \
-         majority of the disks is lost, keep the data directory of node {by}: see docs/guide/recovery.md"
+         Put back the original data directory if it still exists. If a majority of the disks is lost, keep the data directory of \
+         node {by}. Otherwise, {}", own_replacement(own)
     );
 }
 
@@ -23,12 +47,12 @@ pub(super) fn foreign_cluster(peer: NodeId, own: u64, theirs: u64) {
     );
 }
 
-pub(super) fn replica_diverged(shard: ShardId, leader: NodeId, index: u64) {
+pub(super) fn replica_diverged(own: Option<NodeId>, shard: ShardId, leader: NodeId, index: u64) {
     error!(
         name: "replica_diverged", target: "shards",
         shard = shard.0, leader = leader.0,
         "this replica is quarantined: it has committed entries up to {index} that its leader, node {leader}, lacks. Were data \
-         directories restored from copies? This one may hold the only copy of acknowledged messages. Copy it, then replace this node \
-         with `quorate members replace`: see docs/guide/recovery.md"
+         directories restored from copies? This one may hold the only copy of acknowledged messages. Keep it; {}",
+        own_replacement(own)
     );
 }

@@ -99,8 +99,6 @@ ip link set lo up &&
     ip address add 192.0.2.1/24 dev lo &&
     mkdir -p bin work/real-runtime &&
     ln -s "$QUORATE" "$CHAOS" bin/ &&
-    # The stand-in for sendmail saves the message and delivers nothing.
-    printf '#!/bin/sh\ncat >sent-mail\n' >bin/sendmail && chmod +x bin/sendmail &&
     cp -r "$REPOSITORY/real-runtime/deploy" work/real-runtime/ &&
     cp "$REPOSITORY/LICENSE" "$REPOSITORY/CHANGELOG.md" work/ &&
     cd work

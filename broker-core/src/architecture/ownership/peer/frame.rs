@@ -352,7 +352,10 @@ impl Frame {
         match self {
             Frame::Request { op, .. } => op.level(),
             Frame::Change { change, .. } => change.level(),
-            Frame::Changed { result: Err(Refusal::ReplicaCount(_)), .. } => FeatureLevel::THIRD,
+            Frame::Changed {
+                result: Err(Refusal::ReplicaCount(_) | Refusal::FixedAddresses | Refusal::AddressTaken(_)),
+                ..
+            } => FeatureLevel::THIRD,
             Frame::Forward { op, .. } => op.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::Cluster(_)

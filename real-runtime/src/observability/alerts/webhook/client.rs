@@ -1,9 +1,11 @@
 //! Sends one alert by HTTP, and classifies the outcome. No error shows the URL.
 
+use super::format::Request;
 use super::proxy::InvalidProxy;
 use crate::config::webhook_url::{UrlError, WebhookUrl};
+use crate::observability::alerts::notification::SendError;
 use crate::transport::tls::{TlsConfigError, provider, trust};
-use http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
+use http::header::{AUTHORIZATION, LOCATION, RETRY_AFTER};
 use http::{Response, StatusCode};
 use std::time::{Duration, Instant};
 use ureq::tls::{Certificate, TlsConfig};
@@ -14,13 +16,7 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 5;
 
 /// Why the webhook has not accepted an alert.
-#[derive(Debug)]
-pub(super) enum PostError {
-    /// A permanent failure: retrying the request would fail in the same way.
-    Permanent(AttemptError),
-    /// A later attempt may succeed. `retry_after` is zero unless the server asks for a pause.
-    Temporary { cause: AttemptError, retry_after: Duration },
-}
+pub(super) type PostError = SendError<AttemptError>;
 
 /// The cause of a failed attempt to post an alert.
 #[derive(Debug, thiserror::Error)]
@@ -29,36 +25,34 @@ pub(super) enum AttemptError {
     Proxy(InvalidProxy),
     #[error(transparent)]
     NoRootCertificates(TlsConfigError),
-    #[error("the URL is invalid; check `alerts.webhook`")]
+    #[error("the URL is invalid")]
     InvalidUrl,
     #[error("the request to {host}{} failed: {cause}", if *.is_proxied { " through the proxy" } else { "" })]
     Request { host: String, is_proxied: bool, cause: Box<ureq::Error> },
     #[error("the server returned {0}")]
     Unavailable(StatusCode),
-    #[error("the server returned {0}; check `alerts.webhook`")]
+    #[error("the server returned {0}; check the URL")]
     Rejected(StatusCode),
     #[error("the server returned {0}, and the redirect is not followed: {1}")]
     InvalidRedirect(StatusCode, UrlError),
-    #[error("the server redirected more than {REDIRECTS_MAX} times; check `alerts.webhook`")]
+    #[error("the server redirected more than {REDIRECTS_MAX} times; check the URL")]
     TooManyRedirects,
-    #[error(transparent)]
-    Task(tokio::task::JoinError),
 }
 
-/// Posts the JSON text `body`, through the proxy that `proxy_for` selects. Blocks the thread.
+/// Posts `content`, through the proxy that `proxy_for` selects. Blocks the thread.
 ///
 /// Redirects are followed here, because ureq repeats a redirected POST as a GET without the body.
 /// The server would then answer 200 without having received the alert.
 pub(super) fn post(
     mut url: WebhookUrl,
-    body: &str,
+    content: &Request,
     proxy_for: impl Fn(&WebhookUrl) -> Result<Option<Proxy>, InvalidProxy>,
 ) -> Result<(), PostError> {
     let deadline = Instant::now() + ATTEMPT_MAX;
     for _ in 0..=REDIRECTS_MAX {
         let response = proxy_for(&url)
             .map_err(AttemptError::Proxy)
-            .and_then(|proxy| send(&url, body, proxy, deadline.saturating_duration_since(Instant::now())))
+            .and_then(|proxy| send(&url, content, proxy, deadline.saturating_duration_since(Instant::now())))
             .map_err(|cause| PostError::Temporary { cause, retry_after: Duration::ZERO })?;
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let status = response.status();
@@ -93,7 +87,7 @@ fn is_temporary(status: StatusCode) -> bool {
 /// Sends one request on a new connection, and reads the head of the response.
 fn send(
     url: &WebhookUrl,
-    body: &str,
+    content: &Request,
     proxy: Option<Proxy>,
     timeout: Duration,
 ) -> Result<Response<Body>, AttemptError> {
@@ -111,11 +105,14 @@ fn send(
         .http_status_as_error(false)
         .timeout_global(Some(timeout))
         .user_agent(concat!("quorate/", env!("CARGO_PKG_VERSION")));
-    let mut request = config.build().new_agent().post(url.uri()).header(CONTENT_TYPE, "application/json");
+    let mut request = config.build().new_agent().post(url.uri());
+    for (name, value) in &content.headers {
+        request = request.header(*name, value);
+    }
     if let Some(authorization) = url.authorization() {
         request = request.header(AUTHORIZATION, authorization);
     }
-    request.send(body).map_err(|error| match error {
+    request.send(content.body.as_str()).map_err(|error| match error {
         // Discard this error's text, because it contains the webhook URL, which is a secret.
         ureq::Error::BadUri(_) => AttemptError::InvalidUrl,
         error => AttemptError::Request { host: url.host().to_owned(), is_proxied, cause: Box::new(error) },

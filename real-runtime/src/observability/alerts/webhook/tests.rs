@@ -1,19 +1,17 @@
 //! Posts to scripted HTTP servers on loopback.
 
+use super::WebhookUrl;
 use super::client::{PostError, post};
-use super::{Alert, Webhook, WebhookUrl};
-use crate::admin_types::node::AlertState;
-use crate::util::tasks::run;
+use super::format::Request;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
-use std::time::Duration;
 use ureq::Proxy;
 
 /// Answers one request with each of `responses`: a status code and optional header lines. Returns
 /// the address and the requests.
-fn server(responses: &[&str]) -> (SocketAddr, Receiver<String>) {
+pub(in crate::observability::alerts) fn server(responses: &[&str]) -> (SocketAddr, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("the listener is bound");
     let responses: Vec<String> = responses.iter().map(ToString::to_string).collect();
@@ -40,36 +38,9 @@ fn server(responses: &[&str]) -> (SocketAddr, Receiver<String>) {
 }
 
 fn post_to(url: &str, proxy: Option<&Proxy>) -> Result<(), PostError> {
-    post(WebhookUrl::from_option(url).expect(url), "{}", |_| Ok(proxy.cloned()))
-}
-
-#[test]
-fn a_refused_alert_is_posted_once_and_a_failing_one_delays_no_other() {
-    let (address, requests) = server(&["400 No", "503 Later", "200 OK", "200 OK"]);
-    run(async {
-        let webhook = Webhook::new(&format!("http://{address}/"), "quorate".to_owned()).expect("a URL");
-        for alert in ["refused", "failing", "accepted"] {
-            let (about, text) = Default::default();
-            webhook.post(&Alert {
-                alert: alert.to_owned(),
-                about,
-                state: AlertState::Active,
-                text,
-                since_ms: 0,
-            });
-        }
-        let delivered = async {
-            while !webhook.queue.borrow().is_empty() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(30), delivered).await.expect("the queue drains");
-    });
-    let requests: Vec<String> = requests.try_iter().collect();
-    assert_eq!(requests.len(), 4);
-    for (request, alert) in requests.iter().zip(["refused", "failing", "accepted", "failing"]) {
-        assert!(request.contains(&format!("\"alert\":\"{alert}\"")), "{alert}: {requests:?}");
-    }
+    post(WebhookUrl::from_option(url).expect(url), &Request::json(&serde_json::json!({})), |_| {
+        Ok(proxy.cloned())
+    })
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Schedules the deliveries of alert notifications to the webhook.
+//! Schedules the deliveries of alert notifications to one destination.
 //!
 //! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the
 //! same alert keep their order: the notification that resolves an alert never overtakes the
@@ -8,37 +8,46 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The delays between attempts to post a notification to the webhook, in seconds. If the last
+/// The delays between attempts to deliver a notification, in seconds. If the last
 /// attempt fails too, the notification is dropped.
 const RETRY_DELAYS_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
 /// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
-/// Maximum number of notifications queued for the webhook. Further notifications are dropped.
+/// Maximum number of notifications queued for a destination. Further notifications are dropped.
 const QUEUED_MAX: usize = 100;
 
-/// A notification that is queued for the webhook.
+/// A notification that is queued.
 #[derive(Clone, Debug)]
-pub(super) struct Delivery {
+pub(super) struct Delivery<T> {
     /// The alert's name and the affected node.
     key: String,
-    pub(super) body: String,
+    pub(super) body: T,
     /// The time of the next attempt.
     pub(super) due: Instant,
     failures: usize,
 }
 
-/// The notifications waiting to be posted to the webhook, oldest first. Of those for the same alert
+/// The notifications waiting to be delivered, oldest first. Of those for the same alert
 /// and node, only the oldest is attempted, which keeps them in order.
-#[derive(Debug, Default)]
-pub(super) struct Queue(Vec<Delivery>);
+#[derive(Debug)]
+pub(super) struct Queue<T>(Vec<Delivery<T>>);
 
-impl Queue {
+impl<T: Clone> Queue<T> {
+    pub(super) fn new() -> Self {
+        Queue(Vec::new())
+    }
+
+    /// Makes the oldest delivery with `key` due. Returns false if there is none.
+    pub(super) fn expedite(&mut self, key: &str, now: Instant) -> bool {
+        self.0.iter_mut().find(|queued| queued.key == key).map(|queued| queued.due = now).is_some()
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Adds a delivery. Returns false if the queue is full.
-    pub(super) fn push(&mut self, key: String, body: String, now: Instant) -> bool {
+    pub(super) fn push(&mut self, key: String, body: T, now: Instant) -> bool {
         let has_capacity = self.0.len() < QUEUED_MAX;
         if has_capacity {
             self.0.push(Delivery { key, body, due: now, failures: 0 });
@@ -47,14 +56,14 @@ impl Queue {
     }
 
     /// The delivery that is due first. It stays in the queue.
-    pub(super) fn next(&self) -> Option<Delivery> {
+    pub(super) fn next(&self) -> Option<Delivery<T>> {
         let mut keys = BTreeSet::new();
         let eligible = self.0.iter().filter(|delivery| keys.insert(&delivery.key));
         eligible.min_by_key(|delivery| delivery.due).cloned()
     }
 
     /// Removes a delivery that [`Queue::next`] returned.
-    pub(super) fn remove(&mut self, delivery: &Delivery) {
+    pub(super) fn remove(&mut self, delivery: &Delivery<T>) {
         if let Some(index) = self.0.iter().position(|queued| queued.key == delivery.key) {
             self.0.remove(index);
         }
@@ -64,7 +73,7 @@ impl Queue {
     /// until that attempt. `None` if no attempt is left.
     pub(super) fn retry(
         &mut self,
-        delivery: &Delivery,
+        delivery: &Delivery<T>,
         retry_after: Duration,
         now: Instant,
     ) -> Option<Duration> {
@@ -83,7 +92,7 @@ mod tests {
 
     #[test]
     fn a_failing_alert_delays_only_its_own_later_notifications() {
-        let (mut queue, mut now) = (Queue::default(), Instant::now());
+        let (mut queue, mut now) = (Queue::new(), Instant::now());
         for (key, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
             assert!(queue.push(key.to_owned(), body.to_owned(), now));
         }
@@ -101,7 +110,7 @@ mod tests {
 
     #[test]
     fn retry_after_and_the_queue_are_bounded() {
-        let (mut queue, now) = (Queue::default(), Instant::now());
+        let (mut queue, now) = (Queue::new(), Instant::now());
         let accepted = (0..=QUEUED_MAX).filter(|key| queue.push(key.to_string(), String::new(), now)).count();
         assert_eq!(accepted, QUEUED_MAX);
         let delivery = queue.next().expect("the queue is full");

@@ -1,0 +1,75 @@
+//! The versioned encoding of the directory.
+
+use super::Directory;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
+use crate::base::format::{FormatError, UNMARKED, Versions};
+use bytes::Bytes;
+
+/// The format versions of a [`Directory`], each with the feature level that introduced it.
+const VERSIONS: Versions = Versions(&[
+    (UNMARKED, FeatureLevel::FIRST),
+    (1, FeatureLevel::OWNED_SESSIONS),
+    (2, FeatureLevel::THIRD),
+    (WITH_SETTINGS, FeatureLevel::THIRD),
+    (WITH_FORMER_ADDRESSES, FeatureLevel::THIRD),
+]);
+
+/// The format version of a [`Directory`] whose settings have been changed.
+const WITH_SETTINGS: u8 = 3;
+/// The format version of a [`Directory`] in which a member's address has changed.
+const WITH_FORMER_ADDRESSES: u8 = 4;
+
+impl Directory {
+    /// Encodes the directory for storage or transmission.
+    pub fn encode(&self) -> Bytes {
+        if !self.former_addresses.is_empty() {
+            let value = (self, self.level, self.founding_replicas, &self.settings, &self.former_addresses);
+            return format::encode_marked(WITH_FORMER_ADDRESSES, &value);
+        }
+        if self.settings.revision() > 0 {
+            let value = (self, self.level, self.founding_replicas, &self.settings);
+            return format::encode_marked(WITH_SETTINGS, &value);
+        }
+        if let Some(founding) = self.founding_replicas {
+            return format::encode_marked(VERSIONS.of(FeatureLevel::THIRD), &(self, self.level, founding));
+        }
+        match VERSIONS.of(self.level.min(FeatureLevel::OWNED_SESSIONS)) {
+            UNMARKED => format::encode_marked(UNMARKED, self),
+            version => format::encode_marked(version, &(self, self.level)),
+        }
+    }
+
+    /// Decodes the output of `encode`.
+    ///
+    /// # Errors
+    /// If the bytes are malformed, or their format version is not supported.
+    pub fn decode(bytes: &[u8]) -> Result<Self, FormatError> {
+        let (version, value) = format::split_marked(bytes)?;
+        if !VERSIONS.is_readable_by(FeatureLevel::NEWEST, version) {
+            return Err(FormatError::Version(version));
+        }
+        let directory = match version {
+            UNMARKED => format::exactly(value),
+            1 => format::exactly(value).map(|(directory, level)| Directory { level, ..directory }),
+            WITH_SETTINGS => format::exactly(value).map(|(directory, level, founding_replicas, settings)| {
+                Directory { level, founding_replicas, settings, ..directory }
+            }),
+            WITH_FORMER_ADDRESSES => format::exactly(value).map(
+                |(directory, level, founding_replicas, settings, former_addresses)| Directory {
+                    level,
+                    founding_replicas,
+                    settings,
+                    former_addresses,
+                    ..directory
+                },
+            ),
+            _ => format::exactly(value).map(|(directory, level, founding)| Directory {
+                level,
+                founding_replicas: Some(founding),
+                ..directory
+            }),
+        };
+        directory.ok_or(FormatError::Malformed)
+    }
+}
