@@ -106,6 +106,28 @@ test("user interactions", async t => {
   await tab.go(server.url);
   await tab.until(`document.querySelectorAll("#panel-clients tbody tr").length === 50`);
 
+  await t.test("clients are above the fold on a laptop and on a phone", async () => {
+    for (const [width, height] of [[390, 700], [1366, 650]]) {
+      await tab.resize(width, height);
+      const row = `document.querySelector("#panel-clients tbody tr:nth-child(5)")`;
+      assert.ok((await tab.value(`${row}.getBoundingClientRect().bottom`)) < height, `${width} pixels wide`);
+    }
+    await tab.resize(1400, 1000);
+  });
+
+  await t.test("charts have a time axis", async () => {
+    await tab.until(`document.querySelectorAll("figure.wide .time").length >= 3`);
+    assert.match(await tab.value(`document.querySelector("figure.wide .time").textContent`), /^\d\d:\d\d:\d0$/);
+  });
+
+  await t.test("a full CPU bar is one core", async () => {
+    const [text, width] = await tab.until(`(() => {
+      const cell = document.querySelector("#load tbody tr").cells[4];
+      return cell.textContent.includes("%") && [cell.textContent, cell.querySelector(".part").style.width];
+    })()`);
+    assert.ok(Math.abs(parseFloat(text) - parseFloat(width)) <= 0.5, `${text} has a bar of ${width}`);
+  });
+
   await t.test("a column sorts clients", async () => {
     await tab.value(
       `[...document.querySelectorAll("#panel-clients th button")].find(button => button.textContent === "Sent").click()`,

@@ -18,7 +18,6 @@ import { Trace } from "./trace.js";
 
 const INTERVAL_MS = 1000;
 const LIST_EVERY = 5; // polls
-const LARGE = 8; // from this many nodes on, the load table is as tall as the ring
 
 const history = new History();
 const charts = new Charts($("charts"), $("when"));
@@ -62,7 +61,7 @@ async function round(number) {
 function show(response) {
   const nodes = response.nodes.length;
   $("picture").hidden = false;
-  $("picture").className = nodes >= LARGE ? "large" : nodes === 1 ? "single" : "";
+  $("picture").className = nodes === 1 ? "single" : "";
   $("picture").classList.toggle("without-shards", !response.shards.length);
   showStatus(response);
   drawRing($("ring"), response, shard => highlightShard($("shards"), shard));

@@ -5,6 +5,9 @@ import { WINDOW_MS } from "./history.js";
 import { latency, mark, rate, time } from "./numbers.js";
 
 const HEIGHT = 84; // pixels
+const AXIS = 14; // pixels below the plot, for the time labels
+const TICK_SPACING_MIN = 64; // pixels
+const TICK_STEPS_S = [10, 15, 30, 60, 120, 300];
 const GUTTER = 42; // pixels reserved for the axis labels
 const FLOOR_US = 100; // the lower end of a latency axis
 const TOP_US = 1e6; // the minimum upper end of a latency axis
@@ -53,7 +56,7 @@ export class Charts {
         make("span", { class: "key" }, swatch(i), `${name} `, values[i]),
       );
       const svg = draw("svg", {
-        height: HEIGHT,
+        height: HEIGHT + AXIS,
         role: "img",
         "aria-label": `${chart.name} over the last minutes`,
       });
@@ -118,7 +121,7 @@ export class Charts {
       return draw("path", { d: hasAny ? path(points) : "", class: `line l${i}` });
     });
     const cursor = chosen ? [draw("path", { d: `M${x(chosen.time)} 0V${HEIGHT}`, class: "cursor" })] : [];
-    svg.replaceChildren(...rules, ...paths, ...labels, ...cursor);
+    svg.replaceChildren(...rules, ...paths, ...labels, ...timeAxis(this.end(), this.span(), width, x), ...cursor);
     lines.forEach(([, read], i) =>
       setText(values[i], this.samples.length ? show(read(chosen ?? this.samples.at(-1)) ?? NaN) : "–"),
     );
@@ -131,6 +134,21 @@ const swatch = i =>
     { width: 12, height: 8, "aria-hidden": "true" },
     draw("path", { d: "M0 4H12", class: `line l${i}` }),
   );
+
+/** The ticks and labels of a time axis that ends at `end`. `x` maps a time to its position. */
+function timeAxis(end, span, width, x) {
+  const isWideEnough = seconds => ((width - GUTTER) * seconds * 1000) / span >= TICK_SPACING_MIN;
+  const step = (TICK_STEPS_S.find(isWideEnough) ?? TICK_STEPS_S.at(-1)) * 1000;
+  const parts = [];
+  for (let at = Math.ceil((end - span) / step) * step; end && at <= end; at += step) {
+    const label = step < 60000 ? time(at) : time(at).slice(0, -3);
+    parts.push(draw("path", { d: `M${x(at)} ${HEIGHT - 5}v5`, class: "tick" }));
+    // A label that is centred on the right edge would be clipped.
+    if (width - x(at) >= label.length * 3)
+      parts.push(draw("text", { x: x(at), y: HEIGHT + AXIS - 3, class: "time" }, label));
+  }
+  return parts;
+}
 
 function linear(most) {
   const step = 10 ** Math.floor(Math.log10(most));

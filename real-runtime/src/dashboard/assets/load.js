@@ -3,7 +3,8 @@
 import { make, setText } from "./dom.js";
 import { bytes, count, duration, percent, rate, since } from "./numbers.js";
 
-// `tolerance` is the excess over an even share that is too small to highlight.
+// `tolerance` is the excess over an even share that is too small to highlight. `full` is the value
+// of a full bar; without `full`, bars are relative to the busiest node.
 const MEASURES = [
   {
     name: "Messages",
@@ -16,7 +17,8 @@ const MEASURES = [
   { name: "Shards led", show: count, tolerance: 1, read: (node, _, led) => led },
   {
     name: "CPU",
-    title: "100 % is one core",
+    title: "100 %, a full bar, is one core",
+    full: 1,
     show: percent,
     tolerance: 0.1,
     read: (node, load) => load.cpu,
@@ -76,10 +78,11 @@ function fillRow(tr, { node, down, values }, rows, shares) {
     const [text, bar] = tr.cells[i + 1].children;
     const [part, even] = bar.children;
     const share = shares[i].get(node.node) ?? 0;
-    const most = Math.max(...rows.map(row => row.values[i] || 0), ...shares[i].values()) * 1.02 || 1;
+    const highest = Math.max(...rows.map(row => row.values[i] || 0), ...shares[i].values());
+    const most = measure.full ?? (highest * 1.02 || 1);
     setText(text, measure.show(values[i]));
-    part.style.width = `${((values[i] || 0) / most) * 100}%`;
-    even.style.left = `${(share / most) * 100}%`;
+    part.style.width = `${Math.min((values[i] || 0) / most, 1) * 100}%`;
+    even.style.left = `${Math.min(share / most, 1) * 100}%`;
     even.hidden = rows.length < 2 || !share;
     bar.classList.toggle("over", rows.length > 1 && isUneven(values[i], share, measure));
   });
