@@ -1,5 +1,6 @@
 //! Integration tests of the core.
 
+mod backup;
 mod federated_timeouts;
 mod leadership_transfer;
 mod nodes;

@@ -1,6 +1,6 @@
 //! The connection through which a backup or a restore reaches a cluster.
 
-use super::file::SettingsEntries;
+use super::summary::SettingsEntries;
 use crate::admin::AdminError;
 use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
 use crate::base::time::WallTime;

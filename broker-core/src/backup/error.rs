@@ -62,9 +62,8 @@ impl fmt::Display for BackupError {
             ),
             BackupError::NewerFormat(version) => write!(
                 f,
-                "the backup has format version {version}, but this binary reads versions up to {}; use the \
-                 version of Quorate that wrote it, or a newer one",
-                super::VERSION
+                "the backup has format version {version}, which is too new for this binary; use the version \
+                 of Quorate that wrote it, or a later one"
             ),
             BackupError::Truncated => {
                 f.write_str("the backup is truncated; copy it again, or use another backup")

@@ -9,12 +9,11 @@
 //! reordered block is detected too.
 
 use super::error::BackupError;
-use super::summary::{Counts, Summary};
+use super::summary::{Counts, Header, SettingsEntries, Summary};
 use crate::api::SHARDS_MAX;
 use crate::base::format;
 use crate::base::time::WallTime;
 use crate::shard::admin::record::Record;
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
@@ -24,22 +23,6 @@ pub const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"QUORABAK";
 const PREAMBLE_BYTES: usize = 16;
 const BLOCK_HEADER_BYTES: usize = 12;
-
-/// The keys and values of the settings in a backup.
-pub type SettingsEntries = Vec<(String, Bytes)>;
-
-/// The identity and origin of a backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Header {
-    /// A random number, by which a target recognizes a repeated restore.
-    pub id: u64,
-    /// The Unix time at which the backup began.
-    pub created_at: WallTime,
-    /// The source's number of shards, on which its packet identifiers depend.
-    pub shards: u16,
-    /// A description of the source.
-    pub source: String,
-}
 
 /// A block of the file. The blocks appear in the order of these variants.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

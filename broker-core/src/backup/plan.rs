@@ -51,6 +51,14 @@ struct PlannedSession {
     exchanges: Exchanges,
 }
 
+/// Checks a backup as a restore would. `on_progress` receives the number of bytes read.
+///
+/// # Errors
+/// If the input is not a complete, intact backup that this build can read.
+pub fn verify(input: impl Read, on_progress: impl FnMut(u64)) -> Result<Summary, BackupError> {
+    Plan::new(Reader::new(input)?, Placement::new(1), on_progress).map(|plan| plan.summary)
+}
+
 impl Plan {
     /// Reads and checks the whole backup. `on_progress` receives the number of bytes read.
     pub(super) fn new(

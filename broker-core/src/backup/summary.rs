@@ -1,12 +1,25 @@
-//! The totals of a backup, and its verification.
+//! The description of a backup: its origin, settings and totals.
 
-use super::error::BackupError;
-use super::file::{Header, Reader, SettingsEntries};
-use super::plan::Plan;
-use crate::membership::Placement;
+use crate::base::time::WallTime;
 use crate::shard::admin::record::Record;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use std::io::Read;
+
+/// The keys and values of the settings in a backup.
+pub type SettingsEntries = Vec<(String, Bytes)>;
+
+/// The identity and origin of a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Header {
+    /// A random number, by which a target recognizes a repeated restore.
+    pub id: u64,
+    /// The Unix time at which the backup began.
+    pub created_at: WallTime,
+    /// The source's number of shards, on which its packet identifiers depend.
+    pub shards: u16,
+    /// A description of the source.
+    pub source: String,
+}
 
 /// The totals of a backup's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,12 +75,4 @@ impl Counts {
             Record::Retained(_) => self.retained += 1,
         }
     }
-}
-
-/// Checks a backup as a restore would. `on_progress` receives the number of bytes read.
-///
-/// # Errors
-/// If the input is not a complete, intact backup that this build can read.
-pub fn verify(input: impl Read, on_progress: impl FnMut(u64)) -> Result<Summary, BackupError> {
-    Plan::new(Reader::new(input)?, Placement::new(1), on_progress).map(|plan| plan.summary)
 }

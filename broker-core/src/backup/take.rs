@@ -7,8 +7,8 @@
 
 use super::cluster::{CallError, Cluster, Progress, Retries, describe, percent, retry};
 use super::error::BackupError;
-use super::file::{Header, Writer};
-use super::summary::Summary;
+use super::file::Writer;
+use super::summary::{Header, Summary};
 use crate::admin::backup::{BackupRequest, BackupResponse, Chunk, ExportRequest};
 use crate::base::ids::ShardId;
 use crate::shard::state::export::ExportPart;

@@ -4,8 +4,8 @@ mod member;
 mod standalone;
 
 use super::error::BackupError;
-use super::file::{Header, SettingsEntries, Writer};
-use super::summary::Summary;
+use super::file::Writer;
+use super::summary::{Header, SettingsEntries, Summary};
 use crate::admin::Settings;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::{ClockOffset, WallTime};

@@ -4,9 +4,9 @@
 use crate::base::ids::{Incarnation, PacketId, Position, ShardId};
 use crate::codec::packet::QoS;
 use crate::message::Message;
-use crate::shard::session::Subscription;
 use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
+use crate::shard::session::subscription::Subscription;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};

@@ -12,8 +12,8 @@
 use super::record::{Delivery, ITEM_BYTES, SessionBackup, WillBackup, subscription_bytes};
 use crate::base::ids::{Incarnation, Position};
 use crate::message::Message;
-use crate::shard::session::Subscription;
 use crate::shard::session::read_rules::ReadRules;
+use crate::shard::session::subscription::Subscription;
 use crate::shard::shard_set::ShardSet;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;

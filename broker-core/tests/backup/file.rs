@@ -1,0 +1,34 @@
+//! The detection of damaged backups, and the stability of the format.
+
+use super::restore::{assert_is_lab, lab};
+use super::testbed::{SINGLE, THREE, Testbed};
+use broker_core::internal::backup::{BackupError, verify};
+
+#[test]
+fn every_truncation_and_every_changed_byte_is_refused() {
+    let file = lab(THREE).backup();
+    assert_eq!(verify(&file[..], drop).expect("intact").bytes, file.len() as u64);
+    for at in 1..file.len() {
+        assert!(matches!(verify(&file[..at], drop), Err(BackupError::Truncated)), "cut at {at}");
+        let mut changed = file.clone();
+        changed[at] ^= 0x10;
+        let result = verify(&changed[..], drop);
+        assert!(matches!(result, Err(BackupError::Damaged { .. } | BackupError::NotABackup)), "byte {at}");
+    }
+    assert!(matches!(verify(&[&file[..], b"\n"].concat()[..], drop), Err(BackupError::Damaged { .. })));
+}
+
+#[test]
+fn unusable_file_changes_nothing() {
+    let file = lab(SINGLE).backup();
+    let mut newer = file.clone();
+    newer[8] = 2;
+    let crc = crc32c::crc32c(&newer[..12]);
+    newer[12..16].copy_from_slice(&crc.to_le_bytes());
+    let mut target = Testbed::new(THREE);
+    assert!(matches!(target.restore(&newer), Err(BackupError::NewerFormat(2))));
+    assert!(matches!(target.restore(&file[..file.len() - 1]), Err(BackupError::Truncated)));
+    assert!(matches!(target.restore(b""), Err(BackupError::NotABackup)));
+    assert!(!target.restore(&file).expect("the target is still empty").is_resumed);
+    assert_is_lab(&mut target);
+}

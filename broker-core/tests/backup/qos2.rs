@@ -1,0 +1,114 @@
+//! QoS 2 exchanges that are open when the backup is taken.
+
+use super::testbed::{FIVE, SINGLE, Shape, THREE, Testbed, ack, id, message, payload};
+use broker_core::codec::packet::{Publish, QoS};
+use broker_core::codec::{Packet, ReasonCode};
+use broker_core::ids::{ConnId, PacketId};
+
+const MOVES: [(Shape, Shape); 5] =
+    [(SINGLE, SINGLE), (SINGLE, THREE), (THREE, THREE), (THREE, FIVE), (FIVE, SINGLE)];
+
+fn send_publish(nodes: &mut Testbed, conn: ConnId, topic: &str, text: &str, dup: bool) {
+    let publish = Publish { qos: QoS::ExactlyOnce, id: Some(id(7)), dup, ..message(topic, text) };
+    nodes.send(conn, Packet::Publish(publish));
+    assert!(matches!(nodes.next(conn), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
+}
+
+fn release(nodes: &mut Testbed, conn: ConnId) {
+    nodes.send(conn, Packet::PubRel(ack(id(7))));
+    assert!(matches!(nodes.next(conn), Some(Packet::PubComp(ack)) if ack.reason == ReasonCode::Success));
+}
+
+fn next_publish(nodes: &mut Testbed, conn: ConnId) -> (PacketId, Publish) {
+    match nodes.next(conn) {
+        Some(Packet::Publish(publish)) => (publish.id.expect("QoS 2"), publish),
+        other => panic!("expected PUBLISH, got {other:?}"),
+    }
+}
+
+/// Restores the state of a publisher whose message "first" awaits its PUBREL.
+fn unreleased_publish(from: Shape, to: Shape) -> (Testbed, ConnId) {
+    let mut source = Testbed::new(from);
+    source.add_absent_subscriber("logger", "#");
+    let sensor = source.connect("sensor", false);
+    send_publish(&mut source, sensor, "a", "first", false);
+    let mut target = Testbed::new(to);
+    target.restore(&source.backup()).expect("restored");
+    target.restart();
+    let sensor = target.connect("sensor", true);
+    (target, sensor)
+}
+
+#[test]
+fn resent_publish_is_not_delivered_twice() {
+    for (from, to) in MOVES {
+        let (mut target, sensor) = unreleased_publish(from, to);
+        send_publish(&mut target, sensor, "a", "first", true);
+        release(&mut target, sensor);
+        // The identifier is free again, on every topic and also for a retransmission.
+        for topic in ["a", "b", "c", "d"] {
+            send_publish(&mut target, sensor, topic, topic, true);
+            release(&mut target, sensor);
+        }
+        assert_eq!(target.payloads_of("logger"), ["a", "b", "c", "d", "first"], "{from:?} to {to:?}");
+    }
+}
+
+#[test]
+fn identifier_that_was_released_after_the_backup_suppresses_no_message() {
+    for (from, to) in MOVES {
+        let (mut target, sensor) = unreleased_publish(from, to);
+        send_publish(&mut target, sensor, "a", "second", false);
+        release(&mut target, sensor);
+        assert_eq!(target.payloads_of("logger"), ["first", "second"], "{from:?} to {to:?}");
+
+        let (mut target, sensor) = unreleased_publish(from, to);
+        target.hang_up(sensor);
+        let sensor = target.connect("sensor", true);
+        send_publish(&mut target, sensor, "a", "second", true);
+        assert_eq!(target.payloads_of("logger"), ["first", "second"], "on a later connection");
+    }
+}
+
+#[test]
+fn subscriber_gets_pubrel_for_the_identifiers_that_it_holds() {
+    for (from, to) in MOVES {
+        let mut source = Testbed::new(from);
+        let (logger, sensor) = (source.connect("logger", false), source.connect("sensor", false));
+        source.subscribe(logger, "a");
+        let [received, completed, unanswered] = ["received", "completed", "unanswered"].map(|text| {
+            send_publish(&mut source, sensor, "a", text, false);
+            release(&mut source, sensor);
+            next_publish(&mut source, logger).0
+        });
+        source.send(logger, Packet::PubRec(ack(received)));
+        source.send(logger, Packet::PubRec(ack(completed)));
+        while source.next(logger).is_some() {}
+        source.send(logger, Packet::PubComp(ack(completed)));
+        source.hang_up(logger);
+
+        // A second move, before the client returns, must keep the exchanges too.
+        let (mut between, mut target) = (Testbed::new(to), Testbed::new(to));
+        between.restore(&source.backup()).expect("restored");
+        target.restore(&between.backup()).expect("restored");
+        // The first connection fails before the client has answered.
+        let logger = target.connect("logger", true);
+        target.hang_up(logger);
+        let logger = target.connect("logger", true);
+        assert_eq!(target.next(logger), Some(Packet::PubRel(ack(received))), "{from:?} to {to:?}");
+        target.send(logger, Packet::PubComp(ack(received)));
+        if from.1 != to.1 {
+            assert_eq!(target.next(logger), Some(Packet::PubRel(ack(unanswered))));
+            target.send(logger, Packet::PubComp(ack(unanswered)));
+        }
+        let (again, publish) = next_publish(&mut target, logger);
+        assert_eq!(payload(&publish), "unanswered");
+        assert!(from.1 != to.1 || (again == unanswered && publish.dup), "the identifier is kept");
+        target.send(logger, Packet::PubRec(ack(again)));
+        assert!(target.drain(logger).is_empty());
+        target.hang_up(logger);
+        let logger = target.connect("logger", true);
+        assert_eq!(target.next(logger), None, "all exchanges are complete");
+        target.check();
+    }
+}

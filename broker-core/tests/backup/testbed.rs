@@ -1,0 +1,369 @@
+//! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
+
+use super::memory_disk::MemoryDisk;
+use broker_core::auth::{Decision, Permissions};
+use broker_core::broker::{self, Node};
+use broker_core::codec::packet::{
+    Ack, Connect, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
+};
+use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
+use broker_core::ids::{ConnId, NodeId, PacketId};
+use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
+use broker_core::internal::backup::{self, BackupError, BackupRequest, BackupResponse, CallError, Cluster};
+use broker_core::internal::backup::{Restored, SettingsEntries};
+use broker_core::limits::{GroupLimits, Limits};
+use broker_core::membership::Member;
+use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::wal::{DataId, Wal, WalOptions};
+use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup};
+use bytes::{Bytes, BytesMut};
+use std::collections::{BTreeMap, VecDeque};
+use std::io::Cursor;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+const TICK: Duration = Duration::from_millis(100);
+pub(super) const START: WallTime = WallTime::from_millis(1_800_000_000_000);
+
+/// The members, shards and replicas of a cluster. No members means a standalone node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shape(pub(super) u32, pub(super) u16, pub(super) u8);
+
+pub(super) const SINGLE: Shape = Shape(0, 1, 1);
+pub(super) const THREE: Shape = Shape(3, 4, 3);
+pub(super) const FIVE: Shape = Shape(5, 7, 3);
+
+pub(super) struct Testbed {
+    shape: Shape,
+    nodes: BTreeMap<NodeId, (Node, Wal<MemoryDisk>)>,
+    frames: VecDeque<(NodeId, NodeId, Bytes)>,
+    now: Instant,
+    pub(super) start: WallTime,
+    pub(super) limits: Limits,
+    pub(super) snapshot_log_bytes: u64,
+    received: BTreeMap<ConnId, (NodeId, Framer)>,
+    /// The number of calls after which the connection of a backup or a restore fails for good.
+    pub(super) calls_left: usize,
+    /// Every call with a multiple of this number takes effect, but its response is lost.
+    pub(super) loses_every: usize,
+    calls: usize,
+}
+
+impl Testbed {
+    pub(super) fn new(shape: Shape) -> Self {
+        Testbed::stopped(shape).started()
+    }
+
+    pub(super) fn stopped(shape: Shape) -> Self {
+        Testbed {
+            shape,
+            nodes: BTreeMap::new(),
+            frames: VecDeque::new(),
+            now: Instant::ZERO,
+            start: START,
+            limits: Limits::default(),
+            snapshot_log_bytes: 1 << 20,
+            received: BTreeMap::new(),
+            calls_left: usize::MAX,
+            loses_every: usize::MAX,
+            calls: 0,
+        }
+    }
+
+    pub(super) fn started(mut self) -> Self {
+        (1..=self.shape.0.max(1)).for_each(|node| self.start(node, MemoryDisk::default()));
+        self.advance(Duration::from_secs(5));
+        self
+    }
+
+    pub(super) fn start(&mut self, node: u32, disk: MemoryDisk) {
+        let (Shape(members, shards, replicas), node) = (self.shape, NodeId(node));
+        let founders = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
+        let setup = Setup {
+            node,
+            seed: self.now.as_millis() + u64::from(node.0) + self.start.as_millis(),
+            limits: self.limits.clone(),
+            durability: Durability::Sync,
+            snapshot_log_bytes: self.snapshot_log_bytes,
+            report_every: None,
+            wall: self.wall(),
+            cluster: (members > 0).then(|| ClusterSetup {
+                founders,
+                shards,
+                replicas,
+                groups: GroupLimits::default(),
+            }),
+        };
+        let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
+        let (wal, recovered) = Wal::open(disk, options).expect("the log opens");
+        let others: Vec<NodeId> = self.nodes.keys().copied().collect();
+        self.nodes.insert(node, (broker::open(setup, recovered, self.now).expect("the node opens"), wal));
+        for other in others {
+            self.input(node, Input::PeerUp { peer: other });
+            self.input(other, Input::PeerUp { peer: node });
+        }
+    }
+
+    /// Kills a node, and returns its disk.
+    pub(super) fn kill(&mut self, node: u32) -> MemoryDisk {
+        let (_, wal) = self.nodes.remove(&NodeId(node)).expect("the node is running");
+        for other in self.nodes.keys().copied().collect::<Vec<_>>() {
+            self.input(other, Input::PeerDown { peer: NodeId(node) });
+        }
+        wal.into_disk()
+    }
+
+    /// Kills and restarts all nodes.
+    pub(super) fn restart(&mut self) {
+        let disks: Vec<_> = (1..=self.shape.0.max(1)).map(|node| (node, self.kill(node))).collect();
+        self.frames.clear();
+        disks.into_iter().for_each(|(node, disk)| self.start(node, disk));
+        self.advance(Duration::from_secs(5));
+    }
+
+    pub(super) fn advance(&mut self, time: Duration) {
+        let end = self.now + time;
+        while self.now < end {
+            self.now = self.now + TICK;
+            self.nodes
+                .keys()
+                .copied()
+                .collect::<Vec<_>>()
+                .into_iter()
+                .for_each(|node| self.input(node, Input::Wake));
+            self.settle();
+        }
+    }
+
+    fn settle(&mut self) {
+        while let Some((from, to, frame)) = self.frames.pop_front() {
+            if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
+                self.input(to, Input::PeerFrame { peer: from, frame });
+            }
+        }
+    }
+
+    fn input(&mut self, to: NodeId, input: Input) {
+        let (node, wal) = self.nodes.get_mut(&to).expect("the node is running");
+        let (mut inputs, mut outputs) = (VecDeque::from([input]), Vec::new());
+        while let Some(input) = inputs.pop_front() {
+            node.handle(self.now, input);
+            node.drain(&mut outputs);
+            for output in outputs.drain(..) {
+                match output {
+                    Output::Persist { write, records, .. } => {
+                        wal.append(&records).and_then(|()| wal.sync()).expect("the disk works");
+                        inputs.push_back(Input::Persisted { write });
+                    }
+                    Output::Snapshot(snapshot) => {
+                        wal.store_snapshot(&snapshot).expect("the disk works");
+                        inputs.push_back(Input::SnapshotStored { upto: snapshot.upto });
+                    }
+                    Output::SendPeer { peer, frame } => self.frames.push_back((to, peer, frame)),
+                    Output::Authenticate { conn, .. } => {
+                        let decision = Decision::Allowed(Arc::new(Permissions::all()));
+                        inputs.push_back(Input::Authenticated { conn, decision });
+                    }
+                    Output::SendClient { conn, bytes } => {
+                        inputs.push_back(Input::ClientSent { conn, bytes: bytes.len() });
+                        self.received.get_mut(&conn).expect("the connection was opened").1.push(bytes);
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Checks the invariants of every replica.
+    pub(super) fn check(&self) {
+        self.nodes.values().flat_map(|(node, _)| node.shard_states()).for_each(|state| state.check());
+    }
+
+    pub(super) fn admin(&mut self, node: u32) -> &mut dyn Admin {
+        &mut self.nodes.get_mut(&NodeId(node)).expect("the node is running").0
+    }
+
+    /// Runs a command at the running node with the lowest ID.
+    pub(super) fn execute(&mut self, command: Command) -> Result<Outcome, AdminError> {
+        let (node, now) = (*self.nodes.keys().next().expect("a node is running"), self.now);
+        let request = self.admin(node.0).submit(now, command);
+        self.input(node, Input::Wake);
+        self.settle();
+        for _ in 0..100 {
+            if let Some((_, outcome)) =
+                self.admin(node.0).take_outcomes().into_iter().find(|(of, _)| *of == request)
+            {
+                return outcome;
+            }
+            self.advance(TICK);
+        }
+        Err(AdminError::Undecided)
+    }
+
+    pub(super) fn backup(&mut self) -> Vec<u8> {
+        let (mut file, id) = (Cursor::new(Vec::new()), self.now.as_millis());
+        let summary =
+            complete(backup::take(self, &mut file, id, "test".to_owned())).expect("the backup succeeds");
+        file.get_mut().truncate(summary.bytes as usize);
+        file.into_inner()
+    }
+
+    pub(super) fn restore(&mut self, file: &[u8]) -> Result<Restored, BackupError> {
+        let result = complete(backup::restore(self, Cursor::new(file)));
+        self.check();
+        result
+    }
+
+    /// Sends CONNECT to the nodes in turn, and returns the reason and Session Present.
+    pub(super) fn connect_with(&mut self, connect: Connect) -> (ConnId, ReasonCode, bool) {
+        let conn = ConnId(self.received.len() as u64 + 1);
+        let node = *self.nodes.keys().cycle().nth(conn.0 as usize).expect("a node is running");
+        self.received.insert(conn, (node, Framer::new(1 << 24)));
+        self.input(node, Input::ClientOpened { conn, peer: String::new() });
+        self.send(conn, Packet::Connect(Box::new(connect)));
+        match self.next(conn) {
+            Some(Packet::ConnAck(ack)) => (conn, ack.reason, ack.session_present),
+            other => panic!("expected CONNACK, got {other:?}"),
+        }
+    }
+
+    /// Connects to a durable session, which must exist if and only if `is_present`.
+    pub(super) fn connect(&mut self, client_id: &str, is_present: bool) -> ConnId {
+        let (conn, reason, present) = self.connect_with(durable(client_id));
+        assert_eq!((reason, present), (ReasonCode::Success, is_present), "CONNACK for {client_id}");
+        conn
+    }
+
+    pub(super) fn send(&mut self, conn: ConnId, packet: Packet) {
+        let mut bytes = BytesMut::new();
+        encode(Version::V5, &packet, &mut bytes);
+        self.input(self.received[&conn].0, Input::ClientBytes { conn, bytes: bytes.freeze() });
+        self.settle();
+    }
+
+    /// The next packet that the client receives within a second.
+    pub(super) fn next(&mut self, conn: ConnId) -> Option<Packet> {
+        for _ in 0..10 {
+            let framer = &mut self.received.get_mut(&conn).expect("the connection was opened").1;
+            if let Some(frame) = framer.next_frame().expect("the broker frames its packets") {
+                return Some(decode(Version::V5, frame).expect("the broker's packets are valid"));
+            }
+            self.advance(TICK);
+        }
+        None
+    }
+
+    pub(super) fn hang_up(&mut self, conn: ConnId) {
+        self.input(self.received[&conn].0, Input::ClientClosed { conn });
+        self.settle();
+    }
+
+    pub(super) fn subscribe(&mut self, conn: ConnId, filter: &str) {
+        let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
+        let filters = vec![SubscribeFilter { filter: filter.into(), options }];
+        self.send(conn, Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters }));
+        assert!(matches!(self.next(conn), Some(Packet::SubAck(_))), "SUBACK for {filter}");
+    }
+
+    /// Creates a disconnected session with a subscription.
+    pub(super) fn add_absent_subscriber(&mut self, client_id: &str, filter: &str) {
+        let conn = self.connect(client_id, false);
+        self.subscribe(conn, filter);
+        self.hang_up(conn);
+    }
+
+    /// Publishes with QoS 1, and waits for the acknowledgement.
+    pub(super) fn publish(&mut self, conn: ConnId, publish: Publish) {
+        self.send(conn, Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: Some(id(1)), ..publish }));
+        assert!(matches!(self.next(conn), Some(Packet::PubAck(ack)) if !ack.reason.is_error()));
+    }
+
+    /// Acknowledges all deliveries, and returns them.
+    pub(super) fn drain(&mut self, conn: ConnId) -> Vec<Publish> {
+        let mut delivered = Vec::new();
+        while let Some(packet) = self.next(conn) {
+            match packet {
+                Packet::Publish(publish) => {
+                    let answer =
+                        if publish.qos == QoS::AtLeastOnce { Packet::PubAck } else { Packet::PubRec };
+                    publish.id.into_iter().for_each(|id| self.send(conn, answer(ack(id))));
+                    delivered.push(publish);
+                }
+                Packet::PubRel(release) => self.send(conn, Packet::PubComp(ack(release.id))),
+                other => panic!("unexpected {other:?}"),
+            }
+        }
+        delivered
+    }
+
+    /// Resumes a session, and returns the sorted payloads that it receives.
+    pub(super) fn payloads_of(&mut self, client_id: &str) -> Vec<String> {
+        let conn = self.connect(client_id, true);
+        let mut payloads: Vec<String> = self.drain(conn).iter().map(payload).collect();
+        payloads.sort();
+        payloads
+    }
+}
+
+impl Cluster for Testbed {
+    async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError> {
+        self.calls_left = self.calls_left.checked_sub(1).ok_or(CallError::Fatal("interrupted".to_owned()))?;
+        self.calls += 1;
+        match self.execute(Command::Backup(request)).map_err(CallError::Node)? {
+            _ if self.calls.is_multiple_of(self.loses_every) => Err(CallError::Connection("lost".to_owned())),
+            Outcome::Backup(response) => Ok(response),
+            other => panic!("unexpected {other:?}"),
+        }
+    }
+
+    async fn export_settings(&mut self) -> Result<SettingsEntries, CallError> {
+        let (node, _) = self.nodes.values().next().expect("a node is running");
+        Ok(node.settings().iter().map(|(key, value)| (key.to_owned(), value.clone())).collect())
+    }
+
+    async fn import_settings(&mut self, entries: SettingsEntries) -> Result<(), CallError> {
+        let entries = entries.into_iter().map(|(key, value)| (key, Some(value))).collect();
+        let change = SettingsChange { expected_revision: None, entries };
+        self.execute(Command::ChangeSettings(change)).map(drop).map_err(CallError::Node)
+    }
+
+    async fn back_off(&mut self, _: &CallError, failures: u32) -> bool {
+        self.advance(TICK);
+        failures < 20
+    }
+
+    fn wall(&self) -> WallTime {
+        self.start + self.now.saturating_since(Instant::ZERO)
+    }
+}
+
+/// Runs a future that never waits.
+fn complete<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(value) => value,
+        Poll::Pending => unreachable!("the testbed answers every call at once"),
+    }
+}
+
+pub(super) fn durable(client_id: &str) -> Connect {
+    let mut connect = Connect { clean_start: false, keep_alive_s: 0, ..Connect::new(Version::V5, client_id) };
+    connect.properties.session_expiry_s = Some(u32::MAX);
+    connect
+}
+
+pub(super) fn message(topic: &str, payload: &str) -> Publish {
+    Publish::new(topic, payload.to_owned())
+}
+
+pub(super) fn payload(publish: &Publish) -> String {
+    String::from_utf8_lossy(&publish.payload).into_owned()
+}
+
+pub(super) fn id(number: u16) -> PacketId {
+    PacketId::new(number).expect("not zero")
+}
+
+pub(super) fn ack(id: PacketId) -> Ack {
+    Ack::new(id, ReasonCode::Success)
+}
