@@ -78,8 +78,8 @@ impl fmt::Display for BackupError {
             BackupError::TargetHasData { sessions, retained } => write!(
                 f,
                 "the target is not empty (durable sessions: {sessions}, retained messages: {retained}), so \
-                 nothing was restored; start its nodes with empty data directories and `quorate serve \
-                 --await-restore`, which refuses clients until the restore is complete"
+                 nothing was restored; start its nodes with empty data directories, and keep clients \
+                 away until the restore has begun"
             ),
             BackupError::OtherRestore => f.write_str(
                 "the target holds part of another backup; finish that restore, or start the nodes with empty \

@@ -10,7 +10,6 @@
 
 mod access_control;
 pub(crate) mod client;
-#[allow(dead_code, reason = "the routes that use these items follow")]
 mod cluster;
 mod merge;
 mod overview;
@@ -20,7 +19,6 @@ mod server;
 pub(crate) mod socket;
 mod state;
 mod trace_stream;
-#[allow(dead_code, reason = "the routes that use these items follow")]
 mod v1;
 
 pub(crate) use access_control::Guard;

@@ -10,7 +10,6 @@
 pub(crate) mod cluster;
 pub(crate) mod node;
 #[cfg(not(madsim))]
-#[allow(dead_code, reason = "the routes that use these items follow")]
 pub(crate) mod v1;
 
 use serde::de::DeserializeOwned;

@@ -4,6 +4,7 @@
 //! and, where it can be called as a library, its argument struct and `run`. This module only
 //! assembles the definitions and dispatches.
 
+mod backup;
 mod bench;
 pub mod certs;
 pub mod check;
@@ -22,7 +23,6 @@ pub mod serve;
 mod top;
 
 // Helper modules that several subcommands share.
-#[allow(dead_code, reason = "the commands that use these items follow")]
 mod admin;
 mod args;
 mod invitation;
@@ -62,7 +62,7 @@ pub(crate) fn command() -> Command {
              quorate members --config quorate.toml    list the cluster members\n  \
              quorate bench localhost:1883             measure a broker",
         )
-        .subcommands([dev::command(), serve::command(), members::command(), passwd::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
+        .subcommands([dev::command(), serve::command(), members::command(), backup::command(), backup::restore::command(), passwd::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
 }
 
 /// Runs the subcommand in `matches`, or `quorate dev` with its defaults if there is none.
@@ -70,6 +70,8 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
     let Some((name, matches)) = matches.subcommand() else { return dev::run(&dev::DevArgs::default()) };
     match name {
         "alerts" => admin::alerts::execute(matches),
+        "backup" => backup::execute(matches),
+        "restore" => backup::restore::execute(matches),
         "bench" => bench::execute(matches),
         "certs" => certs::execute(matches),
         "check" => check::execute(matches),

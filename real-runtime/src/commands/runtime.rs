@@ -2,6 +2,8 @@
 
 use crate::error::Failure;
 use std::io;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use tokio::runtime::{Builder, Runtime};
 
 /// A single-threaded runtime with I/O and timers.
@@ -17,4 +19,12 @@ pub(super) fn start_failure(error: &io::Error) -> Failure {
 /// The error for signal handlers that cannot be installed.
 pub(super) fn signals_failure(error: &io::Error) -> Failure {
     Failure::run(format!("cannot install signal handlers: {error}; check the resource limits (ulimit -a)"))
+}
+
+/// Runs a future that blocks instead of waiting, and therefore needs no runtime.
+pub(super) fn complete<T>(future: impl Future<Output = T>) -> T {
+    match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(value) => value,
+        Poll::Pending => unreachable!("the future blocks instead of waiting"),
+    }
 }

@@ -21,10 +21,10 @@ mod auth;
 mod client;
 mod idle_socket_parking;
 pub(crate) mod inspect;
-#[allow(dead_code, reason = "calls follow")]
 pub(crate) mod member_calls;
 mod offload;
 mod outbox;
+mod parts;
 mod peers;
 mod read_budget;
 mod read_buffer;
@@ -37,6 +37,7 @@ pub use crate::transport::{IdleSockets, OffloadPool, ParkOutcome};
 pub(crate) use admin_connection::JoinBundleSource;
 pub use auth::{AuthLimits, Authenticator};
 pub use idle_socket_parking::ParkingTask;
+pub use parts::{EventLoopLimits, NodeParts};
 pub use peers::Membership;
 pub use turn::TurnTask;
 
@@ -84,32 +85,6 @@ const REFUSAL_SLOTS: usize = 64;
 
 /// Reason code of a connection that the client closed with DISCONNECT.
 const NORMAL_DISCONNECTION: u8 = 0x00;
-
-/// The components from which a node is built.
-pub struct NodeParts {
-    /// The sans-IO broker core.
-    pub broker: Box<dyn Broker>,
-    /// The storage backend.
-    pub storage: Box<dyn Storage>,
-    /// Authenticates connecting clients.
-    pub authenticator: Authenticator,
-    /// The clock that supplied the core's start time.
-    pub clock: Clock,
-    /// Limits of the event loop.
-    pub bounds: EventLoopLimits,
-}
-
-/// Limits of the event loop. The broker's own limits are configured in the core.
-#[derive(Clone, Copy, Debug)]
-pub struct EventLoopLimits {
-    /// Maximum number of client connections that the core accepts.
-    pub connections_max: u32,
-    /// Backpressure threshold: a connection is not read while its outbox holds more bytes than
-    /// this.
-    pub outbox_bytes_max: u32,
-    /// Maximum time to flush and drain a connection that is being closed.
-    pub close_timeout: Duration,
-}
 
 /// A running broker node: the core, its connections and its storage.
 pub struct Node<S> {

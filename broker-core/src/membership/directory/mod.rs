@@ -324,12 +324,12 @@ impl Directory {
                     },
                 )
             }
-            MetaOp::Gone(node) => self.remove_if_drained(*node),
-            MetaOp::Lead => false,
             MetaOp::Settings { id, change } => {
                 let before = self.settings.revision();
                 self.settings.apply_once(*id, change).is_ok_and(|revision| revision != before)
             }
+            MetaOp::Gone(node) => self.remove_if_drained(*node),
+            MetaOp::Lead => false,
             // Ignore the operation if the directory has changed since it was proposed: a member
             // that joined in between may not support the new feature level.
             MetaOp::Raise { version, level } => {

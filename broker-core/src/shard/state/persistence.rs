@@ -129,12 +129,12 @@ impl ShardState {
                 level: extension.level,
                 deadlines,
             },
+            admin: extension.admin,
             clock: extension.clock,
             streams: base.streams,
             sessions,
             topics,
             outboxes: base.outboxes.indexed(),
-            admin: extension.admin,
             dirty_outboxes: ShardSet::default(),
         })
     }

@@ -126,15 +126,15 @@ impl SessionLifecycle<'_> {
         if let Some(record) = self.sessions.get_mut(session) {
             record.cancel_timeouts(&mut self.router.context.deadlines);
         }
+        if !self.admin.exchanges.is_empty() {
+            self.admin.exchanges.remove(&session);
+        }
         self.send_will(session);
         let Some(record) = self.sessions.remove(session) else { return };
         marker!(SessionEnded);
         self.router.topics.shared.set_read_rules(session, None);
         for shard in record.involved_shards().iter() {
             self.router.send(shard, PeerOp::Retire { incarnation: session });
-        }
-        if !self.admin.exchanges.is_empty() {
-            self.admin.exchanges.remove(&session);
         }
         self.router.effects.push(Effect::Ended { session, client_id: record.client_id, why: reason });
     }

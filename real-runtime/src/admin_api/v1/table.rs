@@ -15,6 +15,10 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/openapi.json", "Get this document", openapi_document),
         Route::new(Method::GET, "/whoami", "Get the role of the caller", handlers::status::whoami),
         Route::new(Method::POST, "/alerts/test", "Send a test alert to this node's destinations", handlers::alerts::test),
+        Route::new(Method::POST, "/backup", "Run a step of `quorate backup`", handlers::backup::backup).bulk(),
+        Route::new(Method::POST, "/restore", "Run a step of `quorate restore`", handlers::backup::restore)
+            .bulk()
+            .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
     ]
 }
 

@@ -1,4 +1,5 @@
 //! The handlers of the routes, one module for each kind of resource.
 
 pub(super) mod alerts;
+pub(super) mod backup;
 pub(super) mod status;

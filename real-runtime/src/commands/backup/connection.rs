@@ -1,0 +1,86 @@
+//! Connects the core's backup and restore to a node's HTTP API.
+
+use super::progress::ProgressLine;
+use crate::commands::admin::api::Api;
+use crate::util::clock;
+use broker_core::internal::admin::AdminError;
+use broker_core::internal::backup::{
+    BackupRequest, BackupResponse, CallError, Cluster, Progress, SettingsEntries,
+};
+use broker_core::time::WallTime;
+use hyper::Method;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The time for which a failing step is retried. It covers a failover or the restart of a node.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// A [`Cluster`] whose calls block.
+pub(super) struct Connection {
+    api: Api,
+    /// The password file and access rules that go into a backup.
+    access_files: SettingsEntries,
+    has_responded: bool,
+    failing_since: Instant,
+    progress: ProgressLine,
+}
+
+impl Connection {
+    pub(super) fn new(api: Api, access_files: SettingsEntries) -> Self {
+        Connection {
+            api,
+            access_files,
+            has_responded: false,
+            failing_since: Instant::now(),
+            progress: ProgressLine::new(),
+        }
+    }
+}
+
+impl Cluster for Connection {
+    async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError> {
+        let path = if matches!(request, BackupRequest::Restore(..)) { "/restore" } else { "/backup" };
+        let body = postcard::to_allocvec(&request).expect("encoding into memory does not fail");
+        let response = self.api.send(Method::POST, path, Some(("application/octet-stream", body.into())));
+        let response = response.map_err(|error| CallError::Connection(error.to_string()))?;
+        self.has_responded = true;
+        let body = self.api.success_body(response).map_err(|error| CallError::Fatal(error.to_string()))?;
+        let result: Result<BackupResponse, AdminError> = postcard::from_bytes(&body).map_err(|_| {
+            CallError::Fatal(
+                "cannot decode the response; use the `quorate` binary of the node's version".to_owned(),
+            )
+        })?;
+        result.map_err(CallError::Node)
+    }
+
+    async fn export_settings(&mut self) -> Result<SettingsEntries, CallError> {
+        Ok(self.access_files.clone())
+    }
+
+    /// Users and access rules are files on each node, which a restore leaves to the administrator.
+    async fn import_settings(&mut self, _: SettingsEntries) -> Result<(), CallError> {
+        Ok(())
+    }
+
+    async fn back_off(&mut self, _: &CallError, failures: u32) -> bool {
+        if failures == 1 {
+            self.failing_since = Instant::now();
+        }
+        // A node that has never responded is probably not running, or the address is wrong.
+        let retries = self.has_responded && self.failing_since.elapsed() < RETRY_TIMEOUT;
+        if retries {
+            self.progress.show("waiting for the cluster", 0, None);
+            thread::sleep(RETRY_DELAY);
+        }
+        retries
+    }
+
+    fn wall(&self) -> WallTime {
+        clock::wall()
+    }
+
+    fn on_progress(&mut self, Progress { step, bytes, percent }: Progress) {
+        self.progress.show(step, bytes, Some(percent));
+    }
+}

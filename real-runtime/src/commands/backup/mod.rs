@@ -1,0 +1,150 @@
+//! `quorate backup`: takes a backup from a running cluster or from data directories, or verifies one.
+
+mod access_files;
+mod connection;
+mod progress;
+mod report;
+pub(super) mod restore;
+
+use super::admin::api::{Api, connection_args};
+use super::admin::render::json_arg;
+use super::args::{flag, value};
+use super::runtime;
+use crate::error::Failure;
+use crate::storage::file_disk::FileDisk;
+use crate::util::clock;
+use broker_core::internal::backup::{self, BackupError, Salvage, SettingsEntries, Summary};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use connection::Connection;
+use progress::ProgressLine;
+use std::fs::File;
+use std::io::{self, BufReader, BufWriter};
+use std::path::{Path, PathBuf};
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    let path = |name| Arg::new(name).value_parser(value_parser!(PathBuf));
+    Command::new("backup")
+        .about("Back up a running node or cluster, or the data directories of stopped nodes")
+        .args(connection_args())
+        .args([
+            path("file").value_name("FILE").required(true).help("The backup file"),
+            path("data")
+                .long("data")
+                .value_name("DIR")
+                .action(ArgAction::Append)
+                .conflicts_with_all(["url", "verify"])
+                .help("Salvage this stopped node's data directory, without changing it; can be repeated"),
+            flag("verify", "Check FILE and print its contents, instead of writing it"),
+            path("extract")
+                .long("extract")
+                .value_name("DIR")
+                .requires("verify")
+                .help("Also write the backup's password file and access rules to this new directory"),
+            json_arg(),
+        ])
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let path: PathBuf = value(matches, "file");
+    let summary = if matches.get_flag("verify") {
+        let mut progress = ProgressLine::new();
+        let summary = backup::verify(open(&path)?, |bytes| progress.show("verifying", bytes, None));
+        let summary = summary.map_err(|error| failure(&path, &error))?;
+        if let Some(dir) = matches.get_one::<PathBuf>("extract") {
+            access_files::extract(&summary.settings, dir)?;
+        }
+        summary
+    } else {
+        take(matches, &path)?
+    };
+    let verb = if matches.get_flag("verify") { "verified" } else { "wrote" };
+    report::print(matches, &format!("{verb} {}", path.display()), &summary, Vec::new())
+}
+
+fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
+    let id =
+        getrandom::u64().map_err(|error| Failure::run(format!("cannot get a random number: {error}")))?;
+    let files = access_files::read(matches.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
+    if let Some(dirs) = matches.get_many::<PathBuf>("data") {
+        return salvage(&dirs.collect::<Vec<_>>(), path, id, files);
+    }
+    let mut connection = Connection::new(Api::connect(matches)?, files);
+    write_atomically(path, |out| {
+        runtime::complete(backup::take(&mut connection, out, id, "a running node or cluster".to_owned()))
+    })
+}
+
+fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: SettingsEntries) -> Result<Summary, Failure> {
+    let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
+    let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
+    for dir in dirs {
+        let name = dir.display().to_string();
+        let absolute =
+            dir.canonicalize().map_err(|error| Failure::run(format!("cannot open {name}: {error}")))?;
+        if target.starts_with(absolute) {
+            return Err(Failure::usage(format!("{name} must stay unchanged; write the backup elsewhere")));
+        }
+        progress.show("reading the log", 0, None);
+        let mut disk = FileDisk::open_lazily(dir)
+            .map_err(|error| Failure::run(format!("{error}; to back up a running node, omit --data")))?;
+        salvage.add(&name, &mut disk).map_err(|error| failure(path, &error))?;
+    }
+    let names: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
+    let origin = (id, clock::wall(), format!("the stopped node in {}", names.join(", ")));
+    write_atomically(path, |out| {
+        salvage.write(out, origin, files, |bytes| progress.show("writing", bytes, None))
+    })
+}
+
+/// Writes a backup with mode 0600 under a temporary name, and renames it once it is durable.
+fn write_atomically(
+    path: &Path,
+    write: impl FnOnce(BufWriter<&File>) -> Result<Summary, BackupError>,
+) -> Result<Summary, Failure> {
+    // Replace only an earlier backup, so that a mistyped command cannot destroy another file.
+    if let Ok(existing) = path.metadata() {
+        let is_backup =
+            || !matches!(File::open(path).map(backup::Reader::new), Ok(Err(BackupError::NotABackup)));
+        if !existing.is_file() || (existing.len() > 0 && !is_backup()) {
+            return Err(Failure::usage(format!(
+                "{} exists and is not a backup; choose another name",
+                path.display()
+            )));
+        }
+    }
+    let writing = || -> Result<Summary, BackupError> {
+        let temporary = tempfile::Builder::new().prefix(".quorate-partial-").tempfile_in(parent(path))?;
+        let summary = write(BufWriter::new(temporary.as_file()))?;
+        temporary.as_file().set_len(summary.bytes)?;
+        temporary.as_file().sync_all()?;
+        temporary.persist(path).map_err(io::Error::from)?;
+        File::open(parent(path))?.sync_all()?;
+        Ok(summary)
+    };
+    writing().map_err(|error| failure(path, &error))
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn open(path: &Path) -> Result<BufReader<File>, Failure> {
+    File::open(path).map(BufReader::new).map_err(|error| failure(path, &error.into()))
+}
+
+fn failure(path: &Path, error: &BackupError) -> Failure {
+    Failure::run(match error {
+        BackupError::Io(error) => {
+            format!("{}: {error}; check the path, its permissions and the free space", path.display())
+        }
+        BackupError::NotABackup
+        | BackupError::NewerFormat(_)
+        | BackupError::Truncated
+        | BackupError::Damaged { .. } => {
+            format!("{}: {error}", path.display())
+        }
+        _ => error.to_string(),
+    })
+}

@@ -1,0 +1,54 @@
+//! Prints the contents of a backup.
+
+use crate::commands::admin::render::{fields, print_result};
+use crate::error::Failure;
+use crate::util::escape::plain;
+use broker_core::internal::backup::{Counts, Summary};
+use clap::ArgMatches;
+use serde::Serialize;
+
+#[derive(Serialize)]
+struct Report<'a> {
+    created_at: String,
+    source: &'a str,
+    shards: u16,
+    bytes: u64,
+    #[serde(flatten)]
+    counts: Counts,
+    files: Vec<&'a str>,
+    warnings: Vec<String>,
+}
+
+/// Prints `headline`, the totals of `summary`, its warnings and `notes`.
+pub(super) fn print(
+    matches: &ArgMatches,
+    headline: &str,
+    summary: &Summary,
+    notes: Vec<String>,
+) -> Result<(), Failure> {
+    let report = Report {
+        created_at: summary.header.created_at.to_utc_string(),
+        source: &summary.header.source,
+        shards: summary.header.shards,
+        bytes: summary.bytes,
+        counts: summary.counts,
+        files: super::access_files::files(&summary.settings).map(|(name, _)| name).collect(),
+        warnings: summary.warnings.iter().cloned().chain(notes).collect(),
+    };
+    print_result(matches, &report, |report| {
+        let Report { counts, files, .. } = report;
+        let totals = fields([
+            ("taken", format!("{}, from {}", report.created_at, report.source)),
+            ("bytes", report.bytes.to_string()),
+            ("sessions", counts.sessions.to_string()),
+            ("subscriptions", counts.subscriptions.to_string()),
+            ("queued messages", format!("{} ({} in flight)", counts.queued, counts.in_flight)),
+            ("awaiting PUBREL", counts.qos2_releases.to_string()),
+            ("retained messages", counts.retained.to_string()),
+            ("wills", counts.wills.to_string()),
+            ("users and rules", if files.is_empty() { "none".to_owned() } else { files.join(", ") }),
+        ]);
+        let warnings: Vec<_> = report.warnings.iter().map(|warning| plain(warning)).collect();
+        format!("{}\n{totals}{}", plain(headline), warnings.join("\n"))
+    })
+}
