@@ -1,5 +1,5 @@
 //! Logical backups: taking one from a running cluster or from stopped nodes' disks, verifying it,
-//! and restoring it into a cluster of any shape. `docs/internals/backup.md` explains the design.
+//! and restoring it into a cluster of any shape. `docs/reference/backup-format.md` explains the design.
 //!
 //! [`take`] and [`restore`] are clients of a cluster. They are `async` only so that they can wait
 //! for a [`Cluster`], and need no runtime: the `quorate` command blocks in each call, and the

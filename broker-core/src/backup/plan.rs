@@ -142,7 +142,7 @@ impl Plan {
                 }
             }
             Record::Will(will) => {
-                items.push((placement.topic_shard(&will.message.topic), RestoreItem::Will(will)))
+                items.push((placement.topic_shard(&will.message.topic), RestoreItem::Will(will)));
             }
             Record::Queued { message, deliveries } => {
                 let orphans = deliveries.into_iter().filter(|delivery| self.layout.is_orphan(delivery));

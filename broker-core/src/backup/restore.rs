@@ -134,7 +134,7 @@ async fn load(
             match pass {
                 Pass::Store => plan.store(record, wall, &mut items),
                 Pass::Activate if record.is_of_sessions() || plan.has_orphans() => {
-                    plan.activate(record, wall, &mut items)
+                    plan.activate(record, wall, &mut items);
                 }
                 Pass::Activate => return Ok(()),
             }

@@ -10,6 +10,7 @@
 
 mod access_control;
 pub(crate) mod client;
+#[allow(dead_code, reason = "no route or command uses calls on all members yet")]
 mod cluster;
 mod merge;
 mod overview;
@@ -19,6 +20,7 @@ mod server;
 pub(crate) mod socket;
 mod state;
 mod trace_stream;
+#[allow(dead_code, reason = "no route or command uses pagination yet")]
 mod v1;
 
 pub(crate) use access_control::Guard;

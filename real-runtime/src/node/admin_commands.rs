@@ -2,8 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::transport::Stream;
-use broker_core::ids::ConnId;
-use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId, Settings};
+use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
@@ -62,18 +61,6 @@ impl<S: Stream> Node<S> {
             pending.outcome.take_if(is_final).map_or(Poll::Pending, Poll::Ready)
         });
         timeout(COMMAND_TIMEOUT, outcome).await.unwrap_or(Err(AdminError::Undecided))
-    }
-
-    /// This node's copy of the replicated settings.
-    pub(crate) fn settings(&self) -> Settings {
-        admin::of(&*self.broker).map(|admin| admin.settings().clone()).unwrap_or_default()
-    }
-
-    /// Closes a client's connection with 0x98 (administrative action).
-    pub(crate) fn disconnect(&mut self, conn: ConnId) {
-        let now = self.clock.now();
-        admin::of_mut(&mut *self.broker).into_iter().for_each(|admin| admin.disconnect(now, conn));
-        self.schedule_turn();
     }
 
     fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {

@@ -9,6 +9,7 @@ use crate::util::escape::escape_json;
 use broker_core::auth::Credentials;
 use broker_core::event::{Event, IncidentKind};
 use broker_core::ids::ConnId;
+use broker_core::time::WallTime;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -194,39 +195,21 @@ impl fmt::Debug for Writer {
 /// Formats `at` as an RFC 3339 timestamp in UTC.
 pub(super) fn time(at: SystemTime) -> String {
     let elapsed = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let (days, seconds) = (elapsed.as_secs() / 86_400, elapsed.as_secs() % 86_400);
-    let (year, month, day) = date(days);
-    let (hour, minute, second) = (seconds / 3_600, seconds / 60 % 60, seconds % 60);
-    let millis = elapsed.subsec_millis();
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z")
-}
-
-/// Converts days since 1970-01-01 to (year, month, day).
-fn date(days: u64) -> (u64, u64, u64) {
-    // The calculation uses 400-year cycles and years that begin in March, so that a leap day is the
-    // last day of its year.
-    let days = days + 719_468;
-    let (cycle, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let day = day - (153 * month + 2) / 5 + 1;
-    let (month, next) = if month < 10 { (month + 3, 0) } else { (month - 9, 1) };
-    (year + cycle * 400 + next, month, day)
+    (WallTime::default() + elapsed).to_utc_string()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Audit, Duration, SystemTime, date, time};
+    use super::{Audit, Duration, SystemTime, time};
     use serde_json::{Value, json};
     use std::fs;
 
     #[test]
     fn converts_days_to_dates() {
         let known =
-            [(0, (1970, 1, 1)), (11_016, (2000, 2, 29)), (11_017, (2000, 3, 1)), (20_807, (2026, 12, 20))];
+            [(0, "1970-01-01"), (11_016, "2000-02-29"), (11_017, "2000-03-01"), (20_807, "2026-12-20")];
         for (days, expected) in known {
-            assert_eq!(date(days), expected);
+            assert!(time(SystemTime::UNIX_EPOCH + Duration::from_secs(days * 86_400)).starts_with(expected));
         }
         let at = SystemTime::UNIX_EPOCH + Duration::from_millis(1_797_000_000_123);
         assert_eq!(time(at), "2026-12-11T14:40:00.123Z");

@@ -46,15 +46,9 @@ pub(super) fn replay(found: Salvaged, findings: &mut Vec<String>) -> Result<Shar
         let lost = record.lsn.0 - previous.0 - 1;
         previous = record.lsn;
         match runs.last_mut() {
-            Some(run) => {
-                if lost == 0 {
-                    run.entries.push(entry)
-                } else {
-                    runs.push(Run { lost, first: record.lsn, entries: vec![entry] })
-                }
-            }
+            Some(run) if lost == 0 => run.entries.push(entry),
             None if lost == 0 => drop(state.apply(&entry, &mut Vec::new())),
-            None => runs.push(Run { lost, first: record.lsn, entries: vec![entry] }),
+            _ => runs.push(Run { lost, first: record.lsn, entries: vec![entry] }),
         }
     }
     let mut orphaned = 0;

@@ -42,6 +42,8 @@ macro_rules! pages {
 }
 
 pages! {
+    administration: "administration.md",
+    backup: "backup.md",
     bench: "bench.md",
     chaos: "chaos.md",
     deployment: "deployment.md",

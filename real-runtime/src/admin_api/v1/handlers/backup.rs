@@ -29,10 +29,10 @@ pub(in crate::admin_api::v1) async fn restore(call: Call, (): (), body: Bytes) -
     let request = decode(&body)?;
     match &request {
         BackupRequest::Restore(shard, RestoreOp::Begin { .. }) => {
-            call.audit(json!({ "step": "begin", "shard": shard.0 }))
+            call.audit(json!({ "step": "begin", "shard": shard.0 }));
         }
         BackupRequest::Restore(shard, RestoreOp::Finish { .. }) => {
-            call.audit(json!({ "step": "finish", "shard": shard.0 }))
+            call.audit(json!({ "step": "finish", "shard": shard.0 }));
         }
         BackupRequest::Restore(..) => {}
         _ => return Err(ApiError::bad_request("send this step to /api/v1/backup")),
