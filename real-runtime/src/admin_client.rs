@@ -3,7 +3,9 @@
 use crate::config::ClusterOptions;
 use crate::error::Failure;
 use crate::node::member_calls::UNKNOWN_CALL;
-use crate::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode, uses_host_name};
+use crate::peer::admin_protocol::{
+    AdminRequest, AdminResponse, DIRECTORY_PATH, decode, encode, uses_host_name,
+};
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::{ANY_NODE, HandshakeError, Identity, OPERATOR, dial, nonce, with_timeout};
 use crate::peer::{Secret, address_overrides};
@@ -193,9 +195,30 @@ impl<N: Net> OperatorClient<N> {
     /// If no member responds.
     pub(crate) async fn directory(&mut self) -> Result<Directory, Failure> {
         match self.request_from_any_member(&AdminRequest::Members).await? {
-            (_, AdminResponse::Members(directory)) => Ok(*directory),
+            (_, AdminResponse::Members(directory)) => Ok(self.with_former_addresses(*directory).await),
             (node, _) => Err(unexpected_response(node)),
         }
+    }
+
+    /// The response to `Members` omits former addresses. They matter only if the configuration
+    /// disagrees with `directory`, so only then is the whole directory fetched. A member that cannot
+    /// send it is too old to have former addresses.
+    async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
+        let differs = |(node, listed): (&NodeId, &Address)| {
+            directory
+                .members()
+                .get(node)
+                .is_some_and(|member| member.address.parse::<Address>().ok().as_ref() != Some(listed))
+        };
+        if !self.configured.iter().any(differs) {
+            return directory;
+        }
+        let (node, address) = self.members[self.current].clone();
+        let response =
+            self.request_from(node, &address, &AdminRequest::Look(DIRECTORY_PATH.to_owned())).await;
+        let Ok(AdminResponse::Seen(Ok(json))) = response else { return directory };
+        let bytes = serde_json::from_str::<Vec<u8>>(&json).ok();
+        bytes.and_then(|bytes| Directory::decode(&bytes).ok()).unwrap_or(directory)
     }
 
     /// Polls until a member returns a cluster directory of at least `version`.

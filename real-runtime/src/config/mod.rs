@@ -71,7 +71,8 @@ const PASSWORDS: &str = "./passwords";
 pub fn template_in(folder: &Path) -> String {
     let template = template();
     if folder.join(PASSWORDS).is_file() {
-        template.replace("# password_file = ", "password_file = ")
+        // The first match is the top-level option. `[email]` has one of the same name.
+        template.replacen("# password_file = ", "password_file = ", 1)
     } else {
         template
     }

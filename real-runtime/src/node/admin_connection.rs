@@ -5,7 +5,7 @@ use super::member_calls::MemberCalls;
 use super::{Node, SharedNode};
 use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
-    AdminRequest, AdminResponse, JoinBundle, decode, encode, is_valid_change, uses_host_name,
+    AdminRequest, AdminResponse, DIRECTORY_PATH, JoinBundle, decode, encode, is_valid_change, uses_host_name,
 };
 use crate::peer::frames::read_frame;
 use crate::peer::handshake::INVITED;
@@ -168,6 +168,11 @@ async fn handle_request<S: Stream>(
                 .map_or(AdminResponse::NotUnderstood, |directory| AdminResponse::Members(Box::new(directory)))
         }
         AdminRequest::Links => AdminResponse::Links(shared.borrow().lost_members()),
+        AdminRequest::Look(path) if path == DIRECTORY_PATH => {
+            let encoded =
+                shared.borrow().directory().map(|directory| json!(directory.encode()[..]).to_string());
+            encoded.map_or(AdminResponse::NotUnderstood, |json| AdminResponse::Seen(Ok(json)))
+        }
         AdminRequest::Look(path) => {
             let response =
                 ApiRequest::parse(&path).and_then(|api_request| shared.borrow_mut().inspect(&api_request));

@@ -20,6 +20,9 @@ use std::fmt;
 /// The version of the admin protocol.
 const VERSION: u16 = 1;
 
+/// The path of an [`AdminRequest::Look`] for the encoded directory, as a JSON array of bytes.
+pub(crate) const DIRECTORY_PATH: &str = "/directory";
+
 /// An admin request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AdminRequest {

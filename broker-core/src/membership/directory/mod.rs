@@ -166,15 +166,15 @@ pub struct Directory {
     former: BTreeSet<NodeId>,
     assignments: BTreeMap<ShardId, Assignment>,
     #[serde(skip)]
-    level: FeatureLevel,
-    /// The replica count at founding. `None` until the count changes for the first time.
-    #[serde(skip)]
-    founding_replicas: Option<u8>,
-    #[serde(skip)]
     settings: Settings,
     /// The earlier addresses of each member whose address has changed.
     #[serde(skip)]
     former_addresses: BTreeMap<NodeId, BTreeSet<String>>,
+    #[serde(skip)]
+    level: FeatureLevel,
+    /// The replica count at founding. `None` until the count changes for the first time.
+    #[serde(skip)]
+    founding_replicas: Option<u8>,
 }
 
 impl Directory {

@@ -195,7 +195,7 @@ fn unreadable_log_is_rejected_with_specific_error() {
             .to_string()
             .contains("without a cluster configuration")
     );
-    assert!(gap.to_string().contains("new node ID"));
+    assert!(gap.to_string().contains("but the next entry must be"));
 }
 
 #[test]
