@@ -235,6 +235,7 @@ impl Testbed {
         conn
     }
 
+    #[expect(clippy::needless_pass_by_value, reason = "callers build the packet in place")]
     pub(super) fn send(&mut self, conn: ConnId, packet: Packet) {
         let mut bytes = BytesMut::new();
         encode(Version::V5, &packet, &mut bytes);
