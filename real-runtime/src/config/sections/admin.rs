@@ -7,7 +7,7 @@ use std::path::PathBuf;
 section! {
     name = "admin";
 
-    /// Administration through the HTTP API and the dashboard. Commands on the node's own machine
+    /// Administration through the HTTP API. Commands on the node's own machine
     /// use the socket `admin.sock` in the data directory, and work without this section.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
