@@ -7,10 +7,14 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 /// Timeout for a command. Longer than a gateway's lease, whose expiry fails the command anyway.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a command waits for the cluster's feature level. A new cluster raises its level shortly
+/// after it has become ready.
+const UPGRADE_TIMEOUT: Duration = Duration::from_secs(4);
+const UPGRADE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The commands whose outcomes are awaited.
 #[derive(Debug, Default)]
@@ -49,6 +53,18 @@ impl<S: Stream> Node<S> {
         shared: &SharedNode<S>,
         command: Command,
     ) -> Result<Outcome, AdminError> {
+        let deadline = Instant::now() + UPGRADE_TIMEOUT;
+        loop {
+            match Self::execute_once(shared, command.clone()).await {
+                Err(AdminError::NotUpgraded) if Instant::now() < deadline => {
+                    sleep(UPGRADE_RETRY_INTERVAL).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn execute_once(shared: &SharedNode<S>, command: Command) -> Result<Outcome, AdminError> {
         let guard = PendingGuard { node: shared, request: shared.borrow_mut().submit(command)? };
         let outcome = poll_fn(|context| {
             let commands = &mut shared.borrow_mut().commands;
