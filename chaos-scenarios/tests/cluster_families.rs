@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 const SEEDS: u64 = 10;
 
 /// Situations that the stand-in cannot reach.
-const NEVER: [&str; 12] = [
+const NEVER: [&str; 16] = [
     "leadership moved to another node",
     "lead handed over while publishes were not acknowledged",
     "lead not taken over by who was asked",
@@ -28,10 +28,15 @@ const NEVER: [&str; 12] = [
     "state of a shard sent to a member of another version",
     "level rose while members were cut off from each other",
     "member went down while the level rose",
+    "backup retried a request",
+    "restore killed and repeated",
+    "owed message delivered after a restore",
+    "QoS 2 exchange continued after a restore",
 ];
 
 /// Whether the family needs another broker, which the stand-in does not have. It does if the broker
-/// may lose its data, if nodes shed or throttle load separately, or if other nodes must lead in the end.
+/// may lose its data or is backed up, if nodes shed or throttle load separately, or if other nodes must
+/// lead in the end.
 fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
     let Scenario { faults, phases, .. } = family.scenario(seed);
     phases.until_led
@@ -41,6 +46,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                 FaultKind::Replace { lost: true, .. }
                     | FaultKind::PermanentFailure { .. }
                     | FaultKind::RestoreCopy { .. }
+                    | FaultKind::Backup { .. }
                     | FaultKind::MemoryPressure { .. }
                     | FaultKind::RateLimit { .. }
             )

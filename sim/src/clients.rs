@@ -2,7 +2,6 @@
 //! the external engines share this code.
 
 use crate::client::{Client, ClientContext, ClientFaults, Command, Store, Traffic};
-use crate::cluster_view::ClusterView;
 use crate::context::{ClientEvent, CoreTime, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer};
 use crate::scenario::{ClientSpec, FaultKind, Scenario};
@@ -78,6 +77,21 @@ impl Clients {
     /// Whether a client has opened `conn`.
     pub(crate) fn has_opened(&self, conn: ConnId) -> bool {
         (1..=self.traffic.connections).contains(&conn.0)
+    }
+
+    /// Whether the clients have exchanged nothing but pings since `since`.
+    pub(crate) fn is_silent_since(&self, since: Instant) -> bool {
+        self.traffic.last_packet_at < since
+    }
+
+    /// The session store of each client.
+    pub(crate) fn stores(&self) -> &[Store] {
+        &self.stores
+    }
+
+    /// Gives the first clients the session stores of another run's clients.
+    pub(crate) fn adopt(&mut self, stores: Vec<Store>) {
+        self.stores.splice(..stores.len(), stores);
     }
 
     pub(crate) fn reseed(&mut self, seed: u64) {
@@ -164,11 +178,11 @@ impl Clients {
         &self,
         context: &mut SimContext,
         scenario: &Scenario,
-        view: &ClusterView,
+        is_settled: bool,
     ) -> bool {
         let quiet_time = if scenario.nodes_have_links() { QUIET_TIME_OF_CLUSTER } else { QUIET_TIME };
         let is_quiet = context.core_now().saturating_since(self.traffic.last_packet_at) >= quiet_time;
-        let is_quiescent = is_quiet && view.is_settled(scenario) && self.unfinished().next().is_none();
+        let is_quiescent = is_quiet && is_settled && self.unfinished().next().is_none();
         if !is_quiescent {
             context.schedule_in(QUIESCENCE_CHECK_INTERVAL, SimEvent::QuiescenceCheck);
         }

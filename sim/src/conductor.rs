@@ -230,7 +230,8 @@ impl Conductor {
         match due {
             Due::Event(SimEvent::Client(event)) => self.clients.handle(transport, &self.scenario, event),
             Due::Event(SimEvent::QuiescenceCheck) => {
-                self.over = self.clients.check_quiescence(transport.context, &self.scenario, &self.view);
+                let is_settled = self.view.is_settled(&self.scenario);
+                self.over = self.clients.check_quiescence(transport.context, &self.scenario, is_settled);
             }
             Due::Fault(id, FaultPhase::Ended) => {
                 let kind = self.active.remove(&id).expect("a fault starts before it ends");

@@ -16,6 +16,8 @@ pub(crate) enum SimEvent {
     Client(ClientEvent),
     /// The operator's request with this number times out.
     OperatorTimeout(u64),
+    /// The operator's backup or restore continues, if it still waits at this step.
+    Backup(u64),
     /// Checks whether the run has become quiescent.
     QuiescenceCheck,
 }

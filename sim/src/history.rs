@@ -8,11 +8,13 @@
 //! The broker's own events have a separate variant, for the few checkers that need recorded
 //! reasons.
 
+mod backup;
 mod display;
 mod index;
 mod packet;
 mod state_violation;
 
+pub use backup::{BackupEvent, RestoreRun};
 pub use index::{Connection, Index, Session};
 pub use packet::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Tag,
@@ -231,6 +233,8 @@ pub enum What {
     /// The simulator made this run: every delay in it comes from the scenario or from a timer of the
     /// broker. Recorded once, just before [`What::End`].
     ExactTiming,
+    /// The progress of the operator's backup.
+    Backup(BackupEvent),
 }
 
 /// The party that closed a connection.

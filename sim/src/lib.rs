@@ -25,6 +25,7 @@
 //! assert_eq!(outcome.trace, sim::run(&scenario, &Production, RunOptions::default()).trace);
 //! ```
 
+mod backup;
 mod client;
 mod clients;
 mod cluster_view;

@@ -1,6 +1,7 @@
 //! A simulated broker process: the core, its write-ahead log, and the work that a runtime does around
 //! them.
 
+mod admin;
 mod context;
 mod directory_copy;
 mod enhanced_auth;

@@ -1,6 +1,9 @@
 //! Running a scenario.
 
-use crate::history::{FaultId, History, NodeDown, Packet, Record, What};
+use crate::backup::target_scenario;
+use crate::client::Store;
+use crate::context::{CoreTime, SimContext};
+use crate::history::{BackupEvent, FaultId, History, NodeDown, Packet, Record, RestoreRun, What};
 use crate::markers::{CoreHooks, ProbeLog, ProbeRecord, Reach};
 use crate::nemesis::Nemesis;
 use crate::opener::Opener;
@@ -137,7 +140,7 @@ fn to_record(scenario: &Scenario, entry: Entry<What>) -> Option<Record> {
 /// # Panics
 /// If the scenario has no node, or refers to a client or a node that it does not have.
 pub fn run(scenario: &Scenario, opener: &dyn Opener, options: RunOptions) -> Outcome {
-    simulate(scenario, opener, options, None, Rc::default()).0
+    simulate(scenario, opener, options, Extras::default()).0
 }
 
 /// A run, with the scenario that replays it and the markers that it reached.
@@ -154,7 +157,7 @@ pub struct ObservedRun {
 
 /// Like [`run`], and counts the markers.
 pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
-    let (outcome, reach, _) = simulate(&scenario, opener, options, None, Rc::default());
+    let (outcome, reach, _) = simulate(&scenario, opener, options, Extras::default());
     ObservedRun { scenario, outcome, reach }
 }
 
@@ -162,7 +165,8 @@ pub fn run_observed(scenario: Scenario, opener: &dyn Opener, options: RunOptions
 /// only on the scenario and the cores.
 pub fn run_guided(mut scenario: Scenario, opener: &dyn Opener, options: RunOptions) -> ObservedRun {
     let nemesis = Nemesis::new(&mut scenario);
-    let (outcome, reach, injected) = simulate(&scenario, opener, options, Some(nemesis), Rc::default());
+    let (outcome, reach, injected) =
+        simulate(&scenario, opener, options, Extras { nemesis: Some(nemesis), ..Extras::default() });
     scenario.faults.extend(injected);
     ObservedRun { scenario, outcome, reach }
 }
@@ -175,8 +179,20 @@ pub fn run_probed(
 ) -> (Outcome, Vec<ProbeRecord>) {
     let hooks = Rc::new(CoreHooks::default());
     hooks.probes.replace(Some(ProbeLog::new()));
-    let (outcome, ..) = simulate(scenario, opener, options, None, hooks.clone());
+    let (outcome, ..) =
+        simulate(scenario, opener, options, Extras { hooks: hooks.clone(), ..Extras::default() });
     (outcome, hooks.probes.take().map(|log| log.records).unwrap_or_default())
+}
+
+/// The optional parts of a run.
+#[derive(Default)]
+struct Extras {
+    nemesis: Option<Nemesis>,
+    hooks: Rc<CoreHooks>,
+    /// The file that the run restores.
+    backup: Option<Vec<u8>>,
+    /// The session stores with which the first clients start.
+    stores: Vec<Store>,
 }
 
 /// Returns the outcome, the reach and the faults that the nemesis has injected.
@@ -184,8 +200,7 @@ fn simulate(
     scenario: &Scenario,
     opener: &dyn Opener,
     options: RunOptions,
-    nemesis: Option<Nemesis>,
-    hooks: Rc<CoreHooks>,
+    extras: Extras,
 ) -> (Outcome, Reach, Vec<Fault>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
@@ -193,9 +208,11 @@ fn simulate(
     (config.keep_trace, config.trace_events_max) = (options.events, options.events_max);
     let mut world = World::new(config);
     let mut system = BrokerSystem::new(scenario, opener, &mut world.context);
-    (system.nemesis, system.hooks) = (nemesis, hooks);
+    let is_target = extras.backup.is_some();
+    (system.nemesis, system.hooks, system.backup.input) = (extras.nemesis, extras.hooks, extras.backup);
+    system.clients.adopt(extras.stores);
     let _installed = install(system.hooks.clone());
-    let crash = match world.run(&mut system) {
+    let mut crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),
         Ending::Livelock => {
             Some("time does not pass: the broker and its driver keep each other busy".to_owned())
@@ -203,6 +220,9 @@ fn simulate(
         _ => None,
     };
     system.finish(&mut world.context);
+    if crash.is_none() && !is_target {
+        crash = restore(scenario, opener, &mut system, &mut world.context);
+    }
     world.context.record(What::End { restless: system.unfinished_clients() });
     let mut outcome = Outcome::from_engine(scenario, world.finish(), crash);
     // The engine does not record this, so that it is no part of the trace.
@@ -215,4 +235,25 @@ fn simulate(
         outcome.states = system.states();
     }
     (outcome, system.hooks.take_reach(), system.nemesis.map(Nemesis::into_faults).unwrap_or_default())
+}
+
+/// Restores the run's backup, if it has completed one, and records the target's run. Returns the
+/// message of the target's crash.
+fn restore(
+    source: &Scenario,
+    opener: &dyn Opener,
+    system: &mut BrokerSystem<'_>,
+    context: &mut SimContext,
+) -> Option<String> {
+    let (file, (kind, _)) = system.backup.output.take().zip(system.backup.started.take())?;
+    let scenario = target_scenario(source, &kind, context.core_now());
+    let stores = system.backup.stores.take();
+    let clients_keep_state = stores.is_some();
+    let extras = Extras { backup: Some(file), stores: stores.unwrap_or_default(), ..Extras::default() };
+    let (Outcome { history, trace, crash, .. }, ..) =
+        simulate(&scenario, opener, RunOptions::default(), extras);
+    context.trace("restored", &[trace.0], b"");
+    let run = RestoreRun { scenario, history, clients_keep_state };
+    context.record(What::Backup(BackupEvent::Restored(Box::new(run))));
+    crash.map(|message| format!("in the target of the restore: {message}"))
 }

@@ -1,7 +1,9 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
+mod backup;
 mod points;
 
+use crate::backup::Backup;
 use crate::clients::{Clients, Transport};
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
@@ -30,10 +32,11 @@ pub(crate) struct BrokerSystem<'a> {
     processes: Vec<Option<Box<Process>>>,
     /// For each node, the latest version of the cluster directory in which it reported itself as a member.
     member_in: Vec<Option<u64>>,
-    clients: Clients,
+    pub(crate) clients: Clients,
     view: ClusterView,
     monitor: Monitor,
     operator: Operator,
+    pub(crate) backup: Backup,
     pub(crate) hooks: Rc<CoreHooks>,
     /// Present in a guided run.
     pub(crate) nemesis: Option<Nemesis>,
@@ -108,10 +111,12 @@ impl<'a> System for BrokerSystem<'a> {
                     self.send_operator_request(world);
                 }
             }
+            SimEvent::Backup(step) => self.poll_backup(world, step),
             SimEvent::QuiescenceCheck => {
                 let running = running_nodes(self.scenario, &self.processes);
                 self.monitor.check_progress(&mut world.context, self.scenario, &running);
-                if self.clients.check_quiescence(&mut world.context, self.scenario, &self.view) {
+                let is_settled = self.view.is_settled(self.scenario) && self.backup.command.is_none();
+                if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {
                     world.end_run();
                 }
             }
@@ -225,6 +230,7 @@ impl<'a> BrokerSystem<'a> {
             view: ClusterView::default(),
             monitor: Monitor::new(),
             operator: Operator::default(),
+            backup: Backup::default(),
             hooks: Rc::default(),
             nemesis: None,
             overloads: BTreeMap::new(),
@@ -300,6 +306,7 @@ impl<'a> BrokerSystem<'a> {
         self.observe_step(world, node, &outputs);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;
+        self.collect_backup_response(world, node);
         result.expect("the engine delivers events only to running processes")
     }
 
@@ -368,6 +375,7 @@ impl<'a> BrokerSystem<'a> {
                 }
                 self.with_process(world, host, Process::schedule_turn);
             }
+            FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));

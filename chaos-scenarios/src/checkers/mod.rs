@@ -7,6 +7,7 @@
 //! reasons, `Converges` whether the run came to rest, and `Bounded` the configured limits.
 
 mod acknowledgements;
+pub(crate) mod backup;
 mod causes;
 mod client;
 mod delivery;
@@ -189,6 +190,9 @@ pub const ALL: &[Checker] = &[
     timing::deliveries::DELIVERED_IN_TIME,
     timing::timers::WILL_ON_TIME,
     timing::timers::EXPIRES_ON_TIME,
+    backup::RESTORE_COMPLETES,
+    backup::RESTORE_LOSES_NOTHING,
+    backup::RESTORE_ADDS_NOTHING,
 ];
 
 /// Judges a run by all checkers, in the order of their numbers.

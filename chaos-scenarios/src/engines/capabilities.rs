@@ -60,6 +60,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::RateLimit { .. }
         | FaultKind::EnhancedAuth { .. }
         | FaultKind::RestoreCopy { .. }
+        | FaultKind::Backup { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

@@ -1,5 +1,6 @@
 //! Families for clusters.
 
+mod backup;
 mod bounds;
 mod busy_shard;
 mod clients;
@@ -88,18 +89,24 @@ const OWN: [ScenarioFamily; 62] = [
 /// Single-node families that are meaningless or too slow in a cluster.
 const SINGLE_NODE_ONLY: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
 
-/// All families for clusters: the swarm first, and the single-node families last.
+/// All families for clusters: the swarm first, then the others, and the backup family last.
 pub fn all() -> &'static [ScenarioFamily] {
     static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
         let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
-        OWN.into_iter().chain(endurance::ALL).chain(portable.map(ScenarioFamily::in_cluster)).collect()
+        let portable = portable.map(ScenarioFamily::in_cluster);
+        OWN.into_iter().chain(endurance::ALL).chain(portable).chain([backup::FAMILY]).collect()
     });
     &FAMILIES
 }
 
+/// The named families that take turns. The backup family has turns of its own, in the simulator only.
+fn named() -> &'static [ScenarioFamily] {
+    &all()[2..all().len() - 1]
+}
+
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
 pub fn turn(seed: u64) -> &'static ScenarioFamily {
-    let (swarm, others) = (super::general::turn(all(), seed), &all()[2..]);
+    let (swarm, others) = (super::general::turn(all(), seed), named());
     let round = seed / 2 % others.len() as u64;
     let family = &others[usize::try_from(round).expect("below a length")];
     if seed.is_multiple_of(2) { swarm } else { family }
@@ -107,18 +114,22 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 
 /// Like [`turn`], but the guided swarm takes the second to fourth turn of each named family. A named family
 /// seldom finds a bug that its first run has missed, so this shortens the time to the first failure.
+/// The backup family takes one seed in 50 from the swarms.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
-    let round = seed / 2 / (all().len() as u64 - 2);
+    if seed % 50 == 46 {
+        return &backup::FAMILY;
+    }
+    let round = seed / 2 / named().len() as u64;
     if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{all, campaign_turn};
+    use super::{all, campaign_turn, named};
 
     #[test]
     fn every_family_runs_once_before_the_guided_swarm_takes_over() {
-        let round = 2 * (all().len() as u64 - 2);
+        let round = 2 * named().len() as u64;
         for family in all() {
             assert!((0..round).any(|seed| campaign_turn(seed).name == family.name), "{}", family.name);
             assert!(

@@ -4,9 +4,9 @@ use super::fields::{Choice, Fields};
 use super::limits::{FAULTS_MAX, LIST_MAX, NODES_MAX};
 use super::numbers::{BYTES, COUNT, MILLIS, NANOS, PERCENT, POSITIVE, Range};
 use super::values::{ClientRef, Flag, List, NodeRef, Optional, Pair, are_distinct};
-use broker_core::FeatureLevel;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
+use broker_core::{FeatureLevel, SHARDS_MAX};
 use sim::history::{ClientNo, FaultId};
 use sim::scenario::{BuggifyPoint, Direction, Fault, FaultKind, Scenario, Span};
 use std::collections::BTreeSet;
@@ -89,6 +89,7 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("drain", FaultKind::Drain { node }),
         ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
+        ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
@@ -174,6 +175,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::SetReplicas { .. }
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
+            | FaultKind::Backup { .. }
     )
 }
 
@@ -329,6 +331,11 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
         }
         FaultKind::SetReplicas { replicas } => {
             fields.required("replicas", replicas, &POSITIVE.at_most(NODES_MAX as i128));
+        }
+        FaultKind::Backup { nodes, shards, replicas } => {
+            fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
+            fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
+            fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
         }
         FaultKind::Upgrade { node, orderly } => {
             visit_node(fields, node, nodes);

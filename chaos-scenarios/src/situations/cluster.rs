@@ -1,11 +1,12 @@
 //! Situations that only a cluster can reach.
 
 use super::{Situation, upgrades, windows};
+use crate::checkers::backup;
 use crate::model::{Conn, Model, RecordIndex};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Closer, NodeDown, Packet, Qos, What};
+use sim::history::{BackupEvent, Closer, NodeDown, Packet, Qos, What};
 use sim::scenario::FaultKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,7 +66,21 @@ pub(super) const ALL: &[Situation] = &[
         count: upgrades::rises_in_parts,
     },
     Situation { name: "member went down while the level rose", count: upgrades::downs_while_rising },
+    Situation {
+        name: "backup retried a request",
+        count: |model| {
+            backup::events(model.history).filter(|(_, it)| matches!(it, BackupEvent::Retried(_))).count()
+        },
+    },
+    Situation { name: "restore killed and repeated", count: restore_interruptions },
+    Situation { name: "owed message delivered after a restore", count: backup::rescued_messages },
+    Situation { name: "QoS 2 exchange continued after a restore", count: backup::continued_exchanges },
 ];
+
+fn restore_interruptions(model: &Model<'_>) -> usize {
+    let Some((_, BackupEvent::Restored(run))) = backup::events(model.history).last() else { return 0 };
+    backup::events(&run.history).filter(|(_, event)| matches!(event, BackupEvent::Interrupted)).count()
+}
 
 fn leaders_moved(model: &Model<'_>) -> usize {
     let mut leaders: BTreeMap<ShardId, NodeId> = BTreeMap::new();

@@ -15,7 +15,7 @@ use broker_core::time::{Duration, Instant};
 use std::collections::{BTreeSet, VecDeque};
 
 /// A session store.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Store {
     /// The connection that uses the store: the connection of the latest CONNECT.
     pub(crate) owner: Option<ConnId>,

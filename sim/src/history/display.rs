@@ -88,6 +88,7 @@ impl fmt::Display for What {
                 write!(f, "the state monitor finds {:?} violated", violation.invariant)?;
                 if f.alternate() { write!(f, ": {}", violation.message) } else { Ok(()) }
             }
+            What::Backup(event) => event.fmt(f),
             What::ExactTiming => write!(f, "all times are exact"),
             What::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());

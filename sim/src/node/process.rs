@@ -1,11 +1,13 @@
 //! Drives the broker core and its write-ahead log, as the real runtime does.
 
+use super::admin::AdminRequests;
 use super::context::NodeContext;
 use super::enhanced_auth::{AUTH_METHOD, EnhancedAuth};
 use super::group_commit::{GroupCommit, Next};
 use super::health::HealthSampler;
 use super::permissions::Permissions;
 use super::protection::Protection;
+use crate::backup::Response;
 use crate::context::{NodeEvent, SimContext};
 use crate::history::What;
 use crate::monitor::{MonitoredDisk, RunningNode};
@@ -15,6 +17,7 @@ use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::internal::backup::BackupRequest;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
@@ -43,6 +46,7 @@ pub(crate) struct Process {
     enhanced_auth: EnhancedAuth,
     permissions: Permissions,
     protection: Protection,
+    admin: AdminRequests,
     /// The version of the cluster directory that was last recorded.
     directory_version: u64,
     health: HealthSampler,
@@ -114,6 +118,7 @@ impl Process {
             enhanced_auth: EnhancedAuth::default(),
             permissions: Permissions::default(),
             protection: Protection::default(),
+            admin: AdminRequests::default(),
             directory_version: 0,
             health: HealthSampler::default(),
             wake_at: None,
@@ -130,6 +135,17 @@ impl Process {
     pub(crate) fn enqueue(&mut self, cx: &mut NodeContext<'_>, input: Input) {
         self.inbox.push_back(input);
         self.schedule_turn(cx);
+    }
+
+    /// Queues the request that the operator's command sends at `step`.
+    pub(crate) fn submit(&mut self, cx: &mut NodeContext<'_>, step: u64, request: BackupRequest) {
+        self.admin.enqueue(step, request);
+        self.schedule_turn(cx);
+    }
+
+    /// Takes the response to the operator's request of `step`.
+    pub(crate) fn take_response(&mut self, step: u64) -> Option<Response> {
+        self.admin.take_response(step)
     }
 
     pub(crate) fn schedule_turn(&mut self, cx: &mut NodeContext<'_>) {
@@ -224,8 +240,10 @@ impl Process {
         guarded(|| {
             self.protection.report(&mut *self.broker, now);
             self.inbox.drain(..).for_each(|input| self.broker.handle(now, input));
+            self.admin.submit(&mut *self.broker, now);
             self.broker.set_wall(now, wall);
             self.broker.drain(&mut self.outputs);
+            self.admin.collect(&mut *self.broker);
         })?;
         cx.monitor.on_turn(cx.context, cx.spec.node, &*self.broker, &self.outputs, self.wal.durable_lsn());
         let mut outputs = std::mem::take(&mut self.outputs);

@@ -413,4 +413,14 @@ pub enum FaultKind {
         /// The node.
         node: NodeId,
     },
+    /// The operator starts an online backup. After the run, the backup is restored into a new cluster,
+    /// which suffers the same node and link faults. Only a run's first backup is taken.
+    Backup {
+        /// The target's number of nodes, at least 1. A single node has no shards.
+        nodes: u8,
+        /// The target's number of shards.
+        shards: u16,
+        /// The target's replica count.
+        replicas: u8,
+    },
 }

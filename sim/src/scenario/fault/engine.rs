@@ -112,6 +112,7 @@ impl FaultKind {
             | FaultKind::RateLimit { .. }
             | FaultKind::EnhancedAuth { .. }
             | FaultKind::RestoreCopy { .. }
+            | FaultKind::Backup { .. }
             | FaultKind::Stranger { .. } => Fault::Custom(self.name().to_owned()),
         }
     }

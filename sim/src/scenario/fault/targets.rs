@@ -9,6 +9,7 @@ use sans_io_sim::Node;
 impl FaultKind {
     /// All names, in alphabetical order.
     pub const ALL_NAMES: &[&str] = &[
+        "backup",
         "bit rot",
         "block between nodes",
         "bridge",
@@ -115,6 +116,7 @@ impl FaultKind {
             FaultKind::RateLimit { .. } => "rate limit",
             FaultKind::EnhancedAuth { .. } => "enhanced authentication",
             FaultKind::RestoreCopy { .. } => "restored copy",
+            FaultKind::Backup { .. } => "backup",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -171,6 +173,7 @@ impl FaultKind {
             FaultKind::RateLimit { .. } => "a node throttles clients that exceed a rate",
             FaultKind::EnhancedAuth { .. } => "a client authenticates with AUTH packets",
             FaultKind::RestoreCopy { .. } => "a node restarts from an earlier copy of its data directory",
+            FaultKind::Backup { .. } => "the operator takes a backup, and restores it into another cluster",
             FaultKind::LateAck { .. } => "a client answers late",
             FaultKind::NoAck { .. } => "a client does not answer",
             FaultKind::PeerLatency { .. } => "frames from one node to another take longer",

@@ -1,0 +1,29 @@
+//! The operator's backup of a run's cluster, and its restore into another cluster.
+//!
+//! The backup runs during the scenario. The restore is a second run, which starts from the backup's
+//! file, and whose history becomes one record of the first run's history.
+
+mod command;
+mod target;
+
+pub(crate) use command::{Action, BackupCommand, Response};
+pub(crate) use target::target_scenario;
+
+use crate::client::Store;
+use crate::scenario::FaultKind;
+use broker_core::time::Instant;
+
+/// The state of a run's backup or restore.
+#[derive(Default)]
+pub(crate) struct Backup {
+    /// The running command.
+    pub(crate) command: Option<BackupCommand>,
+    /// The fault that started the command, and its time. A run has at most one backup.
+    pub(crate) started: Option<(FaultKind, Instant)>,
+    /// The file that this run restores. `None` if the run takes a backup.
+    pub(crate) input: Option<Vec<u8>>,
+    /// The file of the completed backup.
+    pub(crate) output: Option<Vec<u8>>,
+    /// The clients' session stores at the end of the backup, if the clients were silent during it.
+    pub(crate) stores: Option<Vec<Store>>,
+}
