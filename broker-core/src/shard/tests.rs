@@ -1,8 +1,12 @@
+use super::admin::AdminOp;
+use super::admin::tests::settings_change;
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
-use super::snapshot::{self, BaseSnapshot, SnapshotExtension, WITH_READ_RULES, WITH_UNLOGGED_IDS};
+use super::snapshot::{
+    self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
+};
 use super::{
     Attach, Attachment, CachedResponse, Claim, DeliveryStep, Entry, Expected, GatewayId, OldConnection, Op,
     Owner, Producer, Publish, QueueLimits, ReadRules, ShardState, Stamp, UnloggedPublishId, Verdict,
@@ -78,7 +82,7 @@ fn publish_again(session: Attachment) -> Op {
 }
 
 /// Rules that deny one topic.
-fn read_rules() -> Option<Rc<ReadRules>> {
+pub(super) fn read_rules() -> Option<Rc<ReadRules>> {
     let filter = TopicFilter::parse(&"t".into()).expect("valid");
     let rules = vec![Rule { allow: false, action: Action::Subscribe, filter }];
     ReadRules::of(&Permissions { rules, otherwise: true })
@@ -189,6 +193,10 @@ fn snapshot_round_trips_at_every_feature_level() {
                 WITH_READ_RULES,
                 &(&base, &extension, &extension.unlogged_ids, &extension.read_rules),
             ),
+            (WITH_ADMIN, _) => format::encode(
+                WITH_ADMIN,
+                &(&base, &extension, &extension.unlogged_ids, &extension.read_rules, &extension.admin),
+            ),
             (version, _) => format::encode(version, &(&base, &extension)),
         };
         assert_eq!(written, chunks.concat(), "incremental encoding must match one-shot encoding");
@@ -209,8 +217,12 @@ fn snapshot_round_trips_at_every_feature_level() {
     apply(Op::Hear { filter: TopicFilter::parse(&"t".into()).expect("valid"), retained: false, tag: 1 });
     assert_eq!(apply(publish_again(session)), Verdict::Accepted { matched: true });
     assert_eq!(apply(Op::SetReadRules { session, rules: read_rules(), is_joining: true }), Verdict::Applied);
-    let newest = read(&state.snapshot()).expect("a fresh snapshot decodes");
-    hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &[("read_rules", newest)]);
+    let decode = |state: &ShardState| read(&state.snapshot()).expect("a fresh snapshot decodes");
+    let with_rules = decode(&state);
+    let op = Op::Admin(Box::new(AdminOp::ChangeSettings(settings_change(0))));
+    state.apply(&Entry { at, stamp: None, op }, &mut Vec::new());
+    let new = [("read_rules", with_rules), ("admin", decode(&state))];
+    hold("ShardState", read, |SnapshotState(state, ..)| state.snapshot(), &new);
 }
 
 #[test]

@@ -32,3 +32,11 @@ fn unusable_file_changes_nothing() {
     assert!(!target.restore(&file).expect("the target is still empty").is_resumed);
     assert_is_lab(&mut target);
 }
+
+/// The file is the backup of `lab(THREE)` in format 1. It must never change.
+#[test]
+fn file_of_format_1_is_restored() {
+    let mut target = Testbed::new(SINGLE);
+    target.restore(include_bytes!("../formats/backup-1.bin")).expect("the file is intact");
+    assert_is_lab(&mut target);
+}

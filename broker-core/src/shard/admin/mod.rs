@@ -3,6 +3,8 @@
 
 pub mod record;
 pub mod restore;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use super::request_id::GatewayId;
 use crate::base::ids::Incarnation;

@@ -21,3 +21,46 @@ pub(in crate::architecture::ownership) enum AdminFrame {
     /// The open QoS 2 exchanges of a restored session. Directly precedes the answer to its attach.
     Exchanges { session: Attachment, exchanges: Exchanges },
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{AdminError, AdminFrame, Attachment, ChangeId, Chunk, ExportRequest};
+    use crate::architecture::ownership::peer::frame::Frame;
+    use crate::base::feature_level::FeatureLevel;
+    use crate::base::format::tests::check_golden_bytes;
+    use crate::base::ids::{Epoch, Incarnation, NodeId, ShardId};
+    use crate::base::time::WallTime;
+    use crate::shard::admin::tests::{BARRIER, exchanges, records, settings_change};
+    use crate::shard::state::export::ExportPart;
+
+    #[test]
+    fn encodings_are_stable() {
+        let change = ChangeId { node: NodeId(2), boot_epoch: 300, request: 5 };
+        let (id, holder, wall) = ((300, 5), NodeId(3), WallTime::from_millis(1_797_000_000_000));
+        let open = ExportRequest::Open {
+            id: 77,
+            shard: ShardId(9),
+            part: ExportPart::Messages,
+            barrier: BARRIER,
+            wall,
+        };
+        let session = Attachment { incarnation: Incarnation(300), epoch: Epoch(2) };
+        let frames = [
+            AdminFrame::ChangeSettings { id: change, change: settings_change(5) },
+            AdminFrame::SettingsChanged { id: change, result: Ok(6) },
+            AdminFrame::Export { id, request: open },
+            AdminFrame::Export { id, request: ExportRequest::Next { id: 77, holder, chunk: 1 } },
+            AdminFrame::Exported { id, result: Ok(Chunk { holder, records: records(), is_last: true }) },
+            AdminFrame::Exported { id, result: Err(AdminError::Unavailable) },
+            AdminFrame::Exported { id, result: Err(AdminError::Invalid("why".to_owned())) },
+            AdminFrame::Exchanges { session, exchanges: exchanges() },
+        ];
+        let frames = frames.map(|frame| ("Admin", Frame::Admin(Box::new(frame))));
+        check_golden_bytes(
+            "Frame",
+            |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(),
+            Frame::encode,
+            &frames,
+        );
+    }
+}
