@@ -26,6 +26,14 @@ fn options() -> Options {
             .value_parser(value_parser!(u32).range(1..))
             .help(help)
     };
+    let messages = |name: &'static str, help: &'static str| {
+        Arg::new(name)
+            .long(name)
+            .value_name("MESSAGES")
+            .value_delimiter(',')
+            .value_parser(value_parser!(u32).range(1_000..))
+            .help(help)
+    };
     let matches = Command::new("bench")
         .about("Measures the cost per message and per idle connection in Quorate, mosquitto and rumqttd")
         .arg(number("rounds", "5", "Number of rounds over all brokers and workloads"))
@@ -55,14 +63,14 @@ fn options() -> Options {
                 .action(ArgAction::SetTrue)
                 .help("Instead measure a node's throughput gain from a second thread"),
         )
-        .arg(
-            Arg::new("held")
-                .long("held")
-                .value_name("MESSAGES")
-                .value_delimiter(',')
-                .value_parser(value_parser!(u32).range(1_000..))
-                .help("Instead measure the cost of storing this many retained and this many queued messages"),
-        )
+        .arg(messages(
+            "held",
+            "Instead measure the cost of storing this many retained and this many queued messages",
+        ))
+        .arg(messages(
+            "backup",
+            "Instead measure a backup and a restore of this many retained and queued messages",
+        ))
         .arg(
             Arg::new("only")
                 .long("only")
@@ -78,11 +86,13 @@ fn options() -> Options {
         )
         .get_matches();
     let number = |name| *matches.get_one::<u32>(name).expect("the option has a default value");
-    let held: Vec<u32> = matches.get_many("held").into_iter().flatten().copied().collect();
+    let messages = |name| matches.get_many::<u32>(name).map(|counts| counts.copied().collect());
     let experiment = if matches.get_flag("misuse") {
         Experiment::Misuse
-    } else if !held.is_empty() {
-        Experiment::LargeState(held)
+    } else if let Some(counts) = messages("held") {
+        Experiment::LargeState(counts)
+    } else if let Some(counts) = messages("backup") {
+        Experiment::Backup(counts)
     } else if matches.get_flag("cores") {
         Experiment::Cores
     } else if matches.get_flag("members") {

@@ -199,6 +199,11 @@ impl BrokerProcess {
         self.child.id()
     }
 
+    /// The configuration file of a Quorate node.
+    pub(super) fn config_file(&self) -> PathBuf {
+        self.dir.path().join("quorate.toml")
+    }
+
     /// The data directory of a Quorate node.
     pub(super) fn data_dir(&self) -> PathBuf {
         self.dir.path().join("data")

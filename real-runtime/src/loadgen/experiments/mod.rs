@@ -41,6 +41,8 @@ pub enum Experiment {
     /// Measures the cost of a large broker state, once for each of the given numbers of stored
     /// messages.
     LargeState(Vec<u32>),
+    /// Measures a backup and a restore, once for each of the given numbers of stored messages.
+    Backup(Vec<u32>),
 }
 
 /// The command-line options of the `bench` binary.
@@ -81,6 +83,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Members => members::run(options, &runtime),
         Experiment::Cores => cores::run(options),
         Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
+        Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
     }?;
     writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
     options.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))

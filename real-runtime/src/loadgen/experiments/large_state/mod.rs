@@ -2,6 +2,8 @@
 //! subscriptions. Reports the CPU time per publish, memory and disk usage, client latency during a
 //! snapshot, and restart time.
 
+pub(super) mod backup;
+mod bystander;
 mod fill;
 mod nodes;
 mod snapshot_steps;
@@ -14,6 +16,7 @@ use crate::loadgen::proc_stats::{self, host_description};
 use crate::loadgen::report::markdown::{header, row};
 use crate::loadgen::results::Percentiles;
 use broker_core::codec::QoS;
+use bystander::Bystander;
 use fill::{Publisher, fill};
 use nodes::Nodes;
 use std::cell::Cell;
@@ -25,8 +28,6 @@ use tokio::time::sleep;
 
 /// The number of messages published to measure the CPU time per publish.
 const MATCHED_PUBLISHES: usize = 50_000;
-/// The delay between messages of the bystander, the client that measures acknowledgement latency.
-const BYSTANDER_DELAY: Duration = Duration::from_millis(1);
 /// The size of the filler messages that grow the log until a snapshot is due.
 const FILLER_BYTES: usize = 60_000;
 const FILLER_BATCH: usize = 8;
@@ -78,19 +79,14 @@ pub(super) fn run(
         for &messages in message_counts {
             eprintln!("{messages} messages, {name}");
             let results = measure(runtime, count, messages as usize)?;
-            let mib = |bytes: u64| format!("{:.0} MiB", bytes as f64 / MIB);
-            let ms = |latency: Percentiles| {
-                format!("{:.1} ms, {:.0} ms", latency.p99_us as f64 / 1e3, latency.max_us as f64 / 1e3)
-            };
-            let s = |time: Duration| format!("{:.1} s", time.as_secs_f64());
             let cells = [
                 format!("{:.1} µs", results.publish_cpu_us),
                 mib(results.resident),
                 mib(results.disk),
-                s(results.snapshot),
-                ms(results.latency),
-                ms(results.baseline_latency),
-                s(results.restart),
+                seconds(results.snapshot),
+                latency(results.latency),
+                latency(results.baseline_latency),
+                seconds(results.restart),
             ];
             let line = row(&format!("{messages}, {name}"), cells);
             eprint!("{line}");
@@ -105,6 +101,19 @@ pub(super) fn run(
         out += &line;
     }
     Ok(out)
+}
+
+fn mib(bytes: u64) -> String {
+    format!("{:.0} MiB", bytes as f64 / MIB)
+}
+
+fn seconds(time: Duration) -> String {
+    format!("{:.1} s", time.as_secs_f64())
+}
+
+/// The 99th percentile and the maximum.
+fn latency(latency: Percentiles) -> String {
+    format!("{:.1} ms, {:.0} ms", latency.p99_us as f64 / 1e3, latency.max_us as f64 / 1e3)
 }
 
 fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Results, Failure> {
@@ -132,23 +141,7 @@ fn measure(runtime: &LocalRuntime, count: usize, messages: usize) -> Result<Resu
 /// Publishes until every node has taken and persisted a snapshot. Returns the duration of the
 /// slowest snapshot, and the bystander's latency during and before the snapshots.
 async fn run_bystander(nodes: &Nodes) -> io::Result<(Duration, Percentiles, Percentiles)> {
-    let (samples, stop_bystander) = (Rc::new(Cell::new(Vec::new())), Rc::new(Cell::new(false)));
-    let bystander = tokio::task::spawn_local({
-        let (mut client, samples, stop_bystander) =
-            (Publisher::connect(nodes.first()).await?, samples.clone(), stop_bystander.clone());
-        async move {
-            while !stop_bystander.get() {
-                let sent = Instant::now();
-                // Retain the message, so that it must be persisted before it is acknowledged.
-                client.publish(QoS::AtLeastOnce, true, [("bystander".to_owned(), 8)]).await?;
-                let mut recorded = samples.take();
-                recorded.push((sent, Instant::now()));
-                samples.set(recorded);
-                sleep(BYSTANDER_DELAY).await;
-            }
-            io::Result::Ok(())
-        }
-    });
+    let bystander = Bystander::start(nodes.first()).await?;
     sleep(BASELINE_DURATION).await;
     let (baseline_end, stop_filler) = (Instant::now(), Rc::new(Cell::new(false)));
     let filler = tokio::task::spawn_local({
@@ -176,25 +169,19 @@ async fn run_bystander(nodes: &Nodes) -> io::Result<(Duration, Percentiles, Perc
             }
         }
         stop_filler.set(times.iter().all(|(started, _)| started.is_some()));
-        if bystander.is_finished() || (filler.is_finished() && !stop_filler.get()) {
+        if bystander.has_failed() || (filler.is_finished() && !stop_filler.get()) {
             return Err(io::Error::other("a client lost its connection"));
         }
         sleep(POLL_INTERVAL).await;
     }
-    stop_bystander.set(true);
+    let samples = bystander.stop().await?;
     filler.await.map_err(io::Error::other)??;
-    bystander.await.map_err(io::Error::other)??;
     let times: Vec<_> = times.into_iter().filter_map(|(started, stored)| Some((started?, stored?))).collect();
-    let samples = samples.take();
-    let latency_where = |is_included: &dyn Fn(Instant, Instant) -> bool| {
-        let samples = samples.iter().filter(|(sent, acknowledged)| is_included(*sent, *acknowledged));
-        Percentiles::from_samples(samples.map(|(sent, acknowledged)| *acknowledged - *sent))
-    };
-    let during_snapshots = latency_where(&|sent, acknowledged| {
+    let during_snapshots = samples.percentiles(|sent, acknowledged| {
         times
             .iter()
             .any(|(started, stored)| sent <= *stored && acknowledged + DETECTION_DELAY_MAX >= *started)
     });
     let slowest = times.iter().map(|(started, stored)| *stored - *started).max().unwrap_or_default();
-    Ok((slowest, during_snapshots, latency_where(&|_, acknowledged| acknowledged < baseline_end)))
+    Ok((slowest, during_snapshots, samples.percentiles(|_, acknowledged| acknowledged < baseline_end)))
 }

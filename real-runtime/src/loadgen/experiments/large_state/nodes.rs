@@ -42,9 +42,14 @@ impl Nodes {
         Ok(Nodes { brokers: clients.iter().enumerate().map(start).collect::<Result<_, _>>()? })
     }
 
+    /// Waits until the first node accepts a client. Stores nothing.
+    pub(super) async fn wait_until_ready(&self) -> io::Result<()> {
+        connect_when_ready(self.first()).await.map(drop)
+    }
+
     /// Waits until the first node has acknowledged a retained message, which requires a disk write.
     pub(super) async fn wait_until_serving(&self) -> io::Result<()> {
-        drop(connect_when_ready(self.first()).await?);
+        self.wait_until_ready().await?;
         Publisher::connect(self.first())
             .await?
             .publish(QoS::AtLeastOnce, true, [("ready".to_owned(), 1)])
