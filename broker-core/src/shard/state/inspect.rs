@@ -61,7 +61,8 @@ impl ShardState {
                  as confirmed and {sent} as sent"
             ));
         }
-        if applied < sent {
+        // A restore loads the shards one after another, while all of them refuse clients.
+        if applied < sent || self.is_restoring() || home.is_restoring() {
             return Ok(());
         }
         for (session, participant) in self.participants().filter(|(session, _)| session.shard() == from) {

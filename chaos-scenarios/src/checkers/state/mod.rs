@@ -43,7 +43,7 @@ pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
 ///   with a leader at most every 300 ms.
 /// - A leader that lacks an entry which another replica has applied.
 /// - Volatile Raft state between two checks, which are 0.1 s apart.
-/// - Copies of sessions while their home shard has operations in transit.
+/// - Copies of sessions while their home shard has operations in transit, or a backup is being loaded.
 pub(super) const STATE_CONSISTENT: Checker = Checker {
     number: FIRST + 2,
     name: "StateConsistent",
