@@ -3,6 +3,7 @@
 use crate::admin::backup::{Chunk, ExportRequest};
 use crate::admin::{AdminError, Settings, SettingsChange};
 use crate::base::ids::ShardId;
+use crate::base::time::WallTime;
 use crate::gateway::Gateway;
 use crate::membership::Placement;
 use crate::shard::{Op, Verdict};
@@ -41,6 +42,10 @@ pub trait AdminBackend {
     /// Whether the node forwards messages to peers that hold sessions of their own.
     fn is_federated(&self) -> bool {
         false
+    }
+    /// The current time on the clock of `shard`.
+    fn shard_time(&self, _shard: ShardId, gateway: &Gateway) -> WallTime {
+        gateway.wall()
     }
     /// Starts a request. Requests for one command share a `number`.
     ///

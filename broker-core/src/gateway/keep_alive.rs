@@ -32,6 +32,10 @@ impl KeepAlive {
         KeepAlive { interval_s, last_activity: now }
     }
 
+    pub(crate) fn interval_s(self) -> u16 {
+        self.interval_s
+    }
+
     /// Returns 1.5 times the keep alive, or `None` if keep alive is disabled.
     pub(crate) fn timeout(self) -> Option<Duration> {
         let interval = Duration::from_secs(u64::from(self.interval_s));

@@ -3,6 +3,7 @@
 //! Queries have no side effects. Their cost grows with the node's state, so a driver queries at
 //! most once per second, and only while the results are being watched.
 
+pub(crate) mod entries;
 pub mod health;
 mod latency;
 mod list_query;

@@ -26,6 +26,8 @@ use tokio::time::timeout;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a member's response to a [`MemberCall`].
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for a member's response to a [`MemberCall`] that only reads.
+const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// The node ID of a standalone node.
 const STANDALONE: NodeId = NodeId(1);
 
@@ -40,6 +42,15 @@ pub(crate) enum QueryError {
     Request(#[from] RequestError),
     #[error("cannot decode this node's own response: {0}; this is a bug in Quorate, please report it")]
     Decode(#[from] serde_json::Error),
+}
+
+/// The responses of the members to a call that only reads.
+pub(super) struct Gathered<T> {
+    pub(super) responses: Responses<T>,
+    /// Whether the responses cover all connections.
+    pub(super) has_all_members: bool,
+    /// Whether the responses cover all sessions and messages.
+    pub(super) has_all_shards: bool,
 }
 
 /// Serves cluster-wide API requests from this node.
@@ -82,13 +93,35 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         &self,
         request: &C,
     ) -> BTreeMap<NodeId, Result<C::Response, String>> {
+        self.call_all_within(request, CALL_TIMEOUT).await
+    }
+
+    /// Like [`Self::call_all`], for a call that only reads. Omits members that fail or are slow.
+    pub(super) async fn read_all<C: MemberCall>(&self, request: &C) -> Gathered<C::Response> {
+        let results = self.call_all_within(request, READ_TIMEOUT).await;
+        let has_all_members = results.values().all(Result::is_ok);
+        let responses = results.into_iter().filter_map(|(node, result)| Some((node, result.ok()?))).collect();
+        let has_all_shards = overview::is_complete(&self.node.borrow().health(), &responses);
+        Gathered { responses, has_all_members, has_all_shards }
+    }
+
+    /// Whether the members keep their own sessions and their own copies of the retained messages.
+    pub(super) fn is_federated(&self) -> bool {
+        self.membership.is_some() && !self.node.borrow().health().has_quorums()
+    }
+
+    async fn call_all_within<C: MemberCall>(
+        &self,
+        request: &C,
+        time_limit: Duration,
+    ) -> BTreeMap<NodeId, Result<C::Response, String>> {
         let json = to_json(request).to_string();
         let mut links = self.member_links();
         links.remove(&self.own);
         let others = links.iter().map(|(node, link)| (*node, Some(link)));
         let calls = others.chain([(self.own, None)]).map(async |(node, link)| {
             let response = match link {
-                Some(link) => self.call_member(node, link, C::NAME, &json).await,
+                Some(link) => self.call_member(node, link, C::NAME, &json, time_limit).await,
                 None => {
                     let calls = self.node.borrow().member_calls();
                     calls.run(C::NAME, &json).await
@@ -108,6 +141,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         link: &MemberLink,
         name: &str,
         json: &str,
+        time_limit: Duration,
     ) -> Result<String, String> {
         let Some((_, template)) = self.membership.as_ref().filter(|_| link.is_connected) else {
             return Err("the node is unreachable".to_owned());
@@ -115,9 +149,9 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let address = link.address.parse::<Address>().map_err(|error| error.to_string())?;
         let idle = self.connections.borrow_mut().remove(&node);
         let mut client = idle.unwrap_or_else(|| template.for_one(node, address));
-        let response = timeout(CALL_TIMEOUT, client.call(name, json.to_owned()))
+        let response = timeout(time_limit, client.call(name, json.to_owned()))
             .await
-            .map_err(|_| format!("no response within {} s", CALL_TIMEOUT.as_secs()))??;
+            .map_err(|_| format!("no response within {} s", time_limit.as_secs()))??;
         self.connections.borrow_mut().insert(node, client);
         Ok(response)
     }

@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use super::socket::{self, SocketFile};
 use super::state::{ApiNet, ApiNode, Server};
 use super::trace_stream;
-use super::v1::Router;
+use super::v1::{self, Router};
 use crate::config::{Config, ExtraOptions};
 use crate::peer::Secret;
 use crate::transport::{Listener, Stream};
@@ -49,6 +49,7 @@ pub(crate) fn start<L: Listener<Stream: Stream> + 'static>(
 ) -> Option<SocketFile> {
     node.borrow_mut().set_data_dir(config.data.clone());
     let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret);
+    v1::start_member(node, cluster.own_id().0);
     let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
     let server = Rc::new(Server { cluster, guard, keys, config, extra });
     let router = Rc::new(Router::new(server.clone()));

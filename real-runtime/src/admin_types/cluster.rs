@@ -3,14 +3,16 @@
 use super::Verbatim;
 use super::node::{Alert, Client, LogEvent, Report, RetainedMessage, SessionHome, Subscription};
 use broker_core::view::health::{GroupState, Problem, Tolerance};
+use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Deref;
 
 /// An object from one node's response, with that node's ID as the additional field `node`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(bound(serialize = "", deserialize = "T: DeserializeOwned + Default"))]
+#[schemars(rename = "Node{T}", bound = "T: JsonSchema")]
 pub(crate) struct FromNode<T> {
     #[serde(flatten)]
     pub(crate) item: Verbatim<T>,
@@ -27,7 +29,7 @@ impl<T> Deref for FromNode<T> {
 }
 
 /// The response of `/api/cluster`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Cluster {
     /// The node that served the request.
@@ -53,12 +55,18 @@ impl Cluster {
 }
 
 /// The cluster-wide health summary.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct HealthSummary {
     pub(crate) has_quorums: Option<bool>,
+    /// The node failures that leave every quorum intact: as `configured`, and `now`.
+    #[schemars(with = "Option<BTreeMap<String, u64>>")]
     pub(crate) tolerated_failures: Option<Tolerance>,
+    /// `led`, `no_leader`, `no_quorum` or `unknown`.
+    #[schemars(with = "Option<String>")]
     pub(crate) meta_group: Option<GroupState>,
+    /// The nodes that cannot serve, as objects with `node`, `kind` and `text`.
+    #[schemars(with = "Vec<BTreeMap<String, serde_json::Value>>")]
     pub(crate) problems: Vec<Problem>,
     pub(crate) missing_links: Vec<(u32, u32)>,
     /// Whether enough nodes responded to cover all sessions and messages of the cluster.
@@ -66,7 +74,7 @@ pub(crate) struct HealthSummary {
 }
 
 /// A member of the cluster.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Node {
     pub(crate) node: u32,
@@ -96,10 +104,12 @@ impl Node {
 }
 
 /// A shard. Its statistics are `None` if its leader did not respond.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Shard {
     pub(crate) shard: u32,
+    /// `led`, `no_leader`, `no_quorum` or `unknown`.
+    #[schemars(with = "String")]
     pub(crate) state: GroupState,
     pub(crate) leader: Option<u32>,
     pub(crate) term: u64,
@@ -114,7 +124,7 @@ pub(crate) struct Shard {
 }
 
 /// A replica of a shard.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Replica {
     pub(crate) node: u32,
@@ -167,7 +177,7 @@ pub(crate) struct Topics {
 }
 
 /// The response of `/api/events`.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub(crate) struct Events {
     pub(crate) events: Vec<FromNode<LogEvent>>,
     /// The sequence number of each node's newest log line.

@@ -13,9 +13,11 @@ pub(crate) mod node;
 #[allow(dead_code, reason = "no route or command uses pagination yet")]
 pub(crate) mod v1;
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Map, Value};
+use std::borrow::Cow;
 use std::ops::Deref;
 
 /// Converts a response to JSON. The keys of every object are sorted.
@@ -59,6 +61,20 @@ impl<T> Deref for Verbatim<T> {
 impl<T> Serialize for Verbatim<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         self.fields.serialize(serializer)
+    }
+}
+
+impl<T: JsonSchema> JsonSchema for Verbatim<T> {
+    fn schema_name() -> Cow<'static, str> {
+        T::schema_name()
+    }
+
+    fn schema_id() -> Cow<'static, str> {
+        T::schema_id()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        T::json_schema(generator)
     }
 }
 

@@ -3,6 +3,7 @@
 use super::{Verbatim, none_if_invalid};
 use broker_core::view::health::Health;
 use broker_core::view::{self, ClientView, LATENCY_BOUNDS_US, ListPage, TracedPacket};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -21,7 +22,7 @@ pub(crate) struct NodeStatus<S = ShardReport> {
 
 /// The statistics of a node. The counts of sessions and stored messages cover only the shards that
 /// the node leads.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Report {
     pub(crate) time_ms: u64,
@@ -43,9 +44,8 @@ pub(crate) struct Report {
     pub(crate) disk_used_bytes: Option<u64>,
 }
 
-/// A node's cumulative counters, such as the messages received and sent, taken from
-/// [`view::Counters`].
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// A node's cumulative counters, such as the messages received and sent.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Counters {
     pub(crate) messages_received: u64,
@@ -75,8 +75,8 @@ impl From<&view::Counters> for Counters {
     }
 }
 
-/// A node's latency histograms: those of [`view::Latencies`], and one for fsync.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// A node's latency histograms.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Latencies {
     pub(crate) acknowledged: Histogram,
@@ -86,7 +86,7 @@ pub(crate) struct Latencies {
 }
 
 /// A latency histogram.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Histogram {
     /// The upper bound of each bucket.
@@ -129,7 +129,7 @@ pub(crate) struct ShardStats {
 }
 
 /// An alert. It is also the payload on `$SYS/alerts/NAME`.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Alert {
     /// The name of the alert.
@@ -144,7 +144,7 @@ pub(crate) struct Alert {
 }
 
 /// Whether an alert is firing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub(crate) enum AlertState {
     #[serde(rename = "over")]
     Resolved,
@@ -169,8 +169,9 @@ impl<T> From<ListPage<T>> for Page<T> {
     }
 }
 
-/// A connected client. [`ClientView`] describes the fields.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+/// A connected client. Counters are from the broker's point of view. In a list, `subscriptions`
+/// counts only those of a clean session. `bytes_waiting` is the size of the send buffer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Client {
     pub(crate) client: String,
@@ -254,7 +255,7 @@ pub(crate) struct RetainedMessage {
 }
 
 /// A topic filter and its subscriber count.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct Subscription {
     pub(crate) filter: String,
@@ -288,7 +289,7 @@ pub(crate) struct Events {
 }
 
 /// A log line.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub(crate) struct LogEvent {
     pub(crate) seq: u64,

@@ -41,6 +41,15 @@ impl<S> Drop for PendingGuard<'_, S> {
 }
 
 impl<S: Stream> Node<S> {
+    /// Closes a client's connection with 0x98 (administrative action). Its session remains.
+    #[cfg(not(madsim))]
+    pub(crate) fn disconnect(&mut self, conn: broker_core::ids::ConnId) {
+        if let Some(admin) = admin::of_mut(&mut *self.broker) {
+            admin.disconnect(self.clock.now(), conn);
+            self.schedule_turn();
+        }
+    }
+
     /// Runs `command`. A change of the settings returns once this node has applied it.
     ///
     /// # Errors

@@ -23,14 +23,15 @@ pub(crate) struct HostStats {
 impl HostStats {
     /// Takes a sample. The disk figures come from metadata that the file system caches in memory.
     pub(crate) fn sample(data: &Path) -> Self {
+        let HostStats { memory_bytes, cpu_ms, .. } = HostStats::sample_process();
+        HostStats { memory_bytes, cpu_ms, disk_used_bytes: dir_bytes(data), ..HostStats::sample_disk(data) }
+    }
+
+    /// Samples only the memory and CPU time of the process.
+    pub(crate) fn sample_process() -> Self {
         let cpu = clock_gettime(ClockId::ProcessCPUTime);
         let cpu_ms = cpu.tv_sec.unsigned_abs() * 1_000 + cpu.tv_nsec.unsigned_abs() / 1_000_000;
-        HostStats {
-            memory_bytes: memory_bytes(),
-            cpu_ms,
-            disk_used_bytes: dir_bytes(data),
-            ..HostStats::sample_disk(data)
-        }
+        HostStats { memory_bytes: memory_bytes(), cpu_ms, ..HostStats::default() }
     }
 
     /// Samples only the free space and total size of the data directory's file system.

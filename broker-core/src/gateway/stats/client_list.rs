@@ -24,7 +24,7 @@ pub(super) fn list_clients(
     first.map(|(conn, connected)| client_view(conn, connected, now))
 }
 
-fn client_view(conn: &Conn, connected: &ConnectedClient, now: Instant) -> ClientView {
+pub(super) fn client_view(conn: &Conn, connected: &ConnectedClient, now: Instant) -> ClientView {
     let ConnCounters { since, messages_received, messages_sent, bytes_received, bytes_sent } = conn.counters;
     ClientView {
         client: connected.client_id.clone(),

@@ -7,7 +7,7 @@ mod latency_sampler;
 pub(super) mod packet_trace;
 pub(super) mod sys_topics;
 
-use self::client_list::list_clients;
+use self::client_list::{client_view, list_clients};
 use self::counters::LeaderTotals;
 use self::sys_topics::sys_message;
 use crate::base::ids::{ConnId, NodeId};
@@ -17,6 +17,7 @@ use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::message::Message;
 use crate::topic::{TopicFilter, TopicName};
+use crate::view::entries::ClientEntry;
 use crate::view::health::Health;
 use crate::view::{
     ClientOrder, ClientView, Counters, ListPage, ListQuery, NodeView, TraceBatch, TraceFilter,
@@ -70,6 +71,25 @@ impl Gateway {
     /// Lists the connected clients that match `query`, sorted by `order`.
     pub fn clients_view(&self, query: &ListQuery, order: ClientOrder) -> ListPage<ClientView> {
         list_clients(&self.conns, self.shared.now, query, order)
+    }
+
+    /// Iterates over the connected clients, excluding peer nodes.
+    pub(crate) fn client_views(&self) -> impl Iterator<Item = (ConnId, ClientView)> {
+        let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer);
+        clients.filter_map(|(id, conn)| Some((id, client_view(conn, conn.connected()?, self.shared.now))))
+    }
+
+    /// Returns the details of the connected client with the identifier `client`.
+    pub(crate) fn client_entry(&self, client: &str) -> Option<ClientEntry<'_>> {
+        let conn = self.conns.get(self.conns.of_client_id(client)?).filter(|conn| !conn.is_peer)?;
+        let connected = conn.connected()?;
+        let subscriptions = connected.subscriptions.iter();
+        Some(ClientEntry {
+            view: client_view(conn, connected, self.shared.now),
+            keep_alive_s: connected.keep_alive.interval_s(),
+            will_topic: connected.will.as_deref(),
+            subscriptions: subscriptions.map(|(filter, one)| (filter, one.subscription.options)).collect(),
+        })
     }
 
     /// Replaces the set of trace filters. An empty set disables tracing.

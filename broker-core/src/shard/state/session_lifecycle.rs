@@ -305,6 +305,9 @@ impl SessionLifecycle<'_> {
             self.end(session, SessionEnd::ConnectionClosed);
         } else {
             record.schedule_timeouts(&mut self.router.context.deadlines);
+            if record.expires_at.is_none() {
+                self.sessions.set_closed_at(session, closed_at);
+            }
         }
     }
 

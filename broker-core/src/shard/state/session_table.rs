@@ -4,6 +4,7 @@ use crate::base::ids::{Epoch, Incarnation};
 use crate::base::lazy_box::LazyBox;
 use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
+use crate::base::time::WallTime;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::session::SessionRecord;
@@ -23,6 +24,18 @@ pub(super) struct SessionTable {
     by_client_id: NameIndex,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<Incarnation>,
+    close_times: CloseTimes,
+}
+
+/// When each session that never expires was last disconnected, for the admin API. Snapshots omit
+/// these times, so they are not part of the replicated state, and must not affect its behaviour.
+#[derive(Clone, Debug)]
+struct CloseTimes(SharedMap<Incarnation, WallTime>);
+
+impl PartialEq for CloseTimes {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 impl SessionTable {
@@ -39,6 +52,7 @@ impl SessionTable {
             owners,
             by_client_id: NameIndex::default(),
             timed: BTreeSet::new(),
+            close_times: CloseTimes(SharedMap::new()),
         };
         for record in records {
             let session = record.incarnation;
@@ -147,6 +161,15 @@ impl SessionTable {
         incarnation
     }
 
+    /// When a session that never expires was disconnected, if this replica applied that entry.
+    pub(super) fn closed_at(&self, session: Incarnation) -> Option<WallTime> {
+        self.close_times.0.get(&session).copied()
+    }
+
+    pub(super) fn set_closed_at(&mut self, session: Incarnation, at: WallTime) {
+        self.close_times.0.insert(session, at);
+    }
+
     /// Leaves the next `count` session IDs unused.
     pub(super) fn skip_ids(&mut self, count: u64) {
         self.next_incarnation = Incarnation(self.next_incarnation.0.saturating_add(count));
@@ -157,6 +180,7 @@ impl SessionTable {
         self.by_client_id.remove(&record.client_id, session.0);
         self.owners.remove(&session);
         self.timed.remove(&session);
+        self.close_times.0.remove(&session);
         Some(record)
     }
 

@@ -1,7 +1,7 @@
 //! The types of request and response bodies, with their encodings and schemas.
 
 use super::error::ApiError;
-use crate::admin_api::response::{Body, respond};
+use crate::admin_api::response::{Body, respond, with_headers};
 use bytes::Bytes;
 use hyper::{Response, StatusCode};
 use schemars::{JsonSchema, SchemaGenerator};
@@ -11,10 +11,14 @@ use serde_json::{Value, json};
 
 const JSON: &str = "application/json";
 const BINARY: &str = "application/octet-stream";
+const JSON_LINES: &str = "application/x-ndjson";
 
 /// A JSON request or response body.
 #[derive(Debug)]
 pub(super) struct Json<T>(pub(super) T);
+
+/// A streamed response body with one JSON object on each line.
+pub(super) struct JsonLines(pub(super) Body);
 
 /// A type that a handler accepts as the request body.
 pub(super) trait RequestBody: Sized + 'static {
@@ -88,5 +92,15 @@ impl ResponseBody for Bytes {
 
     fn content(_: &mut SchemaGenerator) -> Value {
         json!({ BINARY: {} })
+    }
+}
+
+impl ResponseBody for JsonLines {
+    fn encode(self) -> Response<Body> {
+        with_headers(StatusCode::OK, JSON_LINES, self.0)
+    }
+
+    fn content(_: &mut SchemaGenerator) -> Value {
+        json!({ JSON_LINES: {} })
     }
 }

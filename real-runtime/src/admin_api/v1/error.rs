@@ -29,6 +29,17 @@ impl ApiError {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
+    /// The error for an object that no member has reported: 404 if all responsible members have
+    /// responded, and otherwise 503. `object` follows the word "no".
+    pub(super) fn missing(object: &str, is_certain: bool) -> Self {
+        match is_certain {
+            true => Self::not_found(format!("no {object}")),
+            false => Self::unavailable(format!(
+                "no {object} on the nodes that responded, but some did not; check `quorate members`"
+            )),
+        }
+    }
+
     /// 503: the request may succeed later.
     pub(super) fn unavailable(message: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, message)

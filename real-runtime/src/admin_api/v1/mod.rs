@@ -15,10 +15,12 @@ mod body;
 mod call;
 mod error;
 mod handlers;
+mod member;
 mod openapi;
 mod page;
 mod route;
 mod router;
 mod table;
 
+pub(super) use member::start as start_member;
 pub(super) use router::Router;

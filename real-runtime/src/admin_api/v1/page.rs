@@ -6,17 +6,45 @@ use crate::admin_types::to_json;
 use crate::admin_types::v1::List;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use serde::Serialize;
+use broker_core::view::ListPage;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 const LIMIT_DEFAULT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
 
 /// The requested page of a list that is sorted by a unique key of type `K`.
+#[derive(Serialize, Deserialize)]
 pub(super) struct Pager<K> {
     pub(super) limit: usize,
     /// The key of the last item of the previous page.
     pub(super) after: Option<K>,
+}
+
+/// One member's candidates for a page.
+#[derive(Serialize, Deserialize)]
+pub(super) struct PartialPage<T> {
+    /// The number of the member's items on all pages.
+    pub(super) total: u64,
+    pub(super) items: Vec<T>,
+}
+
+impl<T> PartialPage<T> {
+    pub(super) fn map<U>(self, convert: impl FnMut(T) -> U) -> PartialPage<U> {
+        PartialPage { total: self.total, items: self.items.into_iter().map(convert).collect() }
+    }
+}
+
+impl<K: Ord> Pager<K> {
+    /// Selects one member's candidates from `items`, in memory proportional to the limit. One item
+    /// beyond the limit shows whether another page follows.
+    pub(super) fn partial<T>(&self, items: impl Iterator<Item = T>, key: impl Fn(&T) -> K) -> PartialPage<T> {
+        let mut total = 0;
+        let keyed = items.inspect(|_| total += 1).map(|item| (key(&item), item));
+        let following = keyed.filter(|(key, _)| self.after.as_ref().is_none_or(|after| key > after));
+        let first = ListPage::first_of(following, self.limit.saturating_add(1), |a, b| a.0.cmp(&b.0)).first;
+        PartialPage { total, items: first.into_iter().map(|(_, item)| item).collect() }
+    }
 }
 
 impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
@@ -33,6 +61,22 @@ impl<K: Ord + Serialize + DeserializeOwned> Pager<K> {
             })
         };
         Ok(Pager { limit, after: cursor.filter(|cursor| !cursor.is_empty()).map(decode).transpose()? })
+    }
+
+    /// Selects the page from the candidates of all members. Items with equal keys count once.
+    pub(super) fn merge<T>(
+        &self,
+        parts: impl Iterator<Item = PartialPage<T>>,
+        key: impl Fn(&T) -> K,
+    ) -> List<T> {
+        let (mut total, mut items) = (0, Vec::new());
+        for part in parts {
+            total += part.total;
+            items.extend(part.items);
+        }
+        items.sort_by_cached_key(&key);
+        items.dedup_by_key(|item| key(item));
+        List { total, ..self.page(items, key) }
     }
 
     /// Selects the page from `items`, which may be in any order. The total is their number.
@@ -60,6 +104,20 @@ mod tests {
         assert_eq!((first.items, first.total), (vec![1, 2], 4));
         let second = page(first.next_cursor.as_deref(), vec![4, 3]);
         assert_eq!((second.items, second.next_cursor), (vec![3, 4], None));
+    }
+
+    #[test]
+    fn pages_of_several_members_have_every_item_once() {
+        let members = [vec![9, 1, 2, 3, 4], vec![], vec![5, 7, 4]];
+        let (mut cursor, mut pages) = (None, Vec::new());
+        while pages.is_empty() || cursor.is_some() {
+            let pager = Pager::<u32>::new(Some(3), cursor.as_deref()).expect("valid");
+            let parts = members.iter().map(|items| pager.partial(items.iter().copied(), |n| *n));
+            let page = pager.merge(parts, |n| *n);
+            cursor = page.next_cursor;
+            pages.push(page.items);
+        }
+        assert_eq!(pages, [vec![1, 2, 3], vec![4, 5, 7], vec![9]]);
     }
 
     #[test]

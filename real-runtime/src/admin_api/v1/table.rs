@@ -14,6 +14,22 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/openapi.json", "Get this document", openapi_document),
         Route::new(Method::GET, "/whoami", "Get the role of the caller", handlers::status::whoami),
+        Route::new(Method::GET, "/cluster", "Get the nodes, shards, health and alerts", handlers::status::cluster),
+        Route::new(Method::GET, "/events", "Get the latest log lines of all nodes", handlers::status::events),
+        Route::new(Method::GET, "/trace", "Stream the packets of a client or topic filter", handlers::status::trace),
+        Route::new(Method::GET, "/history", "Get the statistics of the last hour", handlers::status::history),
+        Route::new(Method::GET, "/clients", "List the connected clients", handlers::clients::list),
+        Route::new(Method::GET, "/client", "Get a connected client", handlers::clients::show),
+        Route::new(Method::POST, "/clients/kick", "Disconnect clients, keeping their sessions", handlers::clients::kick),
+        Route::new(Method::GET, "/sessions", "List the sessions", handlers::sessions::list),
+        Route::new(Method::GET, "/session", "Get a session and its first queued messages", handlers::sessions::show),
+        Route::new(Method::DELETE, "/session", "Delete a session and its queue, and disconnect its client", handlers::sessions::delete),
+        Route::new(Method::GET, "/subscriptions", "List the topic filters, most subscribers first", handlers::messages::list_subscriptions),
+        Route::new(Method::GET, "/retained", "List the retained messages, with 100 bytes of each text", handlers::messages::list_retained),
+        Route::new(Method::GET, "/retained/message", "Get a retained message; the admin role gets up to 1 MiB of its payload", handlers::messages::show_retained),
+        Route::new(Method::DELETE, "/retained", "Delete up to 10,000 retained messages", handlers::messages::delete_retained),
+        Route::new(Method::POST, "/publish", "Publish a message", handlers::messages::publish)
+            .with_body_limit(handlers::messages::publish_bytes_max),
         Route::new(Method::POST, "/alerts/test", "Send a test alert to this node's destinations", handlers::alerts::test),
         Route::new(Method::POST, "/backup", "Run a step of `quorate backup`", handlers::backup::backup).bulk(),
         Route::new(Method::POST, "/restore", "Run a step of `quorate restore`", handlers::backup::restore)

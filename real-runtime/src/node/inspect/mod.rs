@@ -16,6 +16,8 @@ use crate::observability::node_metrics::NodeMetrics;
 use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
+#[cfg(not(madsim))]
+use broker_core::internal::admin::{self, browse::Browser};
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
@@ -48,6 +50,26 @@ impl<S: Stream> Node<S> {
             host: HostStats::sample(&self.inspect_state.data),
             uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
         }
+    }
+
+    /// Like [`Self::metrics`], without the shards and the disk, whose figures need a scan.
+    #[cfg(not(madsim))]
+    pub(crate) fn traffic_metrics(&self) -> NodeMetrics {
+        NodeMetrics {
+            view: self.browse().map(|browser| browser.traffic()).unwrap_or_default(),
+            fsync_latency: self.storage.synced(),
+            host: HostStats::sample_process(),
+            uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
+        }
+    }
+
+    /// A read-only view of the node's clients, sessions and messages.
+    ///
+    /// # Errors
+    /// If the core provides none.
+    #[cfg(not(madsim))]
+    pub(crate) fn browse(&self) -> Result<Browser<'_>, RequestError> {
+        admin::of(&*self.broker).map(|admin| admin.browse(self.clock.now())).ok_or(RequestError::NoView)
     }
 
     /// The health of the cluster as this node observes it.

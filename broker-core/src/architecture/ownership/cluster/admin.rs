@@ -9,8 +9,8 @@ use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::{CHANGE_TIMEOUT, Ownership};
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::NodeId;
-use crate::base::time::{Duration, Instant};
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant, WallTime};
 use crate::gateway::Gateway;
 use crate::membership::Placement;
 use crate::membership::settings::ChangeId;
@@ -43,6 +43,11 @@ impl AdminBackend for Ownership {
 
     fn placement(&self) -> Placement {
         self.placement
+    }
+
+    fn shard_time(&self, shard: ShardId, gateway: &Gateway) -> WallTime {
+        let (now, wall) = (gateway.now(), gateway.wall());
+        self.replicas.get(shard).map_or(wall, |replica| replica.time(now, wall))
     }
 
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {

@@ -2,4 +2,7 @@
 
 pub(super) mod alerts;
 pub(super) mod backup;
+pub(super) mod clients;
+pub(super) mod messages;
+pub(super) mod sessions;
 pub(super) mod status;

@@ -1,10 +1,51 @@
 //! Routes that report the caller's role and the state of the cluster.
 
-use crate::admin_api::v1::body::Json;
+use crate::admin_api::trace_stream;
+use crate::admin_api::v1::body::{Json, JsonLines};
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::member::history::{self, INTERVAL_MS, ReadHistory};
+use crate::admin_types::cluster::{Cluster, Events};
 use crate::admin_types::v1::WhoAmI;
+use crate::admin_types::v1::monitoring::{EventsQuery, History, HistoryQuery, TraceQuery};
+use crate::node::inspect::request::Query;
+use crate::util::clock;
+
+/// A sample is withheld for this long, until all members have recorded their shares.
+const SAMPLE_DELAY_MS: u64 = 1_000;
 
 pub(in crate::admin_api::v1) async fn whoami(call: Call, (): (), (): ()) -> Result<Json<WhoAmI>, ApiError> {
     Ok(Json(WhoAmI { role: call.role }))
+}
+
+pub(in crate::admin_api::v1) async fn cluster(call: Call, (): (), (): ()) -> Result<Json<Cluster>, ApiError> {
+    Ok(Json(call.cluster().overview().await?))
+}
+
+pub(in crate::admin_api::v1) async fn events(
+    call: Call,
+    query: EventsQuery,
+    (): (),
+) -> Result<Json<Events>, ApiError> {
+    Ok(Json(call.cluster().events(&query.after.unwrap_or_default()).await?))
+}
+
+pub(in crate::admin_api::v1) async fn trace(
+    call: Call,
+    query: TraceQuery,
+    (): (),
+) -> Result<JsonLines, ApiError> {
+    let query = serde_urlencoded::to_string(query).expect("the query consists of strings");
+    Ok(JsonLines(trace_stream::start(call.server, &Query::parse(&query))?))
+}
+
+pub(in crate::admin_api::v1) async fn history(
+    call: Call,
+    query: HistoryQuery,
+    (): (),
+) -> Result<Json<History>, ApiError> {
+    let until_ms = clock::wall().as_millis().saturating_sub(SAMPLE_DELAY_MS);
+    let members = call.cluster().read_all(&ReadHistory { after_ms: query.after_ms.unwrap_or(0) }).await;
+    let samples = history::merge(members.responses, until_ms);
+    Ok(Json(History { interval_ms: INTERVAL_MS, samples, is_complete: members.has_all_members }))
 }

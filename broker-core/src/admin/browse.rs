@@ -1,0 +1,74 @@
+//! Read-only access to the clients, sessions and messages of one node, for the admin API.
+//!
+//! A node reports its own connections and the shards that it leads. The driver filters and sorts
+//! the entries, and merges those of all members.
+
+use crate::base::ids::ConnId;
+use crate::base::time::WallTime;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::gateway::Gateway;
+use crate::message::Message;
+use crate::shard::ShardState;
+use crate::topic::TopicFilter;
+pub use crate::view::entries::{ClientEntry, QueueEntry, SessionEntry};
+use crate::view::{ClientView, NodeView};
+
+/// A read-only view of a node. Unless noted, the cost of a method grows with the node's state.
+pub struct Browser<'n> {
+    pub(crate) gateway: &'n Gateway,
+    /// The shards that the node leads, each with the current time on its clock.
+    pub(crate) shards: Vec<(&'n ShardState, WallTime)>,
+}
+
+impl<'n> Browser<'n> {
+    /// The node's counters and latencies, without shards. The cost does not depend on the shards.
+    pub fn traffic(&self) -> NodeView {
+        self.gateway.view()
+    }
+
+    /// The connected clients.
+    pub fn clients(&self) -> impl Iterator<Item = (ConnId, ClientView)> {
+        self.gateway.client_views()
+    }
+
+    /// The connection of `client`, found by an index.
+    pub fn client(&self, client: &str) -> Option<ClientEntry<'n>> {
+        self.gateway.client_entry(client)
+    }
+
+    /// The sessions whose home shards the node leads.
+    pub fn sessions(&self) -> impl Iterator<Item = SessionEntry<'n>> {
+        self.shards.iter().flat_map(|&(state, time)| state.session_entries(time))
+    }
+
+    /// The session of `client` and its stored subscriptions, found by an index.
+    pub fn session(
+        &self,
+        client: &str,
+    ) -> Option<(SessionEntry<'n>, Vec<(&'n TopicFilter, SubscriptionOptions)>)> {
+        self.shards.iter().find_map(|&(state, time)| state.find_session_entry(client, time))
+    }
+
+    /// The queues that are not empty. A session has up to one in each shard.
+    pub fn queues(&self) -> impl Iterator<Item = QueueEntry<'n>> {
+        self.shards.iter().flat_map(|&(state, _)| state.queue_entries())
+    }
+
+    /// The messages queued for `client` with the QoS of their delivery: shard by shard, and oldest
+    /// first within a shard.
+    pub fn queued(&self, client: &str) -> impl Iterator<Item = (&'n Message, QoS)> {
+        self.shards.iter().flat_map(move |&(state, _)| state.queued_for(client))
+    }
+
+    /// The retained messages that match `filter`, or all of them. Expired messages are omitted.
+    pub fn retained(&self, filter: Option<&TopicFilter>) -> impl Iterator<Item = &'n Message> {
+        self.shards.iter().flat_map(move |&(state, time)| {
+            state.retained_matching(filter).filter(move |message| !message.is_expired(time))
+        })
+    }
+
+    /// The topic filter of every subscription in the led shards and of the node's clean sessions.
+    pub fn filters(&self) -> impl Iterator<Item = &'n TopicFilter> {
+        self.shards.iter().flat_map(|&(state, _)| state.filters()).chain(self.gateway.clean_filters())
+    }
+}

@@ -1,0 +1,51 @@
+//! The entries that the admin API reads from a node. They borrow from its state.
+
+use super::ClientView;
+use crate::base::ids::{NodeId, ShardId};
+use crate::codec::packet::SubscriptionOptions;
+use crate::topic::{TopicFilter, TopicName};
+
+/// A connection's settings that [`ClientView`] omits.
+#[derive(Debug)]
+pub struct ClientEntry<'n> {
+    /// The connection's identity and counters.
+    pub view: ClientView,
+    /// The negotiated keep alive in seconds; 0 if it is disabled.
+    pub keep_alive_s: u16,
+    /// The topic of the will.
+    pub will_topic: Option<&'n TopicName>,
+    /// The subscriptions of a clean session, except shared ones.
+    pub subscriptions: Vec<(&'n TopicFilter, SubscriptionOptions)>,
+}
+
+/// A session in its home shard.
+#[derive(Clone, Copy, Debug)]
+pub struct SessionEntry<'n> {
+    /// The client identifier.
+    pub client: &'n str,
+    /// The user who owns the session.
+    pub user: Option<&'n str>,
+    /// The home shard.
+    pub shard: ShardId,
+    /// The node that the client is connected to.
+    pub connected_to: Option<NodeId>,
+    /// Whether the session outlives its connection.
+    pub is_durable: bool,
+    /// The session expiry interval in seconds; `None` if the session never expires.
+    pub expiry_s: Option<u32>,
+    /// The time since the client disconnected. `None` if it is connected, or the time is unknown.
+    pub offline_ms: Option<u64>,
+    /// The number of subscriptions that the shard stores.
+    pub subscriptions: u64,
+}
+
+/// The part of a session's queue that one shard holds.
+#[derive(Clone, Copy, Debug)]
+pub struct QueueEntry<'n> {
+    /// The client identifier.
+    pub client: &'n str,
+    /// The number of unacknowledged messages.
+    pub messages: u64,
+    /// Their total size.
+    pub bytes: u64,
+}

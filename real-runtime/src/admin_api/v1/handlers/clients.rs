@@ -1,0 +1,74 @@
+//! The routes for connected clients.
+
+use crate::admin_api::v1::body::Json;
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::member::clients::{Kick, ListClients, network, sort_key};
+use crate::admin_api::v1::member::search::Search;
+use crate::admin_api::v1::member::sessions::Lookup;
+use crate::admin_api::v1::page::Pager;
+use crate::admin_types::to_json;
+use crate::admin_types::v1::List;
+use crate::admin_types::v1::clients::{
+    ClientSelector, ClientsQuery, Connection, ConnectionDetails, IdQuery, Kicked,
+};
+use serde_json::json;
+
+pub(in crate::admin_api::v1) async fn list(
+    call: Call,
+    query: ClientsQuery,
+    (): (),
+) -> Result<Json<List<Connection>>, ApiError> {
+    let given = |parameter: Option<String>| parameter.filter(|text| !text.is_empty());
+    let request = ListClients {
+        search: Search::parse(query.search)?,
+        selector: ClientSelector { client: None, user: given(query.user), address: given(query.address) },
+        sort: query.sort.unwrap_or_default(),
+        pager: Pager::new(query.limit, query.cursor.as_deref())?,
+    };
+    network(&request.selector).map_err(ApiError::bad_request)?;
+    let members = call.cluster().read_all(&request).await;
+    let list = request.pager.merge(members.responses.into_values(), |one| sort_key(request.sort, one));
+    Ok(Json(List { is_complete: members.has_all_members, ..list }))
+}
+
+pub(in crate::admin_api::v1) async fn show(
+    call: Call,
+    IdQuery { id }: IdQuery,
+    (): (),
+) -> Result<Json<ConnectionDetails>, ApiError> {
+    let members = call.cluster().read_all(&Lookup { client: id, queued: None }).await;
+    let (mut connections, mut filters) = (Vec::new(), Vec::new());
+    for found in members.responses.into_values() {
+        connections.extend(found.connection);
+        filters.extend(found.filters);
+    }
+    // During a takeover, the old connection may not be closed yet.
+    let newest = connections.into_iter().min_by_key(|details| details.connection.client.connected_s);
+    let mut details = newest
+        .ok_or_else(|| ApiError::missing("connected client has this identifier", members.has_all_members))?;
+    details.filters.extend(filters);
+    details.connection.client.subscriptions = details.filters.len() as u64;
+    Ok(Json(ConnectionDetails { is_complete: members.has_all_shards, ..details }))
+}
+
+pub(in crate::admin_api::v1) async fn kick(
+    call: Call,
+    (): (),
+    Json(selector): Json<ClientSelector>,
+) -> Result<Json<Kicked>, ApiError> {
+    call.audit(to_json(&selector));
+    if selector.client.is_none() && selector.user.is_none() && selector.address.is_none() {
+        return Err(ApiError::bad_request("select the clients by `client`, `user` or `address`"));
+    }
+    network(&selector).map_err(ApiError::bad_request)?;
+    let mut kicked = Kicked { disconnected: 0, unreachable: Vec::new() };
+    for (node, response) in call.cluster().call_all(&Kick(selector)).await {
+        match response {
+            Ok(count) => kicked.disconnected += count,
+            Err(_) => kicked.unreachable.push(node.0),
+        }
+    }
+    call.audit(json!({ "disconnected": kicked.disconnected }));
+    Ok(Json(kicked))
+}
