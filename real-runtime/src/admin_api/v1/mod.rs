@@ -18,6 +18,7 @@ mod handlers;
 mod member;
 mod openapi;
 mod page;
+mod refusal_limiter;
 mod route;
 mod router;
 mod table;

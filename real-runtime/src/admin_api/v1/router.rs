@@ -3,6 +3,7 @@
 use super::body::{Json, ResponseBody as _};
 use super::call::Call;
 use super::error::ApiError;
+use super::refusal_limiter::RefusalLimiter;
 use super::route::{PREFIX, Route};
 use super::table;
 use crate::admin_api::access_control::{Peer, is_cross_origin};
@@ -16,8 +17,9 @@ use hyper::body::{Body as _, Incoming};
 use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
 use hyper::{Method, Request, Response, StatusCode};
 use serde_json::{Map, Value, json};
+use std::cell::RefCell;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::spawn_local;
 use tokio::time::timeout;
 
@@ -30,11 +32,12 @@ const LOGGED_CHARS_MAX: usize = 100;
 pub(in crate::admin_api) struct Router {
     server: Rc<Server>,
     routes: Vec<Route>,
+    refusals: RefCell<RefusalLimiter>,
 }
 
 impl Router {
     pub(in crate::admin_api) fn new(server: Rc<Server>) -> Self {
-        Router { server, routes: table::routes() }
+        Router { server, routes: table::routes(), refusals: RefCell::default() }
     }
 
     /// Whether `path` belongs to this version of the API.
@@ -63,10 +66,11 @@ impl Router {
         let same_path = || self.routes.iter().filter(|route| route.path == path);
         let route = same_path().find(|route| route.method == method);
         let allowed = same_path().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
-        let mut details = Map::new();
+        let (mut details, mut is_admin) = (Map::new(), false);
         let result = async {
             let role =
                 self.authorize(&head.headers, peer, route.map_or(Role::Monitor, |route| route.role))?;
+            is_admin = role == Role::Admin;
             let route = route.ok_or_else(|| no_route(&allowed))?;
             let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
             let call = Call::new(self.server.clone(), role);
@@ -81,7 +85,11 @@ impl Router {
             Some(route) => route.role == Role::Admin,
             None => !method.is_safe(),
         };
-        if is_recorded {
+        let admit_refusal = || match peer {
+            Peer::Network(from) => self.refusals.borrow_mut().admit(Instant::now(), from.ip()),
+            Peer::Socket { .. } => true,
+        };
+        if is_recorded && (is_admin || admit_refusal()) {
             let name = format!("{method} {}", head.uri.path()).chars().take(LOGGED_CHARS_MAX).collect();
             self.record(name, peer, details, result.as_ref().err());
         }
@@ -123,15 +131,17 @@ impl Router {
         let why = error.map(|error| if error.quotes_body { "invalid JSON body" } else { &error.message });
         let details = (!details.is_empty()).then_some(Value::Object(details));
         let details_text = details.as_ref().map(|details| escape_json(&details.to_string()).into_owned());
+        let suppressed = self.refusals.borrow_mut().take_suppressed();
         match why {
             None => tracing::info!(
                 name: "admin_request", target: "monitoring",
-                request = %plain(&request), from = %peer, details = details_text.map(tracing::field::display),
+                request = %plain(&request), from = %peer, suppressed,
+                details = details_text.map(tracing::field::display),
                 "an admin request succeeded"
             ),
             Some(why) => tracing::warn!(
                 name: "admin_request_failed", target: "monitoring",
-                request = %plain(&request), from = %peer, status,
+                request = %plain(&request), from = %peer, status, suppressed,
                 details = details_text.map(tracing::field::display),
                 "an admin request failed: {}", plain(why)
             ),
@@ -139,6 +149,9 @@ impl Router {
         let mut record =
             json!({ "address": peer.to_string(), "status": status, "why": why, "details": details });
         record["request"] = request.into();
+        if let Some(count) = suppressed {
+            record["suppressed"] = count.into();
+        }
         self.server.cluster.node().borrow_mut().record_audit("admin_request", record);
     }
 }
