@@ -9,6 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
+/// The responses of a released node, which lacks `/api/v1`.
 fn answer(path: &str) -> (u16, String) {
     let body = match path.split('?').next() {
         Some("/api/cluster") => {
@@ -20,7 +21,7 @@ fn answer(path: &str) -> (u16, String) {
             r#"{"total": 1, "sessions": [{"client": "found", "messages": 17}]}"#
         }
         Some("/api/sessions") => r#"{"total": 1, "sessions": [{"client": "logger", "messages": 17}]}"#,
-        _ => return (404, String::new()),
+        _ => return (400, String::new()),
     };
     (200, body.to_owned())
 }

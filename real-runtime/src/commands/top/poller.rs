@@ -3,6 +3,7 @@
 use super::state::{List, ListRequest, PollError, PollResult, View};
 use crate::admin_api::client::Client;
 use crate::admin_types::cluster::{Clients, Cluster, Sessions};
+use crate::admin_types::v1;
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -44,20 +45,50 @@ pub(super) fn poll_node(
 
 /// Fetches the cluster status and the requested list once.
 pub(super) async fn fetch(client: &Client, request: &ListRequest) -> Result<(Cluster, List), PollError> {
-    let cluster = get(client, "/api/cluster").await?;
+    let (cluster, has_v1) = match get(client, "/api/v1/cluster").await {
+        // Released nodes answer an unknown route below `/api` with 400.
+        Err(PollError::UnexpectedStatus { status: 400 | 404, .. }) => {
+            (get(client, "/api/cluster").await?, false)
+        }
+        result => (result?, true),
+    };
     let search = percent_encode(&request.search);
-    let list = match request.view {
+    let query = match request.view {
         View::Clients => {
             let sort = request.field.map(|field| format!("&sort={field}")).unwrap_or_default();
-            let path = format!("/api/clients?limit={ROWS_MAX}&search={search}{sort}");
-            List::Clients(get::<Clients>(client, &path).await?)
+            format!("clients?limit={ROWS_MAX}&search={search}{sort}")
         }
-        View::Sessions => {
-            let path = format!("/api/sessions?limit={ROWS_MAX}&search={search}");
-            List::Sessions(get::<Sessions>(client, &path).await?)
-        }
+        View::Sessions => format!("sessions?limit={ROWS_MAX}&search={search}"),
+    };
+    if has_v1 && let Some(list) = fetch_v1(client, request.view, &query).await? {
+        return Ok((cluster, list));
+    }
+    let path = format!("/api/{query}");
+    let list = match request.view {
+        View::Clients => List::Clients(get(client, &path).await?),
+        View::Sessions => List::Sessions(get(client, &path).await?),
     };
     Ok((cluster, list))
+}
+
+/// Fetches a list from `/api/v1`. Returns `None` if it is incomplete: during a rolling upgrade,
+/// only the unversioned routes cover the members that still run a released version.
+async fn fetch_v1(client: &Client, view: View, query: &str) -> Result<Option<List>, PollError> {
+    let path = format!("/api/v1/{query}");
+    Ok(match view {
+        View::Clients => {
+            let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
+            is_complete.then_some(List::Clients(Clients { total, clients: items }))
+        }
+        View::Sessions => {
+            let v1::List { items, total, is_complete, .. } = get(client, &path).await?;
+            is_complete.then_some(List::Sessions(Sessions {
+                total,
+                sessions: items,
+                is_complete: Some(true),
+            }))
+        }
+    })
 }
 
 async fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, PollError> {
