@@ -79,6 +79,10 @@ fn new_host_joins_with_a_token() {
     assert!(fs::read_to_string(own.join("passwords")).expect("written").contains("alice"));
     assert!(fs::read_to_string(own.join("quorate.toml")).expect("written").contains("filter = \"%u/#\""));
     assert!(own.join("monitoring-token").exists(), "it shows a dashboard like the others");
+    let admin_token = own.join("admin-token").metadata().expect("it has the admin token");
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&admin_token) & 0o777, 0o600);
+    let configuration = fs::read_to_string(own.join("quorate.toml")).expect("a configuration");
+    assert!(configuration.contains("[admin]\ntoken_file = \"./admin-token\""), "{configuration}");
     let inherited =
         Source::read(&own.join("quorate.toml")).and_then(|source| source.checked()).expect("valid");
     assert_eq!(

@@ -8,7 +8,9 @@ use crate::commands::invitation::settings::Settings;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::members::{client_from_config, members_at, request_from_any_node};
 use crate::commands::output::print_line;
-use crate::commands::prepare::{MONITORING_TOKEN_FILE, monitoring_section, node_config_text};
+use crate::commands::prepare::{
+    ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE, admin_section, monitoring_section, node_config_text,
+};
 use crate::commands::runtime;
 use crate::commands::serve;
 use crate::commands::serve::ServeArgs;
@@ -246,6 +248,10 @@ fn write_files(
     if let Some(text) = &bundle.monitoring_token {
         write(MONITORING_TOKEN_FILE, text)?;
         sections = monitoring_section(host, token.ports.monitoring);
+    }
+    if let Some(text) = &settings.admin_token {
+        write(ADMIN_TOKEN_FILE, text)?;
+        sections += &admin_section();
     }
     let template = template(token, host, node, &sections);
     let mut config: Table = template.parse().expect("the template is valid TOML");

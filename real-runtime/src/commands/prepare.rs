@@ -4,7 +4,7 @@
 //! ```text
 //! DIR/certs/     the CA and the certificates of all nodes
 //! DIR/node-1/    quorate.toml, node.crt, node.key, ca.crt, cluster-secret, passwords,
-//!                monitoring-token
+//!                monitoring-token, admin-token
 //! DIR/node-2/    ...
 //! ```
 
@@ -43,6 +43,8 @@ pub(crate) const DEFAULT_PORTS: Ports = Ports { clients: 8883, members: 7001, mo
 const NODES_MIN: usize = 3;
 /// Name of the file that holds the dashboard's access token.
 pub(crate) const MONITORING_TOKEN_FILE: &str = "monitoring-token";
+/// Name of the file that holds the token for changes through the HTTP API.
+pub(crate) const ADMIN_TOKEN_FILE: &str = "admin-token";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The default access rules, used if no rules file is given.
@@ -174,7 +176,7 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
             Failure::run(format!("cannot get random numbers from the operating system: {error}"))
         })
     };
-    let (secret, token) = (random()?, random()?);
+    let (secret, token, admin_token) = (random()?, random()?, random()?);
     let certs = folder.join("certs");
     let names = args.addresses.iter().zip(1..).map(|(host, number)| {
         let host = host.to_string();
@@ -195,6 +197,7 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
             ("cluster-secret", format!("{secret}\n")),
             ("passwords", passwords.clone()),
             (MONITORING_TOKEN_FILE, format!("{token}\n")),
+            (ADMIN_TOKEN_FILE, format!("{admin_token}\n")),
             // Written last, so that a missing `quorate.toml` identifies an incomplete directory.
             ("quorate.toml", text),
         ];
@@ -205,7 +208,27 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
         }
         print_line(&format!("{}: the files for {address}", node_dir.display()))?;
     }
+    print_line(&login_advice(folder, &args.addresses[0]))?;
     print_line(&replica_count::fault_tolerance(usize::from(replicas)))
+}
+
+/// Explains how to log in to the dashboard of node 1, which runs on `host`.
+fn login_advice(folder: &Path, host: &Host) -> String {
+    let address = host.at(DEFAULT_PORTS.monitoring);
+    let page = match address.is_loopback() {
+        true => format!("http://{address}/"),
+        false => {
+            format!("https://{address}/ in a browser that trusts {}", folder.join("certs/ca.crt").display())
+        }
+    };
+    let [admin, read_only] =
+        [ADMIN_TOKEN_FILE, MONITORING_TOKEN_FILE].map(|name| folder.join("node-1").join(name));
+    format!(
+        "to use the dashboard, start the nodes and open {page}\n\
+         log in with the token in {}, or only to watch, in {}",
+        admin.display(),
+        read_only.display()
+    )
 }
 
 fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
@@ -240,10 +263,15 @@ pub(crate) fn monitoring_section(host: &Host, port: u16) -> String {
     format!("[monitoring]\n{listen}\ntoken_file = \"./{MONITORING_TOKEN_FILE}\"\n")
 }
 
+/// Renders the `[admin]` section.
+pub(crate) fn admin_section() -> String {
+    format!("\n[admin]\ntoken_file = \"./{ADMIN_TOKEN_FILE}\"\n")
+}
+
 fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
     let node_id = u32::try_from(number).expect("the number of nodes fits in u32");
     let host = &addresses[number - 1];
-    let rules = format!("{rules}\n{}", monitoring_section(host, DEFAULT_PORTS.monitoring));
+    let rules = format!("{rules}\n{}{}", monitoring_section(host, DEFAULT_PORTS.monitoring), admin_section());
     let mut text = node_config_text(host, DEFAULT_PORTS, node_id, "lab", &rules);
     if replicas != ClusterOptions::DEFAULT_REPLICAS {
         writeln!(text, "replicas = {replicas}").expect("writing to a String cannot fail");

@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/lock                   held by the running `quorate dev`
 //! DIR/secret                 random, generated at the first start, readable by its owner only
+//! DIR/admin-token            the same, for changes through the dashboard
 //! DIR/node-1/quorate.toml    written at each start
 //! DIR/node-1/data/           the node's log
 //! DIR/node-2/...
@@ -13,6 +14,7 @@
 
 use super::args::DevArgs;
 use super::previous_run;
+use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::config::replica_count;
 use crate::config::{ArchitectureOption, Config, Source};
 use crate::error::Failure;
@@ -112,7 +114,8 @@ pub(super) fn prepare(args: &DevArgs, replicas: Option<u8>) -> Result<Prepared, 
     private.recursive(true).mode(0o700);
     private.create(&folder).map_err(io_failure)?;
     let lock = held.map_or_else(lock, Ok)?;
-    create_secret(&folder).map_err(io_failure)?;
+    create_secret(&folder.join(SECRET)).map_err(io_failure)?;
+    create_secret(&folder.join(ADMIN_TOKEN_FILE)).map_err(io_failure)?;
     let mut nodes = Vec::new();
     for number in 1..=args.nodes {
         let node_dir = folder.join(format!("{NODE_PREFIX}{number}"));
@@ -225,14 +228,13 @@ fn check_ports(args: &DevArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Generates the cluster secret if it does not exist. The file is written atomically.
-fn create_secret(folder: &Path) -> io::Result<()> {
-    let path = folder.join(SECRET);
+/// Generates a random secret at `path` if it does not exist. The file is written atomically.
+fn create_secret(path: &Path) -> io::Result<()> {
     if path.try_exists()? {
         return Ok(());
     }
     let text = new_secret()?;
-    let temporary = folder.join("secret.new");
+    let temporary = path.with_extension("new");
     let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     writeln!(file, "{text}")?;
     file.sync_all()?;
@@ -271,7 +273,9 @@ fn configuration(
     }
     let net = Table::from_iter([("shutdown_timeout_ms".to_owned(), Value::from(SHUTDOWN_TIMEOUT_MS))]);
     let limits = Table::from_iter([("connections_max".to_owned(), Value::from(CONNECTIONS_MAX))]);
+    let admin = Table::from_iter([("token_file".to_owned(), path(folder.join(ADMIN_TOKEN_FILE))?)]);
     let mut config = Table::from_iter([
+        ("admin".to_owned(), Value::from(admin)),
         ("listen".to_owned(), Value::from(vec![mqtt_address(args, number).to_string()])),
         ("data".to_owned(), path(data_dir(folder, number))?),
         ("limits".to_owned(), Value::from(limits)),
@@ -309,8 +313,11 @@ mod tests {
     }
 
     fn config(node: &DevNode) -> Config {
-        let text = fs::read_to_string(&node.config).expect("the file was written");
-        toml::from_str(&text).unwrap_or_else(|error| panic!("{text}: {error}"))
+        let source = super::Source::read(&node.config).expect("the file was written");
+        let (config, extra) = source.parse_all().expect("a configuration");
+        let token = fs::metadata(extra.admin.token_file.expect("an admin token")).expect("the token exists");
+        assert_eq!(token.permissions().mode() & 0o777, 0o600);
+        config
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub use args::DevArgs;
 pub(super) use args::command;
 pub(super) use dashboards::{dashboards, data_dirs};
 
+use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
 use crate::error::Failure;
 use crate::os::signals::StopSignals;
@@ -47,7 +48,9 @@ fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure
             let (sender, joins_printed) = oneshot::channel();
             (Box::pin(join::reconcile(nodes.clone(), replicas, sender)) as Task, joins_printed)
         });
-        Supervisor::start(program, nodes, reconcile, args.restart, signals)?.await
+        let token_file = args.data.join(ADMIN_TOKEN_FILE);
+        let login = format!("to make changes there, log in with the token in {}", token_file.display());
+        Supervisor::start(program, nodes, reconcile, args.restart, signals)?.with_login_advice(login).await
     })
 }
 

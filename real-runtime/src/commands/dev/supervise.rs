@@ -40,6 +40,8 @@ pub(super) struct Supervisor {
     ready_pending: bool,
     /// The output line with the dashboard URL, held back until the cluster is ready.
     dashboard: Option<String>,
+    /// The output line that follows the first dashboard URL.
+    login_advice: Option<String>,
     stopping: Option<Stopping>,
 }
 
@@ -93,6 +95,7 @@ impl Supervisor {
             joins_printed: joins_printed.filter(|_| nodes.iter().any(|node| node.joins_at.is_some())),
             ready_pending: false,
             dashboard: None,
+            login_advice: None,
             stopping: None,
         };
         for node in nodes {
@@ -100,6 +103,17 @@ impl Supervisor {
             supervisor.nodes.push(Supervised { node, state, has_listened: false, ready: false });
         }
         Ok(supervisor)
+    }
+
+    /// Prints `advice` after the dashboard's URL.
+    pub(super) fn with_login_advice(mut self, advice: String) -> Self {
+        self.login_advice = Some(advice);
+        self
+    }
+
+    fn print_dashboard(&mut self, line: &str) -> Result<(), Failure> {
+        print_line(line)?;
+        self.login_advice.take().map_or(Ok(()), |advice| print_line(&advice))
     }
 
     fn spawn(&self, node: &DevNode) -> Result<ChildState, Failure> {
@@ -154,7 +168,7 @@ impl Supervisor {
         } else if line == "cluster ready" {
             self.mark_ready(index)?;
         } else if line.starts_with("dashboard ") && is_standalone {
-            print_line(line)?;
+            self.print_dashboard(line)?;
         } else if line.starts_with("dashboard ")
             && matches!(self.joining, JoinState::Waiting)
             && (self.dashboard.is_none() || supervised.node.number == 1)
@@ -195,7 +209,7 @@ impl Supervisor {
         {
             self.ready_pending = false;
             print_line("cluster ready")?;
-            self.dashboard.take().map_or(Ok(()), |line| print_line(&line))?;
+            self.dashboard.take().map_or(Ok(()), |line| self.print_dashboard(&line))?;
         }
         Ok(())
     }

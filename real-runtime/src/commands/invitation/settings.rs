@@ -27,7 +27,7 @@ use toml::{Table, Value};
 
 /// Options and sections that are host-specific, or that a new member receives by other means. None
 /// of them may affect who can connect or what a client can do.
-const LOCAL: [&str; 16] = [
+const LOCAL: [&str; 17] = [
     "listen",
     "data",
     "durability",
@@ -46,6 +46,8 @@ const LOCAL: [&str; 16] = [
     "cluster",
     "monitoring",
     "password_file",
+    // Sent as `Settings::admin_token`.
+    "admin",
 ];
 
 /// The prefix of the first line of the encoded settings. The rest of that line holds the settings
@@ -67,6 +69,9 @@ pub(crate) struct Settings {
     options: Table,
     /// The contents of each input file, keyed by the option that names it.
     files: BTreeMap<String, String>,
+    /// The contents of the admin token's file, if the member has one. Older versions ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_token: Option<String>,
     /// Whether these settings are incomplete, because the member that sent them runs an older
     /// version and sends only its access rules.
     #[serde(skip)]
@@ -81,6 +86,7 @@ impl Settings {
     /// If `read` fails.
     pub(crate) fn encode(
         config: &Config,
+        admin_token: Option<String>,
         read: impl Fn(&Path) -> Result<String, BundleError>,
     ) -> Result<String, BundleError> {
         let mut config = config.clone();
@@ -109,7 +115,7 @@ impl Settings {
                 && files.len() == 2
                 && files.get(CLIENT_CA) == files.get(CLUSTER_CA)
                 && !files.values().any(|content| content.contains(revocations::BEGIN));
-        let json = serde_json::to_string(&Settings { options, files, is_partial: false });
+        let json = serde_json::to_string(&Settings { options, files, admin_token, is_partial: false });
         let json = json.map_err(BundleError::Json)?;
         Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if has_default_tls { "" } else { NEEDS_UPGRADE }))
     }
@@ -123,7 +129,7 @@ impl Settings {
             let options = text.parse().map_err(BundleError::DecodeToml)?;
             let files =
                 BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), ca_pem.to_owned())));
-            return Ok(Settings { options, files, is_partial: true });
+            return Ok(Settings { options, files, admin_token: None, is_partial: true });
         };
         serde_json::from_str(json).map_err(BundleError::Json)
     }
@@ -221,7 +227,7 @@ mod tests {
     }
 
     fn encode(config: &Config) -> String {
-        Settings::encode(config, |path| Ok(format!("content of {}", path.display())))
+        Settings::encode(config, None, |path| Ok(format!("content of {}", path.display())))
             .expect("all files are readable")
     }
 
@@ -278,7 +284,7 @@ mod tests {
     fn crls_are_inherited_and_older_versions_reject_them() {
         let ca_pem = format!("{CA_PEM}\n{}", super::revocations::BEGIN);
         let inviter = parse(&text("")).expect("a configuration");
-        let sent = Settings::encode(&inviter, |_| Ok(ca_pem.clone())).expect("all files are readable");
+        let sent = Settings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
         let settings = Settings::decode(&sent, CA_PEM).expect("valid settings");
         assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
         assert!(parse(&text(&sent)).is_err());

@@ -3,7 +3,7 @@
 use crate::commands::invitation::error::BundleError;
 use crate::commands::invitation::revocations;
 use crate::commands::invitation::settings::Settings;
-use crate::config::{Config, Source};
+use crate::config::{Config, ExtraOptions, Source};
 use crate::node::JoinBundleSource;
 use crate::peer::admin_protocol::JoinBundle;
 use crate::util::text_file;
@@ -14,11 +14,16 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Returns a function that loads the secrets and settings to send to a joining node. It uses this
 /// node's startup configuration, but each call rereads everything that SIGHUP reloads. `None`
 /// without cluster TLS, since an eavesdropper could then read the secret.
-pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<JoinBundleSource> {
+pub(super) fn source(
+    config: &Config,
+    extra: &ExtraOptions,
+    config_path: Option<&Path>,
+) -> Option<JoinBundleSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
     let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
     let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
+    let admin_token_file = extra.admin.token_file.clone();
     let load = move || -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
@@ -42,7 +47,11 @@ pub(super) fn source(config: &Config, config_path: Option<&Path>) -> Option<Join
         Ok(JoinBundle {
             secret: read(&secret_file)?,
             passwords: config.password_file.as_deref().map(read).transpose()?,
-            rules: Settings::encode(&config, with_revocations)?,
+            rules: Settings::encode(
+                &config,
+                admin_token_file.as_deref().map(read).transpose()?,
+                with_revocations,
+            )?,
             monitoring_token: token_file.map(read).transpose()?,
         })
     };

@@ -76,7 +76,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     log::start(&config.log);
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
-    let bundle_source = join_bundle::source(&config, args.config.as_deref());
+    let bundle_source = join_bundle::source(&config, &extra, args.config.as_deref());
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
