@@ -179,7 +179,6 @@ impl<N: Net> OperatorClient<N> {
     ///
     /// # Errors
     /// If the member does not respond, does not know the call, or reports an error.
-    #[allow(dead_code, reason = "no route or command uses calls on all members yet")]
     pub(crate) async fn call(&mut self, name: &str, json: String) -> Result<String, String> {
         let (node, address) = self.members[self.current].clone();
         match self.request_from(node, &address, &AdminRequest::Call { name: name.to_owned(), json }).await {

@@ -3,6 +3,7 @@
 #![cfg(not(madsim))]
 
 mod addresses;
+mod administration;
 mod alerts;
 mod checking;
 mod encrypted;

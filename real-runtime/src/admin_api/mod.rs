@@ -10,7 +10,6 @@
 
 mod access_control;
 pub(crate) mod client;
-#[allow(dead_code, reason = "no route or command uses calls on all members yet")]
 mod cluster;
 mod merge;
 mod overview;

@@ -63,7 +63,7 @@ pub(crate) fn command() -> Command {
              quorate members --config quorate.toml    list the cluster members\n  \
              quorate bench localhost:1883             measure a broker",
         )
-        .subcommands([dev::command(), serve::command(), members::command(), backup::command(), backup::restore::command(), passwd::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
+        .subcommands([dev::command(), serve::command(), members::command(), backup::command(), backup::restore::command(), passwd::command(), config::command(), top::command(), admin::traffic::clients::command(), admin::traffic::sessions::command(), admin::traffic::retained::command(), admin::traffic::publish::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
 }
 
 /// Runs the subcommand in `matches`, or `quorate dev` with its defaults if there is none.
@@ -91,6 +91,10 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
         "passwd" => passwd::execute(matches),
         "prepare" => prepare::execute(matches),
         "serve" => serve::execute(matches),
+        "clients" => admin::traffic::clients::execute(matches),
+        "sessions" => admin::traffic::sessions::execute(matches),
+        "retained" => admin::traffic::retained::execute(matches),
+        "publish" => admin::traffic::publish::execute(matches),
         "top" => top::execute(matches),
         _ => unreachable!("the subcommand `{name}` is defined but not dispatched"),
     }

@@ -21,7 +21,6 @@ mod auth;
 mod client;
 mod idle_socket_parking;
 pub(crate) mod inspect;
-#[allow(dead_code, reason = "no route or command uses calls on all members yet")]
 pub(crate) mod member_calls;
 mod offload;
 mod outbox;

@@ -4,3 +4,4 @@ pub(super) mod alerts;
 pub(super) mod api;
 pub(super) mod confirm;
 pub(super) mod render;
+pub(super) mod traffic;

@@ -1,0 +1,88 @@
+//! The arguments and formats that the `list` and `show` subcommands share.
+
+use crate::admin_types::v1::List;
+use crate::admin_types::v1::messages::MessageDetails;
+use crate::admin_types::v1::sessions::SubscriptionDetails;
+use crate::commands::admin::api::{Api, connection_args, with_query};
+use crate::commands::admin::render::{json_arg, print_result, table};
+use crate::error::Failure;
+use clap::{Arg, ArgMatches, Command, value_parser};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+pub(super) const INCOMPLETE: &str = "incomplete: a node did not respond; see `quorate members`\n";
+
+/// A command whose subcommands are clients of the API.
+pub(super) fn parent(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).subcommand_required(true).args(connection_args()).arg(json_arg())
+}
+
+/// An option `--name VALUE`.
+pub(super) fn option(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value_name).help(help)
+}
+
+pub(super) fn id_arg() -> Arg {
+    Arg::new("id").value_name("CLIENT").required(true).help("The client identifier")
+}
+
+pub(super) fn limit_arg() -> Arg {
+    option("limit", "N", "List at most this many [default: all]").value_parser(value_parser!(u32).range(1..))
+}
+
+/// Prints the list at `path` as a table. The arguments named `parameters` form the query.
+pub(super) fn print_list<T: Serialize + DeserializeOwned, const N: usize>(
+    matches: &ArgMatches,
+    path: &str,
+    parameters: &[&str],
+    header: [&str; N],
+    row: impl Fn(&T) -> [String; N],
+) -> Result<(), Failure> {
+    let query: Vec<_> = parameters.iter().map(|name| (name, matches.get_one::<String>(name))).collect();
+    let limit = matches.get_one::<u32>("limit").map(|limit| *limit as usize);
+    let list: List<T> = Api::connect(matches)?.list(&with_query(path, &query), limit)?;
+    print_result(matches, &list, |list| {
+        let mut text = table(header, list.items.iter().map(row));
+        if list.next_cursor.is_some() {
+            text += &format!("the first {} of {}\n", list.items.len(), list.total);
+        }
+        text + if list.is_complete { "" } else { INCOMPLETE }
+    })
+}
+
+pub(super) fn or_dash(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+/// Formats a duration in its two largest units, such as `3 h 20 min`.
+pub(super) fn duration(seconds: u64) -> String {
+    match seconds {
+        0..60 => format!("{seconds} s"),
+        60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        3_600..86_400 => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+        _ => format!("{} d {} h", seconds / 86_400, seconds / 3_600 % 24),
+    }
+}
+
+pub(super) fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A table of subscriptions after an empty line, or nothing if there are none.
+pub(super) fn subscriptions(filters: &[SubscriptionDetails]) -> String {
+    let rows = filters.iter().map(|one| [one.filter.clone(), one.qos.to_string()]);
+    if filters.is_empty() { String::new() } else { format!("\n{}", table(["subscription", "qos"], rows)) }
+}
+
+pub(super) const MESSAGE_HEADER: [&str; 5] = ["topic", "qos", "publisher", "bytes", "payload"];
+
+pub(super) fn message_row(message: &MessageDetails) -> [String; 5] {
+    let rest = if message.is_truncated { "..." } else { "" };
+    let payload = match (&message.text, &message.payload_base64) {
+        (Some(text), _) => format!("{text}{rest}"),
+        (None, Some(encoded)) => format!("(base64) {encoded}{rest}"),
+        (None, None) => "(not shown)".to_owned(),
+    };
+    let publisher = or_dash(Some(&message.publisher).filter(|publisher| !publisher.is_empty()));
+    [message.topic.clone(), message.qos.to_string(), publisher, message.bytes.to_string(), payload]
+}

@@ -1,0 +1,7 @@
+//! The commands for clients, sessions and messages.
+
+pub(in crate::commands) mod clients;
+mod listing;
+pub(in crate::commands) mod publish;
+pub(in crate::commands) mod retained;
+pub(in crate::commands) mod sessions;

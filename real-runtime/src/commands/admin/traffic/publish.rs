@@ -1,0 +1,73 @@
+//! `quorate publish`: publishes one message as the administrator.
+
+use super::listing::{counted, option};
+use crate::admin_types::v1::messages::{PublishRequest, Published};
+use crate::commands::admin::api::{Api, connection_args};
+use crate::commands::admin::render::{json_arg, print_result};
+use crate::commands::args::{flag, value};
+use crate::error::Failure;
+use crate::util::escape::plain;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use broker_core::codec::PACKET_BYTES_MAX;
+use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+/// Defines the subcommand.
+pub(in crate::commands) fn command() -> Command {
+    Command::new("publish")
+        .about("Publish a message through the HTTP API; access rules do not apply")
+        .args([
+            Arg::new("topic").value_name("TOPIC").required(true).help("The topic name"),
+            Arg::new("payload")
+                .value_name("PAYLOAD")
+                .allow_negative_numbers(true)
+                .help("The payload, as text"),
+            option("file", "FILE", "Read the payload from this file; `-` is standard input")
+                .value_parser(value_parser!(PathBuf)),
+            option("qos", "N", "The QoS: 0, 1 or 2")
+                .value_parser(value_parser!(u8).range(..=2))
+                .default_value("0"),
+            flag("retain", "Retain the message"),
+            json_arg(),
+        ])
+        .group(ArgGroup::new("content").args(["payload", "file"]).required(true))
+        .args(connection_args())
+        .override_usage("quorate publish [OPTIONS] <TOPIC> <PAYLOAD|--file <FILE>>")
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let mut api = Api::connect(matches)?;
+    let payload = match matches.get_one::<PathBuf>("file") {
+        Some(path) => read(path)?,
+        None => value::<String>(matches, "payload").into_bytes(),
+    };
+    let request = PublishRequest {
+        topic: value(matches, "topic"),
+        payload: None,
+        payload_base64: Some(STANDARD.encode(payload)),
+        qos: value(matches, "qos"),
+        retain: matches.get_flag("retain"),
+    };
+    let published: Published = api.post("/publish", &request)?;
+    print_result(matches, &published, |published| {
+        format!("published {} to {}", counted(published.bytes, "byte"), plain(&published.topic))
+    })
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, Failure> {
+    let unreadable = |error: io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
+    let source: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path).map_err(unreadable)?)
+    };
+    let (mut payload, bytes_max) = (Vec::new(), u64::from(PACKET_BYTES_MAX));
+    if source.take(bytes_max + 1).read_to_end(&mut payload).map_err(unreadable)? as u64 > bytes_max {
+        return Err(Failure::usage(format!("{} exceeds the largest MQTT packet; split it", path.display())));
+    }
+    Ok(payload)
+}
