@@ -6,6 +6,7 @@
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
 pub(crate) mod admin;
+pub(crate) mod browse;
 mod inspect;
 mod open_error;
 mod view;

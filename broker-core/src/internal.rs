@@ -8,6 +8,11 @@ pub use crate::{base, message, replication, shard, topic};
 pub mod admin {
     pub use crate::admin::*;
     pub use crate::broker::admin::{of, of_mut};
+
+    /// Read-only access to a node's clients, sessions and messages.
+    pub mod browse {
+        pub use crate::broker::browse::*;
+    }
 }
 
 pub mod architecture {

@@ -4,7 +4,6 @@
 //! event-loop turn. Without a quorum there may be no outcome, so the driver applies a timeout.
 
 pub mod backup;
-pub mod browse;
 mod error;
 
 pub use crate::membership::settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange};
@@ -69,8 +68,6 @@ pub enum Outcome {
 pub trait Admin {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;
-    /// A read-only view of the node's clients, sessions and messages at `now`.
-    fn browse(&self, now: Instant) -> browse::Browser<'_>;
     /// Starts a command. The driver must run an event-loop turn afterwards.
     fn submit(&mut self, now: Instant, command: Command) -> RequestId;
     /// Takes the outcomes of the commands that have finished since the last call.

@@ -3,7 +3,6 @@
 
 use super::Node;
 use crate::admin::backup::{BackupRequest, BackupResponse, Topology};
-use crate::admin::browse::Browser;
 use crate::admin::{Admin, AdminError, Command, Outcome, RequestId, SETTINGS_BYTES_MAX, Settings};
 use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
@@ -46,15 +45,6 @@ struct Pending {
 impl Admin for Node {
     fn settings(&self) -> &Settings {
         self.routing.admin().expect(HAS_BACKEND).settings()
-    }
-
-    fn browse(&self, now: Instant) -> Browser<'_> {
-        let backend = self.routing.admin().expect(HAS_BACKEND);
-        // The node's clocks stand still between inputs.
-        let idle = now.saturating_since(self.now);
-        let led = self.routing.led_machines().into_iter();
-        let shards = led.map(|state| (state, backend.shard_time(state.shard(), &self.gateway) + idle));
-        Browser { gateway: &self.gateway, shards: shards.collect() }
     }
 
     fn submit(&mut self, now: Instant, command: Command) -> RequestId {

@@ -17,7 +17,7 @@ use crate::os::host_stats::HostStats;
 use crate::transport::Stream;
 use crate::util::clock;
 #[cfg(not(madsim))]
-use broker_core::internal::admin::{self, browse::Browser};
+use broker_core::internal::admin::browse::Browser;
 use broker_core::time::Instant;
 use broker_core::view::health::Health;
 use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
@@ -69,7 +69,7 @@ impl<S: Stream> Node<S> {
     /// If the core provides none.
     #[cfg(not(madsim))]
     pub(crate) fn browse(&self) -> Result<Browser<'_>, RequestError> {
-        admin::of(&*self.broker).map(|admin| admin.browse(self.clock.now())).ok_or(RequestError::NoView)
+        Browser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
     }
 
     /// The health of the cluster as this node observes it.

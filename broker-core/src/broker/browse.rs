@@ -3,8 +3,10 @@
 //! A node reports its own connections and the shards that it leads. The driver filters and sorts
 //! the entries, and merges those of all members.
 
+use super::Node;
+use crate::api::Broker;
 use crate::base::ids::ConnId;
-use crate::base::time::WallTime;
+use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::message::Message;
@@ -15,12 +17,23 @@ use crate::view::{ClientView, NodeView};
 
 /// A read-only view of a node. Unless noted, the cost of a method grows with the node's state.
 pub struct Browser<'n> {
-    pub(crate) gateway: &'n Gateway,
+    gateway: &'n Gateway,
     /// The shards that the node leads, each with the current time on its clock.
-    pub(crate) shards: Vec<(&'n ShardState, WallTime)>,
+    shards: Vec<(&'n ShardState, WallTime)>,
 }
 
 impl<'n> Browser<'n> {
+    /// The view of `broker` at `now`, if it is a [`Node`].
+    pub fn of(broker: &'n dyn Broker, now: Instant) -> Option<Self> {
+        let node = broker.inspect()?.downcast_ref::<Node>()?;
+        let backend = node.routing.admin()?;
+        // The node's clocks stand still between inputs.
+        let idle = now.saturating_since(node.now);
+        let led = node.routing.led_machines().into_iter();
+        let shards = led.map(|state| (state, backend.shard_time(state.shard(), &node.gateway) + idle));
+        Some(Browser { gateway: &node.gateway, shards: shards.collect() })
+    }
+
     /// The node's counters and latencies, without shards. The cost does not depend on the shards.
     pub fn traffic(&self) -> NodeView {
         self.gateway.view()
