@@ -77,4 +77,12 @@ pub trait Admin {
     fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)>;
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
     fn disconnect(&mut self, now: Instant, conn: ConnId);
+    /// Closes a banned client's connection: with 0x8A in CONNACK, or with 0x87 if it is connected.
+    fn refuse_banned(&mut self, now: Instant, conn: ConnId);
+    /// The remote address of a connection, as the driver reported it.
+    fn peer_address(&self, conn: ConnId) -> Option<&str>;
+    /// Sets whether clients without a user name may connect.
+    fn allow_anonymous(&mut self, allowed: bool);
+    /// Takes the users whose sessions have caused another client's CONNECT to be refused.
+    fn take_blocking_owners(&mut self) -> Vec<ByteString>;
 }

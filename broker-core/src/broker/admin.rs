@@ -13,6 +13,7 @@ use crate::codec::ReasonCode;
 use crate::message::Message;
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
+use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -75,6 +76,24 @@ impl Admin for Node {
             self.commands.on_response(number, response);
         }
         std::mem::take(&mut self.commands.outcomes)
+    }
+
+    fn refuse_banned(&mut self, now: Instant, conn: ConnId) {
+        self.advance_to(now);
+        self.gateway.refuse_banned(conn);
+        self.settle();
+    }
+
+    fn peer_address(&self, conn: ConnId) -> Option<&str> {
+        self.gateway.peer_address(conn)
+    }
+
+    fn allow_anonymous(&mut self, allowed: bool) {
+        self.gateway.allow_anonymous(allowed);
+    }
+
+    fn take_blocking_owners(&mut self) -> Vec<ByteString> {
+        self.gateway.take_blocking_owners()
     }
 
     fn disconnect(&mut self, now: Instant, conn: ConnId) {

@@ -9,6 +9,7 @@ use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::probe::Probe;
 use crate::shard::{Attachment, Owner, ReadRules};
+use bytestring::ByteString;
 use std::sync::Arc;
 
 impl Gateway {
@@ -43,6 +44,23 @@ impl Gateway {
     /// Returns the user that the client has authenticated as with a certificate, if any.
     pub fn proven_user(&self, id: ConnId) -> Option<&str> {
         self.conns.get(id)?.auth.certificate_user()
+    }
+
+    /// Returns the remote address of a connection.
+    pub(crate) fn peer_address(&self, id: ConnId) -> Option<&str> {
+        Some(&self.conns.get(id)?.peer)
+    }
+
+    /// Closes the connection of a banned client. Reason 0x8A is valid only in CONNACK.
+    pub(crate) fn refuse_banned(&mut self, id: ConnId) {
+        let is_open = self.conns.get(id).is_some_and(|conn| conn.established().is_some());
+        let reason = if is_open { ReasonCode::NotAuthorized } else { ReasonCode::Banned };
+        self.refuse_to_serve(id, reason, "the client is banned");
+    }
+
+    /// Takes the users whose sessions have caused another client's CONNECT to be refused.
+    pub(crate) fn take_blocking_owners(&mut self) -> Vec<ByteString> {
+        std::mem::take(&mut self.admission.blocking_owners)
     }
 
     /// Replaces a client's permissions; `None` closes its connection. Its subscriptions remain, and

@@ -6,6 +6,7 @@ use super::{Exchange, Passwords, ScramError};
 use crate::config::{self, AclRule};
 use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
 /// Accepts clients without checking a password.
@@ -35,6 +36,10 @@ impl Anonymous {
     /// sends a user name is refused.
     pub fn reserve_user_names(self) -> Self {
         Anonymous { are_names_reserved: true, ..self }
+    }
+
+    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+        &self.acl
     }
 
     /// Whether there are access rules.
@@ -76,6 +81,24 @@ impl PasswordGate {
         (self.passwords, self.cache) = (passwords, Arc::new(PasswordCache::new()));
     }
 
+    /// Replaces the passwords, and returns the users who were added, removed or given another
+    /// password. The cache keeps the other users.
+    pub(crate) fn update(&mut self, passwords: Arc<Passwords>) -> BTreeSet<String> {
+        let (old, new) = (&self.passwords, &passwords);
+        let names = old.entries().chain(new.entries()).map(|(name, _)| name);
+        let changed: BTreeSet<String> =
+            names.filter(|name| old.hash_of(name) != new.hash_of(name)).map(str::to_owned).collect();
+        if !changed.is_empty() {
+            // Checks in progress keep the old cache, so they cannot add an old password to this one.
+            (self.passwords, self.cache) = (passwords, Arc::new(self.cache.without(&changed)));
+        }
+        changed
+    }
+
+    pub(crate) fn passwords(&self) -> &Arc<Passwords> {
+        &self.passwords
+    }
+
     /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
     /// the server's challenge.
     ///
@@ -83,6 +106,10 @@ impl PasswordGate {
     /// If the message is invalid or no random nonce can be generated.
     pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
         self.passwords.start_scram(message)
+    }
+
+    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+        &self.acl
     }
 
     /// Whether there are access rules.
@@ -228,6 +255,20 @@ mod tests {
         assert!(matches!(gate.authenticate(&right), Decision::Allowed(_)));
         gate.replace(passwords);
         assert!(gate.is_slow(&right));
+    }
+
+    #[test]
+    fn check_in_progress_cannot_cache_a_replaced_password() {
+        let passwords = one_user();
+        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let (mut in_progress, old) = (gate.clone(), credentials(Some("alice"), Some("one")));
+        let hash = Passwords::hash(b"two", true).expect("a hash");
+        assert_eq!(
+            gate.update(Arc::new(passwords.overlaid([("alice", Some(hash))]))),
+            ["alice".into()].into()
+        );
+        assert!(matches!(in_progress.authenticate(&old), Decision::Allowed(_)));
+        assert!(matches!(gate.authenticate(&old), Decision::BadUserNameOrPassword));
     }
 
     #[test]

@@ -6,7 +6,7 @@
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Mutex, PoisonError};
 
@@ -24,6 +24,13 @@ impl PasswordCache {
         let mut key = [0; 32];
         let key = getrandom::fill(&mut key).is_ok().then_some(key);
         PasswordCache { key, tags: Mutex::default() }
+    }
+
+    /// A copy of this cache without the entries of `users`.
+    pub(super) fn without(&self, users: &BTreeSet<String>) -> Self {
+        let mut tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        tags.retain(|user, _| !users.contains(user));
+        PasswordCache { key: self.key, tags: Mutex::new(tags) }
     }
 
     /// Records `password` as verified for `user`.

@@ -97,6 +97,41 @@ impl Passwords {
         self.hashes.contains_key(user)
     }
 
+    /// The stored hash of the password of `user`.
+    pub(crate) fn hash_of(&self, user: &str) -> Option<&str> {
+        self.hashes.get(user).map(String::as_str)
+    }
+
+    /// The user names and their hashes, sorted by name.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.hashes.iter().map(|(user, hash)| (&**user, &**hash))
+    }
+
+    /// A copy in which each user of `changes` has the given hash, or is removed if there is none.
+    pub(crate) fn overlaid<'a>(&self, changes: impl IntoIterator<Item = (&'a str, Option<String>)>) -> Self {
+        let mut hashes = self.hashes.clone();
+        for (user, hash) in changes {
+            match hash {
+                Some(hash) => hashes.insert(user.to_owned(), hash),
+                None => hashes.remove(user),
+            };
+        }
+        // Without a password file there is no dummy hash. A real one is as secret.
+        let dummy_hash = Some(&self.dummy_hash).filter(|hash| !hash.is_empty()).or(hashes.values().next());
+        let dummy_hash = dummy_hash.cloned().unwrap_or_default();
+        Self::from_hashes(hashes, dummy_hash)
+    }
+
+    /// Hashes `password` with Argon2id or, if `for_scram` is set, into a SCRAM-SHA-256 verifier.
+    /// Takes tens of milliseconds.
+    pub(crate) fn hash(password: &[u8], for_scram: bool) -> Result<String, PasswordFileError> {
+        if !for_scram {
+            return hash(password);
+        }
+        let verifier = Verifier::new(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
+        Ok(verifier.to_string())
+    }
+
     /// Whether `password` is the password of `user`. Takes tens of milliseconds, whether or not the
     /// user exists.
     pub fn verify(&self, user: &str, password: &[u8]) -> bool {
@@ -149,8 +184,7 @@ impl Passwords {
     /// As [`Passwords::set`].
     pub fn set_for_scram(path: &Path, user: &str, password: &[u8]) -> Result<(), PasswordFileError> {
         check_name(user).map_err(PasswordFileError::BadName)?;
-        let verifier = Verifier::new(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
-        Self::set_entry(path, user, &verifier.to_string())
+        Self::set_entry(path, user, &Self::hash(password, true)?)
     }
 
     fn set_entry(path: &Path, user: &str, hash: &str) -> Result<(), PasswordFileError> {
@@ -207,10 +241,13 @@ impl Passwords {
                 return Err(bad("the user already appears on an earlier line"));
             }
         }
-        let dummy_hash = hash(b"")?;
+        Ok(Self::from_hashes(hashes, hash(b"")?))
+    }
+
+    fn from_hashes(hashes: BTreeMap<String, String>, dummy_hash: String) -> Self {
         let for_scram = hashes.values().find(|hash| hash.starts_with(METHOD));
         let scram_secret = for_scram.unwrap_or(&dummy_hash).clone();
-        Ok(Passwords { hashes, dummy_hash, scram_secret })
+        Passwords { hashes, dummy_hash, scram_secret }
     }
 }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use pbkdf2::pbkdf2_hmac;
 use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::fmt;
 use subtle::ConstantTimeEq as _;
 
@@ -184,6 +185,11 @@ impl Exchange {
         let transcript = format!("{bare},{challenge}");
         let exchange = Exchange { user, verifier, transcript, nonce, header: STANDARD.encode(header) };
         Ok((exchange, Bytes::from(challenge)))
+    }
+
+    /// Makes the exchange fail at its end if its user is one of `users`, whose passwords have changed.
+    pub(crate) fn fail_if_user_in(&mut self, users: &BTreeSet<String>) {
+        self.verifier.take_if(|_| users.contains(&self.user));
     }
 
     /// Verifies the client's final message. Returns the user name and the server's final message,

@@ -2,7 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::transport::Stream;
-use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId};
+use broker_core::internal::admin::{self, AdminError, Command, Outcome, RequestId, Settings};
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
@@ -41,6 +41,11 @@ impl<S> Drop for PendingGuard<'_, S> {
 }
 
 impl<S: Stream> Node<S> {
+    /// This node's copy of the replicated settings.
+    pub(crate) fn settings(&self) -> Settings {
+        admin::of(&*self.broker).map(|admin| admin.settings().clone()).unwrap_or_default()
+    }
+
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
     #[cfg(not(madsim))]
     pub(crate) fn disconnect(&mut self, conn: broker_core::ids::ConnId) {

@@ -2,8 +2,9 @@
 //! Both the number of concurrent checks and the number of waiting clients are limited.
 
 use super::{Node, SharedNode};
+use crate::access::FileAccess;
 use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision};
-use crate::config::AclRule;
+use crate::config::{AclRule, Config};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
 use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
@@ -15,8 +16,12 @@ use std::sync::Arc;
 /// Authenticates connecting clients and determines their permissions.
 #[derive(Debug)]
 pub struct Authenticator {
+    /// The users and rules of the node's own files.
+    pub(super) files: FileAccess,
+    /// Decides with the files and the replicated settings combined.
     gate: Gate,
     limits: AuthLimits,
+    policy: LoginPolicy,
     /// Number of password checks in progress.
     running: u32,
     /// Clients waiting for a password check.
@@ -24,7 +29,7 @@ pub struct Authenticator {
     /// SCRAM exchanges in progress.
     exchanges: BTreeMap<ConnId, Exchange>,
     /// Clients that have completed SCRAM and whose permissions the core will request next.
-    scram_verified: BTreeSet<ConnId>,
+    scram_verified: BTreeMap<ConnId, String>,
     /// Clients that connected with an empty client identifier, with their user names. Their
     /// permissions can depend on the identifier that the broker will assign.
     users_without_client_id: BTreeMap<ConnId, Option<ByteString>>,
@@ -37,6 +42,14 @@ pub struct AuthLimits {
     pub at_once_max: u32,
     /// Maximum number of running and queued password checks combined.
     pub waiting_max: u32,
+}
+
+/// The options that determine which clients can log in without a password.
+#[derive(Debug, Default)]
+struct LoginPolicy {
+    allows_anonymous: bool,
+    accepts_certificates: bool,
+    requires_certificate: bool,
 }
 
 #[derive(Debug)]
@@ -54,10 +67,18 @@ enum FastPath {
     QueueFull,
 }
 
+impl AuthLimits {
+    fn of(config: &Config) -> Self {
+        let at_once_max = u32::from(config.auth.checks_at_once_max);
+        AuthLimits { at_once_max, waiting_max: config.auth.checks_waiting_max }
+    }
+}
+
 impl Authenticator {
     /// Lets clients connect without a password.
     pub fn anonymous(gate: Anonymous) -> Self {
-        Self::with(Gate::Anonymous(gate), AuthLimits { at_once_max: 0, waiting_max: 0 })
+        // The limits apply once the replicated settings have users.
+        Self::with(Gate::Anonymous(gate), AuthLimits::of(&Config::default()))
     }
 
     /// Checks passwords with `gate`.
@@ -66,23 +87,84 @@ impl Authenticator {
     }
 
     fn with(gate: Gate, limits: AuthLimits) -> Self {
+        let files = match &gate {
+            Gate::Anonymous(gate) => FileAccess { passwords: None, acl: gate.acl().clone() },
+            Gate::Passwords(gate) => {
+                FileAccess { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
+            }
+        };
         Authenticator {
+            files,
             gate,
             limits,
+            policy: LoginPolicy::default(),
             running: 0,
             waiting: VecDeque::new(),
             exchanges: BTreeMap::new(),
-            scram_verified: BTreeSet::new(),
+            scram_verified: BTreeMap::new(),
             users_without_client_id: BTreeMap::new(),
         }
     }
 
-    /// Replaces the passwords, if password authentication is enabled.
-    pub(super) fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
-        match &mut self.gate {
-            Gate::Anonymous(_) => {}
-            Gate::Passwords(gate) => gate.replace(passwords),
+    /// Takes the options that apply once the replicated settings have users.
+    pub(super) fn configure(&mut self, config: &Config) {
+        self.limits = AuthLimits::of(config);
+        self.policy = LoginPolicy {
+            allows_anonymous: config.allow_anonymous,
+            accepts_certificates: config.accepts_client_certificates(),
+            requires_certificate: config.plaintext_addresses().is_empty() && config.needs_certificates(),
+        };
+    }
+
+    pub(super) fn accepts_certificates(&self) -> bool {
+        self.policy.accepts_certificates
+    }
+
+    /// Whether clients without a user name can connect while passwords are checked.
+    pub(super) fn admits_anonymous(&self) -> bool {
+        self.policy.allows_anonymous && !self.policy.requires_certificate
+    }
+
+    pub(super) fn checks_passwords(&self) -> bool {
+        matches!(self.gate, Gate::Passwords(_))
+    }
+
+    /// Puts users and rules into effect. Returns the users who were added, removed or given another
+    /// password, or `None` if neither users nor rules have changed.
+    pub(super) fn apply(
+        &mut self,
+        passwords: Option<Arc<Passwords>>,
+        acl: Arc<[AclRule]>,
+    ) -> Option<BTreeSet<String>> {
+        let mut has_changed = acl != *self.acl();
+        self.replace_acl(acl.clone());
+        let changed_users = match (&mut self.gate, passwords) {
+            (_, None) => BTreeSet::new(),
+            (Gate::Passwords(gate), Some(passwords)) => gate.update(passwords),
+            (Gate::Anonymous(_), Some(passwords)) => {
+                // A connected client may have claimed one of these names without a password.
+                let names = passwords.entries().map(|(name, _)| name.to_owned()).collect();
+                self.gate = Gate::Passwords(PasswordGate::new(acl, passwords, self.policy.allows_anonymous));
+                has_changed = true;
+                names
+            }
+        };
+        self.exchanges.values_mut().for_each(|exchange| exchange.fail_if_user_in(&changed_users));
+        self.scram_verified.retain(|_, user| !changed_users.contains(user));
+        (has_changed || !changed_users.is_empty()).then_some(changed_users)
+    }
+
+    fn acl(&self) -> &Arc<[AclRule]> {
+        match &self.gate {
+            Gate::Anonymous(gate) => gate.acl(),
+            Gate::Passwords(gate) => gate.acl(),
         }
+    }
+
+    /// The current password hash of `user`.
+    fn hash_of(&self, user: Option<&str>) -> Option<&str> {
+        let Gate::Passwords(gate) = &self.gate else { return None };
+        gate.passwords().hash_of(user?)
     }
 
     pub(super) fn has_rules(&self) -> bool {
@@ -93,7 +175,7 @@ impl Authenticator {
     }
 
     /// Replaces the access rules.
-    pub(super) fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+    fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
         match &mut self.gate {
             Gate::Anonymous(gate) => gate.replace_acl(acl),
             Gate::Passwords(gate) => gate.replace_acl(acl),
@@ -142,7 +224,7 @@ impl Authenticator {
     /// Processes one step of a client's SCRAM exchange.
     pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthAnswer {
         let Gate::Passwords(gate) = &self.gate else {
-            return AuthAnswer::Refused("SCRAM needs a password file, and none is configured".to_owned());
+            return AuthAnswer::Refused("SCRAM needs users with passwords, and there are none".to_owned());
         };
         if request.is_first {
             return match gate.start_scram(&request.data) {
@@ -160,7 +242,7 @@ impl Authenticator {
         };
         match exchange.verify_proof(&request.data) {
             Ok((user, data)) => {
-                self.scram_verified.insert(request.conn);
+                self.scram_verified.insert(request.conn, user.clone());
                 AuthAnswer::Proven { user: user.into(), data }
             }
             Err(error) => AuthAnswer::Refused(error.to_string()),
@@ -203,9 +285,12 @@ impl Authenticator {
 /// check.
 pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
     let mut node = shared.borrow_mut();
+    if node.refuse_if_banned(conn, &credentials.client_id, credentials.user_name.as_deref()) {
+        return;
+    }
     let Node { authenticator, broker, .. } = &mut *node;
     let certified_user = broker.proven_user(conn);
-    let answer = match authenticator.scram_verified.remove(&conn) {
+    let answer = match authenticator.scram_verified.remove(&conn).is_some() {
         // SCRAM has already verified the user, so only the permissions need to be looked up.
         true => FastPath::Decided(decision(authenticator.permissions(
             &credentials.client_id,
@@ -243,6 +328,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
     node.authenticator.running += 1;
     let shared = shared.clone();
     let (client_id, user) = (credentials.client_id.clone(), credentials.user_name.clone());
+    let checked_hash = node.authenticator.hash_of(user.as_deref()).map(str::to_owned);
     let check = spawn_blocking(move || gate.authenticate(&credentials));
     tokio::task::spawn_local(async move {
         let answer = check.await.unwrap_or_else(|error| {
@@ -255,15 +341,18 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
         {
             let mut node = shared.borrow_mut();
             node.authenticator.running -= 1;
-            // Look up the permissions again, because users and access rules may have been reloaded
-            // during the password check.
+            // Users, access rules and bans may have changed during the password check.
+            let is_current = node.authenticator.hash_of(user.as_deref()) == checked_hash.as_deref();
             let answer = match answer {
+                Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
                 Decision::Allowed(_) => {
                     decision(node.authenticator.permissions(&client_id, user.as_deref(), None))
                 }
                 refused => refused,
             };
-            node.authenticated(conn, answer);
+            if !node.refuse_if_banned(conn, &client_id, user.as_deref()) {
+                node.authenticated(conn, answer);
+            }
         }
         check_next(&shared);
     });

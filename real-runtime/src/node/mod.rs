@@ -31,6 +31,7 @@ mod read_budget;
 mod read_buffer;
 mod revocation;
 pub mod run;
+#[allow(dead_code, reason = "the routes that use these items follow")]
 mod settings;
 mod turn;
 
@@ -42,8 +43,6 @@ pub use parts::{EventLoopLimits, NodeParts};
 pub use peers::Membership;
 pub use turn::TurnTask;
 
-use crate::auth::Passwords;
-use crate::config::AclRule;
 use crate::observability::audit::Audit;
 use crate::observability::log::EventLog;
 use crate::storage::{Storage, StorageError};
@@ -57,7 +56,7 @@ use broker_core::ids::ConnId;
 use broker_core::membership::Directory;
 use broker_core::time::Instant;
 use broker_core::wal::DiskSpace;
-use broker_core::{Broker, Connected, Input, MemoryPressure, Output};
+use broker_core::{Broker, Input, MemoryPressure, Output};
 use bytes::Bytes;
 use client::ClientConnection;
 use idle_socket_parking::ParkingState;
@@ -70,7 +69,6 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
-use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
@@ -94,6 +92,7 @@ pub struct Node<S> {
     /// The available disk space last reported to the core.
     disk_space: DiskSpace,
     authenticator: Authenticator,
+    access: settings::AccessState,
     clock: Clock,
     events: EventLog,
     audit: Audit,
@@ -138,6 +137,7 @@ impl<S: Stream> Node<S> {
             storage,
             disk_space: DiskSpace::AMPLE,
             authenticator,
+            access: settings::AccessState::default(),
             clock,
             events: EventLog::default(),
             audit: Audit::default(),
@@ -245,42 +245,9 @@ impl<S: Stream> Node<S> {
         self.audit = audit;
     }
 
-    /// Replaces the passwords, if password authentication is enabled, and disconnects users that no
-    /// longer exist.
-    pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
-        self.audit.record("changed", json!({ "what": "users", "users": passwords.users() }));
-        self.authenticator.replace_passwords(passwords);
-        self.refresh_permissions();
-    }
-
-    /// Replaces the access rules, also for clients that are already connected.
-    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
-        self.audit.record("changed", json!({ "what": "access rules", "rules": acl.len() }));
-        self.authenticator.replace_acl(acl);
-        self.refresh_permissions();
-    }
-
     /// The cluster directory (members and shard placement), as far as the core knows it.
     pub(crate) fn directory(&self) -> Option<&Directory> {
         self.broker.directory()
-    }
-
-    /// Whether any access rules are configured.
-    pub fn has_rules(&self) -> bool {
-        self.authenticator.has_rules()
-    }
-
-    fn refresh_permissions(&mut self) {
-        for Connected { conn, client_id, user } in self.broker.connected() {
-            self.apply_permissions(conn, &client_id, user.as_deref());
-        }
-    }
-
-    fn apply_permissions(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
-        let certified_user = self.broker.proven_user(conn);
-        let permissions = self.authenticator.permissions(client_id, user, certified_user);
-        self.broker.set_permissions(conn, permissions);
-        self.schedule_turn();
     }
 
     /// Number of open client connections.
@@ -462,6 +429,9 @@ impl<S: Stream> Node<S> {
             Output::Event(event) => {
                 if let Event::LeaderKnown { shard, .. } = event {
                     self.peers.leader_known(shard);
+                }
+                if let Event::Refused { .. } = event {
+                    self.note_blocking_owners();
                 }
                 if let Event::Disconnected { conn, code: NORMAL_DISCONNECTION, .. } = &event
                     && let Some(client) = self.clients.get(conn)

@@ -3,7 +3,7 @@
 
 pub use crate::config::AdmissionLimits;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::Rc;
@@ -20,7 +20,7 @@ const EVICTION_THRESHOLD_MIN: usize = 1_024;
 /// Counts client connections and enforces the limits. Clones share their counters.
 #[derive(Clone, Debug, Default)]
 pub struct Admission {
-    limits: AdmissionLimits,
+    limits: Rc<Cell<AdmissionLimits>>,
     addresses: Rc<RefCell<AddressTable>>,
     /// Number of open connections that count towards `listener_max`.
     listener: Rc<RefCell<u32>>,
@@ -66,7 +66,12 @@ pub struct Permit {
 impl Admission {
     /// Creates an instance with the given per-address limits and no listener limit.
     pub fn new(limits: AdmissionLimits) -> Self {
-        Admission { limits, ..Admission::default() }
+        Admission { limits: Rc::new(Cell::new(limits)), ..Admission::default() }
+    }
+
+    /// Replaces the per-address limits of this instance and its clones.
+    pub(crate) fn set_limits(&self, limits: AdmissionLimits) {
+        self.limits.set(limits);
     }
 
     /// Returns a handle for a group of listeners that may have `connections_max` connections in
@@ -77,7 +82,7 @@ impl Admission {
 
     /// Whether any limit is set.
     pub fn has_limits(&self) -> bool {
-        let AdmissionLimits { per_address_max, per_second_max } = self.limits;
+        let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
         per_address_max > 0 || per_second_max > 0 || self.listener_max > 0
     }
 
@@ -86,7 +91,7 @@ impl Admission {
     /// # Errors
     /// If a limit is reached.
     pub fn try_acquire(&self, peer: SocketAddr) -> Result<Permit, AdmissionError> {
-        let AdmissionLimits { per_address_max, per_second_max } = self.limits;
+        let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
         let mut listener = self.listener.borrow_mut();
         if self.listener_max > 0 && *listener >= self.listener_max {
             return Err(AdmissionError::ListenerFull);

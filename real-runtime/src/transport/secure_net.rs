@@ -70,6 +70,11 @@ impl<N: Net> SecureNet<N> {
         SecureNet { proxies: proxies.into(), ..self }
     }
 
+    /// The admission control of the client listeners.
+    pub(crate) fn admission(&self) -> &Admission {
+        &self.admissions.0
+    }
+
     /// The certificates.
     pub fn keys(&self) -> &Keys {
         &self.keys

@@ -26,6 +26,9 @@ const CLIENT_ID_CHARS_MAX_3_1: usize = 23;
 /// The length of a client identifier that the broker assigns.
 const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
 
+/// Maximum length of [`Admission::blocking_owners`], which a driver need not drain.
+const BLOCKING_OWNERS_MAX: usize = 64;
+
 /// The settings that decide whether a client may connect, and which session it may claim.
 #[derive(Debug)]
 pub(crate) struct Admission {
@@ -40,6 +43,8 @@ pub(crate) struct Admission {
     sessions_have_owners: bool,
     /// Whether clients without a user name may connect.
     allows_anonymous: bool,
+    /// The owners of the sessions for which a CONNECT was refused, until the driver takes them.
+    pub(crate) blocking_owners: Vec<ByteString>,
 }
 
 impl Admission {
@@ -51,6 +56,7 @@ impl Admission {
             is_draining: false,
             sessions_have_owners: false,
             allows_anonymous: true,
+            blocking_owners: Vec::new(),
         }
     }
 
@@ -80,6 +86,16 @@ impl Admission {
 
     pub(super) fn allow_anonymous(&mut self, allowed: bool) {
         self.allows_anonymous = allowed;
+    }
+
+    /// Records that a CONNECT was refused because `owner` owns its session.
+    pub(super) fn note_blocking_owner(&mut self, owner: &Owner) {
+        if let Owner::User(user) = owner
+            && self.blocking_owners.len() < BLOCKING_OWNERS_MAX
+            && !self.blocking_owners.contains(user)
+        {
+            self.blocking_owners.push(user.clone());
+        }
     }
 
     /// Refuses an enhanced authentication method that the node does not offer.

@@ -180,6 +180,7 @@ impl Gateway {
             ResponseKind::ConnAck,
             "the response to an attach must be CONNACK"
         );
+        self.admission.note_blocking_owner(owner);
         self.set_will_in_doubt(id, false);
         let Some(Conn { state: ConnState::Attaching(attaching), .. }) = self.conns.get(id) else { return };
         let user = Owner::of(attaching.connect.user_name.as_ref());

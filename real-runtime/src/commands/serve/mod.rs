@@ -17,6 +17,7 @@ pub use args::ServeArgs;
 pub(super) use args::command;
 pub(super) use dry_run::{DryRunReport, dry_run};
 
+use crate::access::users;
 use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
@@ -220,6 +221,12 @@ async fn serve(
     let net = &net;
     let damaged_snapshots = data.damaged_snapshots();
     let Opened { node, disk, boot_epoch } = open(config, data, passwords)?;
+    let (admission, keys) = (net.admission().clone(), net.keys().clone());
+    let apply_to_listeners = move |limits, revoked_keys| {
+        admission.set_limits(limits);
+        keys.set_revoked_keys(revoked_keys);
+    };
+    node.borrow_mut().configure_access(config, Box::new(apply_to_listeners));
     let mut dashboard_lines = Vec::new();
     for (protocol, listener) in &monitoring_listeners {
         dashboard_lines.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
@@ -237,7 +244,7 @@ async fn serve(
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
-    if config.password_file.is_none()
+    if !users::are_required(node.borrow().file_access(), &node.borrow().settings())
         && !(config.plaintext_addresses().is_empty() && config.needs_certificates())
     {
         tracing::warn!(

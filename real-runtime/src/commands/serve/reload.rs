@@ -88,7 +88,7 @@ pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFil
 fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, users: Option<Passwords>) {
     let mut node = node.borrow_mut();
     if let Some(rules) = rules {
-        if rules.is_empty() && node.has_rules() {
+        if rules.is_empty() && !node.file_access().acl.is_empty() {
             // The rules may be gone by accident, for example if an editor ran out of disk space and
             // left an empty file.
             tracing::error!(

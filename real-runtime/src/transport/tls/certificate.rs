@@ -3,6 +3,7 @@
 use super::error::InvalidCertificate;
 use crate::auth::check_name;
 use rustls::pki_types::CertificateDer;
+use sha2::{Digest as _, Sha256};
 use std::time::{Duration, SystemTime};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer as _, X509Version};
@@ -51,8 +52,26 @@ pub(super) fn time_left(
     Ok(left.filter(|_| from <= now).map(Duration::from_secs))
 }
 
+/// The SHA-256 digest of the certificate's `SubjectPublicKeyInfo`, in hexadecimal.
+pub(crate) fn key_fingerprint(certificate: &X509Certificate<'_>) -> String {
+    Sha256::digest(certificate.public_key().raw)
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 0xF])
+        .map(hex_digit)
+        .collect()
+}
+
+fn hex_digit(nibble: u8) -> char {
+    char::from(b"0123456789abcdef"[usize::from(nibble)])
+}
+
+/// The [`key_fingerprint`] of the first certificate of `chain`.
+pub(super) fn leaf_fingerprint(chain: &[CertificateDer<'_>]) -> Option<String> {
+    Some(key_fingerprint(&parse(chain.first()?).ok()?))
+}
+
 /// Decodes a certificate.
-pub(super) fn parse<'a>(
+pub(crate) fn parse<'a>(
     certificate: &'a CertificateDer<'_>,
 ) -> Result<X509Certificate<'a>, InvalidCertificate> {
     match X509Certificate::from_der(certificate) {

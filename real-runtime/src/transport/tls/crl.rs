@@ -37,7 +37,7 @@ pub(crate) struct Crl {
 }
 
 /// The union of all CRLs: revoked serial numbers by the encoded name of their issuer.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, serde::Serialize)]
 pub(crate) struct Revocations(BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>);
 
 impl Crl {

@@ -24,7 +24,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::task::{JoinError, spawn_blocking};
+use tokio::task::{JoinError, spawn_blocking, spawn_local};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::certificate::X509Certificate;
 
@@ -36,6 +36,8 @@ const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 pub struct Keys {
     files: Rc<RefCell<KeyFiles>>,
     peer_certificates: Rc<RefCell<Registry>>,
+    /// The fingerprints of the keys that the replicated settings revoke.
+    revoked_keys: Rc<RefCell<BTreeSet<String>>>,
 }
 
 /// The TLS configurations built from one load of the certificate and key files.
@@ -46,6 +48,8 @@ pub struct KeyFiles {
     members: Option<(Server, Arc<ClientConfig>)>,
     /// When the node's own certificate expires.
     valid_until: Option<SystemTime>,
+    /// The fingerprint of the node's own key.
+    fingerprint: Option<String>,
 }
 
 /// The TLS configuration of a listener, and its client certificate verifier, if any.
@@ -61,13 +65,57 @@ impl Keys {
     /// # Errors
     /// As [`KeyFiles::load`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        KeyFiles::load(config)
-            .map(|files| Keys { files: Rc::new(RefCell::new(files)), peer_certificates: Rc::default() })
+        KeyFiles::load(config).map(|files| Keys {
+            files: Rc::new(RefCell::new(files)),
+            peer_certificates: Rc::default(),
+            revoked_keys: Rc::default(),
+        })
     }
 
     /// Uses `files` for new handshakes. Existing connections stay open.
     pub fn replace(&self, files: KeyFiles) {
         *self.files.borrow_mut() = files;
+    }
+
+    /// Replaces the keys that the replicated settings revoke, and ends their open connections.
+    pub(crate) fn set_revoked_keys(&self, fingerprints: BTreeSet<String>) {
+        let has_new = !fingerprints.is_subset(&self.revoked_keys.borrow());
+        self.revoked_keys.replace(fingerprints);
+        if !has_new {
+            return;
+        }
+        // Disconnecting a client borrows the node, which the caller may have borrowed.
+        let keys = self.clone();
+        spawn_local(async move {
+            let open = keys.peer_certificates.borrow().open();
+            for peer in open {
+                if let Err(error) = keys.check_key(peer.fingerprint.as_deref()) {
+                    let entry = keys.peer_certificates.borrow_mut().remove(peer.id());
+                    entry.into_iter().for_each(|entry| entry.reject(&error));
+                }
+            }
+        });
+    }
+
+    /// Whether `fingerprint` identifies the key of the node's own certificate.
+    pub(crate) fn is_own_key(&self, fingerprint: &str) -> bool {
+        self.files.borrow().fingerprint.as_deref() == Some(fingerprint)
+    }
+
+    /// Digests of the CAs and CRLs for clients and for members. Empty where there is no CA.
+    pub(crate) fn trust_digests(&self) -> [Vec<u8>; 2] {
+        let files = self.files.borrow();
+        [PeerKind::Clients, PeerKind::Members]
+            .map(|kind| files.verifier(kind).map(Verifier::digest).unwrap_or_default())
+    }
+
+    fn check_key(&self, fingerprint: Option<&str>) -> Result<(), Error> {
+        let revoked = self.revoked_keys.borrow();
+        // As with CRLs, a certificate that cannot be parsed counts as revoked if any is.
+        match fingerprint.map_or(!revoked.is_empty(), |fingerprint| revoked.contains(fingerprint)) {
+            true => Err(CertificateError::Revoked.into()),
+            false => Ok(()),
+        }
     }
 
     /// Time until the node's own certificate expires. `None` without a certificate.
@@ -132,7 +180,9 @@ impl Keys {
         if !is_current || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
             verifier.verify(chain, UnixTime::now())?;
         }
-        Ok(Some(self.peer_certificates.borrow_mut().add(peer_kind, address, chain, verifier)))
+        let fingerprint = certificate::leaf_fingerprint(chain);
+        self.check_key(fingerprint.as_deref())?;
+        Ok(Some(self.peer_certificates.borrow_mut().add(peer_kind, address, chain, fingerprint, verifier)))
     }
 
     /// Registers `disconnect` to be called if a reload rejects `certificate`.
@@ -144,6 +194,7 @@ impl Keys {
     pub(super) fn check_dialled(&self, connection: &ClientConnection) -> io::Result<()> {
         let (files, chain) = (self.files.borrow(), connection.peer_certificates().unwrap_or_default());
         let checked = files.verifier(PeerKind::Members).and_then(|verifier| verifier.check_revocation(chain));
+        let checked = checked.and_then(|()| self.check_key(certificate::leaf_fingerprint(chain).as_deref()));
         checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
@@ -187,7 +238,12 @@ impl KeyFiles {
         let now = SystemTime::now();
         let left = certificate::time_left(&pair.chain[0], now)
             .map_err(|error| TlsConfigError::Certificate(tls.certificate.clone(), error))?;
-        Ok(KeyFiles { clients, members, valid_until: Some(now + left.unwrap_or_default()) })
+        Ok(KeyFiles {
+            clients,
+            members,
+            fingerprint: certificate::leaf_fingerprint(&pair.chain),
+            valid_until: Some(now + left.unwrap_or_default()),
+        })
     }
 
     fn server(&self, peer_kind: PeerKind) -> Option<&Server> {

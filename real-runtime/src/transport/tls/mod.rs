@@ -4,7 +4,7 @@
 //! Either all members of a cluster use TLS between them, or none does.
 
 mod accept;
-mod certificate;
+pub(crate) mod certificate;
 mod connect;
 pub(crate) mod crl;
 mod error;

@@ -26,6 +26,8 @@ pub(crate) struct PeerCertificate {
     pub(super) peer_kind: PeerKind,
     address: SocketAddr,
     chain: Vec<CertificateDer<'static>>,
+    /// The fingerprint of the peer's key.
+    pub(super) fingerprint: Option<String>,
     /// The root certificates against which the chain was verified, at the time `verified_at`.
     roots: Arc<RootCertStore>,
     verified_at: UnixTime,
@@ -87,6 +89,7 @@ impl Registry {
         peer_kind: PeerKind,
         address: SocketAddr,
         chain: &[CertificateDer<'static>],
+        fingerprint: Option<String>,
         verifier: &Verifier,
     ) -> Arc<PeerCertificate> {
         if self.entries.len() >= self.prune_at.max(PRUNE_AT_MIN) {
@@ -99,6 +102,7 @@ impl Registry {
             peer_kind,
             address,
             chain: chain.to_vec(),
+            fingerprint,
             roots: verifier.roots.clone(),
             verified_at: UnixTime::now(),
             is_rejected: AtomicBool::new(false),

@@ -10,6 +10,8 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
 };
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Accepts certificates that chain to one of `roots` and are not revoked.
@@ -37,6 +39,14 @@ impl Verifier {
     pub(super) fn verify(&self, chain: &[CertificateDer<'_>], at: UnixTime) -> Result<(), Error> {
         let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
         self.verify_client_cert(own, intermediates, at).map(drop)
+    }
+
+    /// A digest of the trusted CAs and the revoked serial numbers, regardless of their order.
+    pub(super) fn digest(&self) -> Vec<u8> {
+        let keys: BTreeSet<&[u8]> =
+            self.roots.roots.iter().map(|root| &*root.subject_public_key_info).collect();
+        let encoded = postcard::to_extend(&(keys, &*self.revocations), Vec::new());
+        Sha256::digest(encoded.expect("sets of byte strings can be encoded")).to_vec()
     }
 
     /// Fails if a certificate of `chain` is revoked.

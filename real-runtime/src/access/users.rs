@@ -1,0 +1,103 @@
+//! Replicated users, which override the entries of the same name in a node's password file.
+
+use super::stored::{decode, encode};
+use super::{Entry, FileAccess};
+use crate::auth::Passwords;
+use broker_core::internal::admin::Settings;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+pub(super) const PREFIX: &str = "user/";
+/// Marks a removed user whose sessions may still exist.
+const PURGE_PREFIX: &str = "purge/";
+/// Set with the first replicated user and never removed, so that removing the last user does not
+/// turn authentication off.
+pub(super) const PASSWORDS_REQUIRED: &str = "passwords-required";
+
+/// The stored state of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum User {
+    /// The password hash, in a format of the password file.
+    Hash(String),
+    /// A tombstone, which hides the user's entry in every member's password file.
+    Removed,
+}
+
+pub(super) fn key(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+/// The replicated state of the user `name`.
+pub(crate) fn get(settings: &Settings, name: &str) -> Option<User> {
+    let key = key(name);
+    Some(decode(&key, settings.get(&key)?).unwrap_or(User::Removed))
+}
+
+/// All replicated users and tombstones.
+pub(crate) fn all(settings: &Settings) -> impl Iterator<Item = (&str, User)> {
+    settings
+        .with_prefix(PREFIX)
+        .map(|(key, value)| (&key[PREFIX.len()..], decode(key, value).unwrap_or(User::Removed)))
+}
+
+/// Whether `name` can log in with a password at a node with these `files`.
+pub(crate) fn exists(files: &FileAccess, settings: &Settings, name: &str) -> bool {
+    get(settings, name).map_or_else(|| files.hash_of(name).is_some(), |user| user != User::Removed)
+}
+
+/// Whether a node with these `files` checks passwords.
+pub(crate) fn are_required(files: &FileAccess, settings: &Settings) -> bool {
+    files.passwords.is_some() || settings.get(PASSWORDS_REQUIRED).is_some()
+}
+
+/// The password file overlaid by the replicated users. `None` if passwords are not checked.
+pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<Passwords>> {
+    if !are_required(files, settings) {
+        return None;
+    }
+    let file = files.passwords.clone().unwrap_or_default();
+    if settings.with_prefix(PREFIX).next().is_none() {
+        return Some(file);
+    }
+    Some(Arc::new(file.overlaid(all(settings).map(|(name, user)| match user {
+        User::Hash(hash) => (name, Some(hash)),
+        User::Removed => (name, None),
+    }))))
+}
+
+/// The entries that add a user or change a password.
+pub(crate) fn set(name: &str, hash: &str) -> Vec<Entry> {
+    vec![
+        (key(name), Some(encode(&User::Hash(hash.to_owned())))),
+        (PASSWORDS_REQUIRED.to_owned(), Some(encode(&true))),
+        end_purge(name),
+    ]
+}
+
+/// The entries that remove a user, and record that the user's sessions must be deleted.
+pub(crate) fn remove(settings: &Settings, name: &str) -> Vec<Entry> {
+    vec![(key(name), Some(encode(&User::Removed))), claim_purge(settings, name)]
+}
+
+/// The entries that make the password files decide about `name` again.
+pub(crate) fn unset(name: &str) -> Vec<Entry> {
+    vec![(key(name), None), end_purge(name)]
+}
+
+/// The removed users whose sessions may still exist, each with the revision of the latest claim.
+pub(crate) fn purges(settings: &Settings) -> impl Iterator<Item = (&str, u64)> {
+    settings
+        .with_prefix(PURGE_PREFIX)
+        .filter_map(|(key, value)| Some((&key[PURGE_PREFIX.len()..], decode(key, value)?)))
+}
+
+/// The entry with which a node announces that it is deleting the sessions of `name`.
+pub(crate) fn claim_purge(settings: &Settings, name: &str) -> Entry {
+    (format!("{PURGE_PREFIX}{name}"), Some(encode(&settings.revision())))
+}
+
+/// The entry that records that the sessions of `name` are deleted.
+pub(crate) fn end_purge(name: &str) -> Entry {
+    (format!("{PURGE_PREFIX}{name}"), None)
+}
