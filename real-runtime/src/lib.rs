@@ -112,7 +112,6 @@
 
 pub mod config;
 
-#[allow(dead_code, reason = "the routes that use these items follow")]
 mod access;
 #[cfg(not(madsim))]
 mod admin_api;

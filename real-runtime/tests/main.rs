@@ -2,6 +2,7 @@
 
 #![cfg(not(madsim))]
 
+mod access;
 mod addresses;
 mod alerts;
 mod checking;

@@ -6,6 +6,8 @@ use super::stored::{decode, encode};
 use crate::config::ProtectionOptions;
 use broker_core::internal::admin::Settings;
 
+pub(super) const PREFIX: &str = "limit/";
+
 /// One option of `[protection]`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
@@ -43,7 +45,7 @@ impl Limit {
     }
 
     fn key(self) -> String {
-        format!("limit/{}", self.name)
+        format!("{PREFIX}{}", self.name)
     }
 }
 

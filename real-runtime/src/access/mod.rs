@@ -1,7 +1,7 @@
 //! The typed view of the replicated settings: users, access rules, bans, revoked certificates and
 //! run-time limits, and how they combine with a node's own files.
 //!
-//! The core replicates the settings as an opaque map. `docs/reference/wal-format.md` lists the keys.
+//! The core replicates the settings as an opaque map. `docs/reference/backup-format.md` lists the keys.
 
 pub(crate) mod bans;
 pub(crate) mod limits;
@@ -15,6 +15,7 @@ pub(crate) use stored::Entry;
 
 use crate::auth::Passwords;
 use crate::config::AclRule;
+use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// The users and access rules in one node's files.
@@ -26,6 +27,13 @@ pub(crate) struct FileAccess {
 }
 
 impl FileAccess {
+    /// The digests of the users and of the rules. Comments and the order of users do not count.
+    pub(crate) fn digests(&self) -> [Vec<u8>; 2] {
+        let users = self.passwords.as_ref().map(|file| file.entries().collect::<Vec<_>>());
+        [serde_json::to_vec(&users), serde_json::to_vec(&*self.acl)]
+            .map(|json| Sha256::digest(json.expect("users and rules are representable as JSON")).to_vec())
+    }
+
     /// The hash of `user` in the password file.
     pub(crate) fn hash_of(&self, user: &str) -> Option<&str> {
         self.passwords.as_ref()?.hash_of(user)

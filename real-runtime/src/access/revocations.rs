@@ -6,7 +6,7 @@ use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
 
-const PREFIX: &str = "revoked/";
+pub(super) const PREFIX: &str = "revoked/";
 
 /// The stored details of a revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,5 +26,10 @@ pub(crate) fn all(settings: &Settings) -> impl Iterator<Item = (&str, Revocation
 
 /// The entry that sets or removes the revocation of a key.
 pub(crate) fn set(fingerprint: &str, revocation: Option<&Revocation>) -> Entry {
-    (format!("{PREFIX}{fingerprint}"), revocation.map(encode))
+    (key(fingerprint), revocation.map(encode))
+}
+
+/// The settings key of a revocation.
+pub(crate) fn key(fingerprint: &str) -> String {
+    format!("{PREFIX}{fingerprint}")
 }

@@ -117,10 +117,10 @@ fn import_reproduces_the_effective_access_and_is_idempotent() {
     for target in [source.clone(), FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
         let mut restored = Settings::default();
         let (change, _) = transfer::import(&target, &restored, backup.clone());
-        restored.apply(&change).expect("the revision is current");
+        apply(&mut restored, change);
         assert_eq!(effective_users(&target, &restored), ["a:1", "c:3"]);
         assert_eq!(*rules::effective(&target, &restored), [allow("replicated"), allow("file")]);
         assert_eq!(users::get(&restored, "a").is_none(), target.hash_of("a") == Some("1"));
-        assert_eq!(transfer::import(&target, &restored, backup.clone()).0.entries, []);
+        assert_eq!(transfer::import(&target, &restored, backup.clone()).0, []);
     }
 }

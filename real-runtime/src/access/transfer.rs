@@ -3,24 +3,50 @@
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
 use super::users::{self, User};
-use super::{Entry, FileAccess};
-use crate::auth::{PasswordFileError, Passwords};
-use crate::config::{AclRule, Config};
-use broker_core::internal::admin::{Settings, SettingsChange};
+use super::{Entry, FileAccess, bans, limits, revocations};
+use crate::config::AclRule;
+use broker_core::internal::admin::Settings;
 use bytes::Bytes;
+use serde::Serialize;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-/// Like [`export`], for a node that is not running. Reads the password file of `config`.
-///
-/// # Errors
-/// If the password file cannot be used.
-pub(crate) fn export_offline(
-    config: &Config,
-    settings: &Settings,
-) -> Result<Vec<(String, Bytes)>, PasswordFileError> {
-    let passwords = config.password_file.as_deref().map(Passwords::read).transpose()?.map(Arc::new);
-    Ok(export(&FileAccess { passwords, acl: config.acl.as_slice().into() }, settings))
+/// Maximum number of user names in a remark.
+const NAMES_SHOWN_MAX: usize = 10;
+
+/// The number of exported settings of each kind.
+#[derive(Debug, Serialize)]
+pub(crate) struct AccessCounts {
+    pub(crate) users: usize,
+    pub(crate) rules: usize,
+    pub(crate) bans: usize,
+    pub(crate) revocations: usize,
+    pub(crate) limits: usize,
+}
+
+/// Counts the exported `entries`.
+pub(crate) fn count(entries: &[(String, Bytes)]) -> AccessCounts {
+    let with = |prefix| entries.iter().filter(|(key, _)| key.starts_with(prefix)).count();
+    AccessCounts {
+        users: users_in(entries).len(),
+        rules: rules_in(entries).len(),
+        bans: with(bans::PREFIX),
+        revocations: with(revocations::PREFIX),
+        limits: with(limits::PREFIX),
+    }
+}
+
+/// The names and password hashes among the exported `entries`.
+pub(crate) fn users_in(entries: &[(String, Bytes)]) -> Vec<(&str, String)> {
+    let users = entries.iter().filter_map(|(key, value)| {
+        Some((key.strip_prefix(users::PREFIX)?, decode::<User>(key, value)?.hash()?.to_owned()))
+    });
+    users.collect()
+}
+
+/// The rules among the exported `entries`.
+pub(crate) fn rules_in(entries: &[(String, Bytes)]) -> Vec<AclRule> {
+    let lists = entries.iter().filter(|(key, _)| key == rules::KEY);
+    lists.flat_map(|(_, value)| RuleList::decode(value).rules).map(|stored| stored.rule).collect()
 }
 
 /// All replicated settings, plus the users and rules of `files` in the form of settings.
@@ -31,7 +57,9 @@ pub(crate) fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, By
         let entry = |(name, hash): (&str, &str)| (users::key(name), encode(&User::Hash(hash.to_owned())));
         entries.extend(passwords.entries().map(entry));
     }
-    entries.extend(settings.iter().map(|(key, value)| (key.to_owned(), value.clone())));
+    // A purge marker would make the target delete sessions while it is still loading them.
+    let replicated = settings.iter().filter(|(key, _)| !key.starts_with(users::PURGE_PREFIX));
+    entries.extend(replicated.map(|(key, value)| (key.to_owned(), value.clone())));
     if !files.acl.is_empty() {
         let mut list = RuleList::read(settings).unwrap_or_default();
         for rule in files.acl.iter() {
@@ -44,27 +72,43 @@ pub(crate) fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, By
 
 /// The change that makes the exported `entries` effective at a node with these `files` and
 /// `settings`, and remarks for the operator. A second import of the same entries changes nothing.
+///
+/// The target keeps its other users, rules, bans, revocations and limits. If both have a user of the
+/// same name, the backup's password wins, because the restored sessions belong to that user.
 pub(crate) fn import(
     files: &FileAccess,
     settings: &Settings,
     entries: Vec<(String, Bytes)>,
-) -> (SettingsChange, Vec<String>) {
+) -> (Vec<Entry>, Vec<String>) {
     let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
-    let (mut imported, mut in_file, mut overridden) = (0, 0, 0);
+    let mut overridden = Vec::new();
+    let restored: BTreeMap<&str, String> = users_in(&entries).into_iter().collect();
+    let own = users::effective(files, settings).unwrap_or_default();
+    let kept: Vec<String> = own
+        .entries()
+        .map(|(name, _)| name)
+        .filter(|name| !restored.contains_key(name))
+        .map(str::to_owned)
+        .collect();
     for (key, value) in entries {
         if key == rules::KEY {
             changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
             continue;
         }
         if let Some(name) = key.strip_prefix(users::PREFIX) {
-            let (user, file_hash) = (decode::<User>(&key, &value), files.hash_of(name));
-            if file_hash.is_some_and(|hash| user == Some(User::Hash(hash.to_owned()))) {
-                in_file += 1;
+            let user = decode::<User>(&key, &value).unwrap_or(User::Removed);
+            // The target's administrator has added a user whom the source had removed.
+            if user == User::Removed && matches!(users::get(settings, name), Some(User::Hash(_))) {
+                continue;
+            }
+            if own.hash_of(name).is_some_and(|hash| Some(hash) != user.hash()) {
+                overridden.push(name.to_owned());
+            }
+            changed.push(users::end_purge(name));
+            if user.hash().is_some() && user.hash() == files.hash_of(name) {
                 changed.push((key, None));
                 continue;
             }
-            imported += usize::from(matches!(user, Some(User::Hash(_))));
-            overridden += usize::from(file_hash.is_some());
         }
         if key == users::PASSWORDS_REQUIRED && !users::are_required(files, settings) {
             notes.push(
@@ -75,16 +119,17 @@ pub(crate) fn import(
         }
         changed.push((key, Some(value)));
     }
-    let counts = [
-        (imported, "users stored in the replicated settings"),
-        (in_file, "users that the password file already has with the same password"),
-        (overridden, "entries of the password file that the backup overrides (see `quorate users list`)"),
-    ];
-    notes.extend(
-        counts.iter().filter(|(count, _)| *count > 0).map(|(count, text)| format!("{text}: {count}")),
-    );
+    let kept: Vec<String> = kept.into_iter().filter(|name| !overridden.contains(name)).collect();
+    notes.extend(name_list("the backup has replaced or removed these users of the target", &overridden));
+    notes.extend(name_list("the target keeps these users, which the backup does not have", &kept));
     changed.retain(|(key, value)| settings.get(key) != value.as_ref());
-    (SettingsChange { expected_revision: Some(settings.revision()), entries: changed }, notes)
+    (changed, notes)
+}
+
+fn name_list(text: &str, names: &[String]) -> Option<String> {
+    let (shown, rest) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    (!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", ")))
 }
 
 /// Puts the rules of `backup` before the other replicated rules.
@@ -111,6 +156,8 @@ fn import_rules(
             list.insert(index, rule.clone());
         }
     }
-    notes.push(format!("access rules stored in the replicated settings: {}", wanted.len()));
+    if list.rules.len() > wanted.len() {
+        notes.push("the target keeps its replicated rules, which apply after the backup's".to_owned());
+    }
     Some(list.entry())
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "user/";
 /// Marks a removed user whose sessions may still exist.
-const PURGE_PREFIX: &str = "purge/";
+pub(super) const PURGE_PREFIX: &str = "purge/";
 /// Set with the first replicated user and never removed, so that removing the last user does not
 /// turn authentication off.
 pub(super) const PASSWORDS_REQUIRED: &str = "passwords-required";
@@ -22,6 +22,16 @@ pub(crate) enum User {
     Hash(String),
     /// A tombstone, which hides the user's entry in every member's password file.
     Removed,
+}
+
+impl User {
+    /// The password hash. `None` for a tombstone.
+    pub(crate) fn hash(&self) -> Option<&str> {
+        match self {
+            User::Hash(hash) => Some(hash),
+            User::Removed => None,
+        }
+    }
 }
 
 pub(super) fn key(name: &str) -> String {

@@ -110,7 +110,8 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         self.membership.is_some() && !self.node.borrow().health().has_quorums()
     }
 
-    async fn call_all_within<C: MemberCall>(
+    /// Like [`Self::call_all`], with another timeout for each member.
+    pub(super) async fn call_all_within<C: MemberCall>(
         &self,
         request: &C,
         time_limit: Duration,

@@ -8,6 +8,7 @@
 //! Only the routes of [`v1`] can change anything. The server listens on the `[monitoring]` addresses
 //! and on the admin [`socket`]. [`crate::admin_types`] defines the JSON.
 
+mod access;
 mod access_control;
 pub(crate) mod client;
 #[allow(dead_code, reason = "no route or command uses calls on all members yet")]
@@ -23,5 +24,6 @@ mod trace_stream;
 #[allow(dead_code, reason = "no route or command uses pagination yet")]
 mod v1;
 
+pub(crate) use access::calls::ReloadFiles;
 pub(crate) use access_control::Guard;
 pub(crate) use server::start;

@@ -52,6 +52,7 @@ pub(crate) fn start<L: Listener<Stream: Stream> + 'static>(
     v1::start_member(node, cluster.own_id().0);
     let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
     let server = Rc::new(Server { cluster, guard, keys, config, extra });
+    super::access::start(&server);
     let router = Rc::new(Router::new(server.clone()));
     for mut listener in listeners {
         let accept =

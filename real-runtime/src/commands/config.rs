@@ -1,5 +1,6 @@
 //! `quorate config`: prints every option with its default and its description.
 
+use crate::commands::admin::access::reload;
 use crate::commands::args::flag;
 use crate::commands::output::print;
 use crate::config::{markdown, template_in};
@@ -12,9 +13,14 @@ pub(super) fn command() -> Command {
     Command::new("config")
         .about("Print a configuration file with every option, its default and its description")
         .arg(flag("markdown", "Print a Markdown reference page instead"))
+        .args_conflicts_with_subcommands(true)
+        .subcommand(reload::command())
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    if let Some(matches) = matches.subcommand_matches("reload") {
+        return reload::execute(matches);
+    }
     print(&if matches.get_flag("markdown") { markdown() } else { template_in(Path::new(".")) })
 }

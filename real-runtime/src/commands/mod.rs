@@ -63,7 +63,7 @@ pub(crate) fn command() -> Command {
              quorate members --config quorate.toml    list the cluster members\n  \
              quorate bench localhost:1883             measure a broker",
         )
-        .subcommands([dev::command(), serve::command(), members::command(), backup::command(), backup::restore::command(), passwd::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
+        .subcommands([dev::command(), serve::command(), members::command(), backup::command(), backup::restore::command(), passwd::command(), admin::access::users::command(), admin::access::acl::command(), admin::access::bans::command(), admin::access::revocations::command(), admin::access::limits::command(), config::command(), top::command(), health::command(), admin::alerts::command(), bench::command(), certs::command(), prepare::command(), invite::command(), join::command(), check::command(), import_acl::command(), completions::command(), man::command()])
 }
 
 /// Runs the subcommand in `matches`, or `quorate dev` with its defaults if there is none.
@@ -73,6 +73,11 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
         "alerts" => admin::alerts::execute(matches),
         "backup" => backup::execute(matches),
         "restore" => backup::restore::execute(matches),
+        "users" => admin::access::users::execute(matches),
+        "acl" => admin::access::acl::execute(matches),
+        "bans" => admin::access::bans::execute(matches),
+        "revocations" => admin::access::revocations::execute(matches),
+        "limits" => admin::access::limits::execute(matches),
         "bench" => bench::execute(matches),
         "certs" => certs::execute(matches),
         "check" => check::execute(matches),

@@ -83,11 +83,16 @@ pub fn run_for_scram(args: &PasswdArgs) -> Result<(), Failure> {
 }
 
 fn new_password(args: &PasswdArgs) -> Result<Vec<u8>, Failure> {
+    read_password(args.stdin, "the password file was not changed")
+}
+
+/// Reads a new password from standard input or the terminal. `unchanged` ends the error messages.
+pub(super) fn read_password(from_stdin: bool, unchanged: &str) -> Result<Vec<u8>, Failure> {
     let stdin = io::stdin();
-    let password = if args.stdin {
+    let password = if from_stdin {
         read_line(&stdin)?
     } else if stdin.is_terminal() {
-        prompt_twice(&stdin)?
+        prompt_twice(&stdin, unchanged)?
     } else {
         return Err(Failure::usage(
             "cannot prompt for the password, because standard input is not a terminal; pass --stdin to \
@@ -95,7 +100,7 @@ fn new_password(args: &PasswdArgs) -> Result<Vec<u8>, Failure> {
         ));
     };
     if password.is_empty() {
-        return Err(Failure::usage("the password is empty; the password file was not changed"));
+        return Err(Failure::usage(format!("the password is empty; {unchanged}")));
     }
     Ok(password)
 }
@@ -107,11 +112,11 @@ fn failure(error: &PasswordFileError) -> Failure {
     }
 }
 
-fn prompt_twice(stdin: &Stdin) -> Result<Vec<u8>, Failure> {
+fn prompt_twice(stdin: &Stdin, unchanged: &str) -> Result<Vec<u8>, Failure> {
     let first = prompt_once(stdin, "Password: ")?;
     let second = prompt_once(stdin, "Repeat the password: ")?;
     if first != second {
-        return Err(Failure::usage("the two passwords differ; the password file was not changed"));
+        return Err(Failure::usage(format!("the two passwords differ; {unchanged}")));
     }
     Ok(first)
 }

@@ -26,7 +26,7 @@ pub(crate) mod webhook_url;
 
 pub(crate) use acl::permissions;
 #[cfg(not(madsim))]
-pub(crate) use acl::{ANONYMOUS, InvalidFilter, shadowed_rules};
+pub(crate) use acl::{ANONYMOUS, InvalidFilter, shadow_warning, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
 pub use discovery::{Discovery, ParseDiscoveryError};
@@ -114,7 +114,8 @@ section! {
         /// The file of users and password hashes (Argon2id), created by `quorate passwd FILE USER`.
         /// A `mosquitto_passwd` file also works. Quorate reads it at startup and on SIGHUP. If a
         /// reload fails, nothing changes and the reason is logged. Existing connections stay open,
-        /// except those of removed users.
+        /// except those of removed users, whose sessions are deleted. Users of `quorate users` override
+        /// the entries of the same name.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"./passwords\""]
         pub password_file: Option<PathBuf> = None,

@@ -31,7 +31,6 @@ mod read_budget;
 mod read_buffer;
 mod revocation;
 pub mod run;
-#[allow(dead_code, reason = "the routes that use these items follow")]
 mod settings;
 mod turn;
 
@@ -41,6 +40,7 @@ pub use auth::{AuthLimits, Authenticator};
 pub use idle_socket_parking::ParkingTask;
 pub use parts::{EventLoopLimits, NodeParts};
 pub use peers::Membership;
+pub(crate) use settings::MissingUser;
 pub use turn::TurnTask;
 
 use crate::observability::audit::Audit;

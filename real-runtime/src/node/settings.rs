@@ -2,7 +2,7 @@
 
 use super::{Node, SharedNode};
 use crate::access::bans::BanIndex;
-use crate::access::{Entry, FileAccess, limits, revocations, rules, transfer, users};
+use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::config::{AclRule, AdmissionLimits, Config, ProtectionOptions};
 use crate::transport::Stream;
@@ -10,9 +10,9 @@ use crate::util::clock;
 use broker_core::Connected;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::{self, AdminError, Command, Settings, SettingsChange};
-use bytes::Bytes;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -34,6 +34,15 @@ enum Origin {
     Settings,
 }
 
+/// The evidence that a user has been removed from the password file.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MissingUser {
+    /// A reload has removed the user's entry.
+    LeftPasswordFile,
+    /// The user has no entry, and owns a session for which another client was refused.
+    BlocksClientId,
+}
+
 /// The state that the node derives from the settings.
 #[derive(Default)]
 pub(super) struct AccessState {
@@ -42,9 +51,11 @@ pub(super) struct AccessState {
     protection: Option<ProtectionOptions>,
     transport: Option<TransportHook>,
     /// Users who no longer exist at this node, and may still own sessions.
-    missing_users: BTreeSet<String>,
-    /// Whether `missing_users` or the settings have changed since the cleanup task last ran.
-    is_cleanup_due: bool,
+    missing_users: BTreeMap<String, MissingUser>,
+    /// The digests of the password file and of the file's rules, computed on demand.
+    file_digests: OnceCell<[Vec<u8>; 2]>,
+    /// The files and security settings in which the members differ.
+    pub(super) member_differences: Vec<String>,
     cleanup_waker: Option<Waker>,
 }
 
@@ -82,10 +93,14 @@ impl<S: Stream> Node<S> {
                 let old = std::mem::replace(file, new.clone());
                 // An empty file is more likely an accident than the removal of every user.
                 let removed = old.entries().filter(|(name, _)| new.users() > 0 && !new.contains_user(name));
-                self.access.missing_users.extend(removed.map(|(name, _)| name.to_owned()));
+                self.access
+                    .missing_users
+                    .extend(removed.map(|(name, _)| (name.to_owned(), MissingUser::LeftPasswordFile)));
             }
         }
+        self.access.file_digests.take();
         self.apply_access(Origin::Files);
+        self.request_cleanup();
     }
 
     /// Replaces the `[protection]` options, of which the [run-time limits](limits) take effect.
@@ -109,14 +124,20 @@ impl<S: Stream> Node<S> {
         self.authenticator.has_rules()
     }
 
-    /// The access settings for a backup: see [`transfer::export`].
-    pub(crate) fn export_access(&self) -> Vec<(String, Bytes)> {
-        transfer::export(self.file_access(), &self.settings())
+    /// See [`FileAccess::digests`].
+    pub(crate) fn file_digests(&self) -> &[Vec<u8>; 2] {
+        self.access.file_digests.get_or_init(|| self.file_access().digests())
     }
 
-    /// The change that restores exported access settings: see [`transfer::import`].
-    pub(crate) fn import_access(&self, entries: Vec<(String, Bytes)>) -> (SettingsChange, Vec<String>) {
-        transfer::import(self.file_access(), &self.settings(), entries)
+    /// Records the files and security settings in which the members differ, for an alert.
+    pub(crate) fn set_member_differences(&mut self, differences: Vec<String>) {
+        self.access.member_differences = differences;
+    }
+
+    /// The users who are connected to this node with a client certificate.
+    pub(crate) fn certificate_users(&self) -> BTreeSet<String> {
+        let clients = self.broker.connected().into_iter();
+        clients.filter_map(|client| self.broker.proven_user(client.conn).map(str::to_owned)).collect()
     }
 
     /// Commits the entries that `plan` derives from the current files and settings, and returns the
@@ -146,21 +167,21 @@ impl<S: Stream> Node<S> {
         Err(AdminError::Conflict.into())
     }
 
-    /// Completes when sessions of removed users may need to be deleted.
-    pub(crate) fn poll_cleanup_due(&mut self, context: &Context<'_>) -> Poll<()> {
-        self.access.cleanup_waker = Some(context.waker().clone());
-        if std::mem::take(&mut self.access.is_cleanup_due) { Poll::Ready(()) } else { Poll::Pending }
-    }
-
-    /// Takes the users who have left the password file, or who blocked a client identifier without
-    /// being a user at this node.
-    pub(crate) fn take_missing_users(&mut self) -> BTreeSet<String> {
-        std::mem::take(&mut self.access.missing_users)
+    /// Takes the users whose sessions may need to be deleted, once there are any.
+    pub(crate) fn poll_missing_users(
+        &mut self,
+        context: &Context<'_>,
+    ) -> Poll<BTreeMap<String, MissingUser>> {
+        if self.access.missing_users.is_empty() {
+            self.access.cleanup_waker = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(std::mem::take(&mut self.access.missing_users))
     }
 
     /// Whether this node is sure that `user` cannot log in to it. It never is if it accepts client
     /// certificates, whose users it cannot list, or if its password file is empty.
-    pub(crate) fn rules_out_user(&self, user: &str) -> bool {
+    fn rules_out_user(&self, user: &str) -> bool {
         let (files, settings) = (self.file_access(), self.settings());
         users::are_required(files, &settings)
             && !self.authenticator.accepts_certificates()
@@ -194,7 +215,6 @@ impl<S: Stream> Node<S> {
             self.recheck_clients(&changed_users.filter(|_| origin == Origin::Settings).unwrap_or_default());
         }
         self.apply_limits_and_revocations(&settings);
-        self.request_cleanup();
     }
 
     fn apply_limits_and_revocations(&mut self, settings: &Settings) {
@@ -253,14 +273,13 @@ impl<S: Stream> Node<S> {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
         for owner in admin.take_blocking_owners() {
             if self.rules_out_user(&owner) {
-                self.access.missing_users.insert(owner.to_string());
+                self.access.missing_users.insert(owner.to_string(), MissingUser::BlocksClientId);
                 self.request_cleanup();
             }
         }
     }
 
     fn request_cleanup(&mut self) {
-        self.access.is_cleanup_due = true;
         self.access.cleanup_waker.take().into_iter().for_each(Waker::wake);
     }
 }

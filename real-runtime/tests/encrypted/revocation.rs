@@ -277,3 +277,30 @@ fn a_revoked_member_loses_its_link_until_it_has_a_new_key() {
     second.hang_up();
     first.log_line("\"peer_linked\"");
 }
+
+#[test]
+fn replicated_revocation_ends_connections_and_survives_a_restart() {
+    let folder = lab("data = 'data'");
+    let path = folder.path();
+    let command =
+        |line: &str| run(quorate().args(line.split(' ')).args(["--config", "q.toml"]).current_dir(path));
+    let mut broker = Running::start(&mut serve(path));
+    let address = broker.address_of("mqtts");
+    let mut lamp = encrypt(path, address, Some("lamp"));
+    assert!(logs_in(&mut lamp));
+    assert!(command("revocations add certs/broker.crt --yes").sentence(1).contains("node 1 uses this key"));
+    assert!(command("revocations add certs/ca.crt --yes").sentence(2).contains("CA certificate"));
+    assert!(command("revocations add certs/lamp.key --yes").sentence(2).contains("no certificate"));
+
+    let revoked = command("revocations add certs/lamp.crt --yes");
+    let fingerprint = revoked.stdout.trim().strip_prefix("revoked key ").expect("a fingerprint");
+    let end = lamp.read(&mut [0]).map_err(|error| error.kind());
+    assert!(!matches!(end, Ok(1..) | Err(std::io::ErrorKind::WouldBlock)), "{end:?}");
+    assert!(!logs_in(&mut encrypt(path, address, Some("lamp"))));
+    broker.kill();
+    let mut broker = Running::start(&mut serve(path));
+    let address = broker.address_of("mqtts");
+    assert!(!logs_in(&mut encrypt(path, address, Some("lamp"))));
+    assert!(command(&format!("revocations remove {fingerprint} --yes")).status.success());
+    assert!(logs_in(&mut encrypt(path, address, Some("lamp"))));
+}

@@ -35,6 +35,28 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/restore", "Run a step of `quorate restore`", handlers::backup::restore)
             .bulk()
             .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
+        Route::new(Method::GET, "/users", "List the users with passwords", handlers::access::users::list),
+        Route::new(Method::POST, "/users", "Add a user", handlers::access::users::add),
+        Route::new(Method::PUT, "/user/password", "Change a password, and end the user's connections", handlers::access::users::set_password),
+        Route::new(Method::DELETE, "/user", "Remove a user, and delete the user's sessions", handlers::access::users::remove),
+        Route::new(Method::DELETE, "/user/override", "Let the password files decide about a user again", handlers::access::users::unset),
+        Route::new(Method::GET, "/acl", "List the access rules", handlers::access::acl::list),
+        Route::new(Method::POST, "/acl", "Add an access rule", handlers::access::acl::add),
+        Route::new(Method::DELETE, "/acl", "Remove a replicated access rule", handlers::access::acl::remove),
+        Route::new(Method::GET, "/acl/test", "Find the rules that decide for a user and a topic", handlers::access::acl::test),
+        Route::new(Method::GET, "/bans", "List the active bans", handlers::access::bans::list),
+        Route::new(Method::POST, "/bans", "Ban and disconnect clients", handlers::access::bans::add),
+        Route::new(Method::DELETE, "/bans", "Lift a ban", handlers::access::bans::remove),
+        Route::new(Method::GET, "/revocations", "List the revoked keys", handlers::access::revocations::list),
+        Route::new(Method::POST, "/revocations", "Revoke a certificate's key", handlers::access::revocations::add),
+        Route::new(Method::DELETE, "/revocations", "Withdraw a revocation", handlers::access::revocations::remove),
+        Route::new(Method::GET, "/limits", "List the limits that can change at run time", handlers::access::limits::list),
+        Route::new(Method::PUT, "/limits", "Set or unset a limit for all nodes", handlers::access::limits::set),
+        Route::new(Method::POST, "/config/reload", "Make every member reload its files", handlers::access::reload::reload),
+        Route::new(Method::GET, "/backup/settings", "Export users and rules for `quorate backup`", handlers::access::transfer::export)
+            .admin_only(),
+        Route::new(Method::POST, "/restore/settings", "Import users and rules for `quorate restore`", handlers::access::transfer::import)
+            .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! The requests and responses of `/api/v1`, shared by the handlers and the commands. Their doc
 //! comments become the descriptions in the OpenAPI document.
 
+pub(crate) mod access;
 pub(crate) mod clients;
 pub(crate) mod messages;
 pub(crate) mod monitoring;

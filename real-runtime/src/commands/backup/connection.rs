@@ -1,6 +1,7 @@
 //! Connects the core's backup and restore to a node's HTTP API.
 
 use super::progress::ProgressLine;
+use crate::admin_types::v1::access::SettingsChanged;
 use crate::commands::admin::api::Api;
 use crate::util::clock;
 use broker_core::internal::admin::AdminError;
@@ -8,7 +9,8 @@ use broker_core::internal::backup::{
     BackupRequest, BackupResponse, CallError, Cluster, Progress, SettingsEntries,
 };
 use broker_core::time::WallTime;
-use hyper::Method;
+use bytes::Bytes;
+use hyper::{Method, StatusCode};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,47 +21,63 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 /// A [`Cluster`] whose calls block.
 pub(super) struct Connection {
     api: Api,
-    /// The password file and access rules that go into a backup.
-    access_files: SettingsEntries,
+    /// The target's remarks on the restored users and rules.
+    pub(super) notes: Vec<String>,
     has_responded: bool,
     failing_since: Instant,
     progress: ProgressLine,
 }
 
 impl Connection {
-    pub(super) fn new(api: Api, access_files: SettingsEntries) -> Self {
+    pub(super) fn new(api: Api) -> Self {
         Connection {
             api,
-            access_files,
+            notes: Vec::new(),
             has_responded: false,
             failing_since: Instant::now(),
             progress: ProgressLine::new(),
         }
     }
+
+    /// Sends a request, and returns the body of a successful response.
+    fn send(&mut self, method: Method, path: &str, body: Option<Vec<u8>>) -> Result<Bytes, CallError> {
+        let response =
+            self.api.send(method, path, body.map(|body| ("application/octet-stream", body.into())));
+        let response = response.map_err(|error| CallError::Connection(error.to_string()))?;
+        self.has_responded = true;
+        let is_transient = matches!(response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::CONFLICT);
+        self.api.success_body(response).map_err(|error| match is_transient {
+            true => CallError::Connection(error.to_string()),
+            false => CallError::Fatal(error.to_string()),
+        })
+    }
+}
+
+fn undecodable() -> CallError {
+    CallError::Fatal("cannot decode the response; use the `quorate` binary of the node's version".to_owned())
 }
 
 impl Cluster for Connection {
     async fn call(&mut self, request: BackupRequest) -> Result<BackupResponse, CallError> {
         let path = if matches!(request, BackupRequest::Restore(..)) { "/restore" } else { "/backup" };
         let body = postcard::to_allocvec(&request).expect("encoding into memory does not fail");
-        let response = self.api.send(Method::POST, path, Some(("application/octet-stream", body.into())));
-        let response = response.map_err(|error| CallError::Connection(error.to_string()))?;
-        self.has_responded = true;
-        let body = self.api.success_body(response).map_err(|error| CallError::Fatal(error.to_string()))?;
-        let result: Result<BackupResponse, AdminError> = postcard::from_bytes(&body).map_err(|_| {
-            CallError::Fatal(
-                "cannot decode the response; use the `quorate` binary of the node's version".to_owned(),
-            )
-        })?;
+        let body = self.send(Method::POST, path, Some(body))?;
+        let result: Result<BackupResponse, AdminError> =
+            postcard::from_bytes(&body).map_err(|_| undecodable())?;
         result.map_err(CallError::Node)
     }
 
     async fn export_settings(&mut self) -> Result<SettingsEntries, CallError> {
-        Ok(self.access_files.clone())
+        postcard::from_bytes(&self.send(Method::GET, "/backup/settings", None)?).map_err(|_| undecodable())
     }
 
-    /// Users and access rules are files on each node, which a restore leaves to the administrator.
-    async fn import_settings(&mut self, _: SettingsEntries) -> Result<(), CallError> {
+    async fn import_settings(&mut self, entries: SettingsEntries) -> Result<(), CallError> {
+        if entries.is_empty() {
+            return Ok(());
+        }
+        let body = postcard::to_allocvec(&entries).expect("encoding into memory does not fail");
+        let body = self.send(Method::POST, "/restore/settings", Some(body))?;
+        self.notes = serde_json::from_slice::<SettingsChanged>(&body).map_err(|_| undecodable())?.warnings;
         Ok(())
     }
 

@@ -10,10 +10,11 @@ use super::admin::api::{Api, connection_args};
 use super::admin::render::json_arg;
 use super::args::{flag, value};
 use super::runtime;
+use crate::access::{FileAccess, transfer};
 use crate::error::Failure;
 use crate::storage::file_disk::FileDisk;
 use crate::util::clock;
-use broker_core::internal::backup::{self, BackupError, Salvage, SettingsEntries, Summary};
+use broker_core::internal::backup::{self, BackupError, Salvage, Summary};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use connection::Connection;
 use progress::ProgressLine;
@@ -60,23 +61,26 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         take(matches, &path)?
     };
     let verb = if matches.get_flag("verify") { "verified" } else { "wrote" };
-    report::print(matches, &format!("{verb} {}", path.display()), &summary, Vec::new())
+    let lacks_files = matches.contains_id("data") && !matches.contains_id("config");
+    let note = "Without --config, the backup lacks the node's password file and [[acl]] rules.";
+    let notes = lacks_files.then(|| note.to_owned()).into_iter().collect();
+    report::print(matches, &format!("{verb} {}", path.display()), &summary, notes)
 }
 
 fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
     let id =
         getrandom::u64().map_err(|error| Failure::run(format!("cannot get a random number: {error}")))?;
-    let files = access_files::read(matches.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
     if let Some(dirs) = matches.get_many::<PathBuf>("data") {
-        return salvage(&dirs.collect::<Vec<_>>(), path, id, files);
+        let files = access_files::read(matches.get_one::<PathBuf>("config").map(PathBuf::as_path))?;
+        return salvage(&dirs.collect::<Vec<_>>(), path, id, &files);
     }
-    let mut connection = Connection::new(Api::connect(matches)?, files);
+    let mut connection = Connection::new(Api::connect(matches)?);
     write_atomically(path, |out| {
         runtime::complete(backup::take(&mut connection, out, id, "a running node or cluster".to_owned()))
     })
 }
 
-fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: SettingsEntries) -> Result<Summary, Failure> {
+fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
     let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
     for dir in dirs {
@@ -93,8 +97,9 @@ fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: SettingsEntries) -> R
     }
     let names: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     let origin = (id, clock::wall(), format!("the stopped node in {}", names.join(", ")));
+    let settings = transfer::export(files, &salvage.settings());
     write_atomically(path, |out| {
-        salvage.write(out, origin, files, |bytes| progress.show("writing", bytes, None))
+        salvage.write(out, origin, settings, |bytes| progress.show("writing", bytes, None))
     })
 }
 

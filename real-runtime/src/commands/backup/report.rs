@@ -1,5 +1,6 @@
 //! Prints the contents of a backup.
 
+use crate::access::transfer::{self, AccessCounts};
 use crate::commands::admin::render::{fields, print_result};
 use crate::error::Failure;
 use crate::util::escape::plain;
@@ -15,7 +16,8 @@ struct Report<'a> {
     bytes: u64,
     #[serde(flatten)]
     counts: Counts,
-    files: Vec<&'a str>,
+    #[serde(flatten)]
+    access: AccessCounts,
     warnings: Vec<String>,
 }
 
@@ -32,11 +34,11 @@ pub(super) fn print(
         shards: summary.header.shards,
         bytes: summary.bytes,
         counts: summary.counts,
-        files: super::access_files::files(&summary.settings).map(|(name, _)| name).collect(),
+        access: transfer::count(&summary.settings),
         warnings: summary.warnings.iter().cloned().chain(notes).collect(),
     };
     print_result(matches, &report, |report| {
-        let Report { counts, files, .. } = report;
+        let Report { counts, access, .. } = report;
         let totals = fields([
             ("taken", format!("{}, from {}", report.created_at, report.source)),
             ("bytes", report.bytes.to_string()),
@@ -46,7 +48,11 @@ pub(super) fn print(
             ("awaiting PUBREL", counts.qos2_releases.to_string()),
             ("retained messages", counts.retained.to_string()),
             ("wills", counts.wills.to_string()),
-            ("users and rules", if files.is_empty() { "none".to_owned() } else { files.join(", ") }),
+            ("users", access.users.to_string()),
+            ("access rules", access.rules.to_string()),
+            ("bans", access.bans.to_string()),
+            ("revoked keys", access.revocations.to_string()),
+            ("limits", access.limits.to_string()),
         ]);
         let warnings: Vec<_> = report.warnings.iter().map(|warning| plain(warning)).collect();
         format!("{}\n{totals}{}", plain(headline), warnings.join("\n"))

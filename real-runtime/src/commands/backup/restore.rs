@@ -24,24 +24,17 @@ pub(crate) fn command() -> Command {
 pub(crate) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     let path: PathBuf = value(matches, "file");
     let input = open(&path)?;
-    let result =
-        runtime::complete(backup::restore(&mut Connection::new(Api::connect(matches)?, Vec::new()), input));
+    let mut connection = Connection::new(Api::connect(matches)?);
+    let result = runtime::complete(backup::restore(&mut connection, input));
     let Restored { summary, shards, is_resumed } = result.map_err(|error| match error {
         BackupError::Cluster(error) => Failure::run(format!(
             "the restore did not finish: {error}. If it has begun, the target refuses clients until you repeat it"
         )),
         error => failure(&path, &error),
     })?;
-    let mut notes = Vec::new();
+    let mut notes = std::mem::take(&mut connection.notes);
     if shards != summary.header.shards && summary.counts.in_flight > 0 {
         notes.push("The number of shards has changed, so messages in flight can be delivered twice, even with QoS 2.".to_owned());
-    }
-    if !summary.settings.is_empty() {
-        notes.push(
-            "The target keeps its own users and access rules. `quorate backup --verify FILE --extract DIR` writes out \
-             those of the backup."
-                .to_owned(),
-        );
     }
     let verb = if is_resumed { "finished restoring" } else { "restored" };
     report::print(matches, &format!("{verb} {}", path.display()), &summary, notes)

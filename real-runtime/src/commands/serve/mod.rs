@@ -10,6 +10,7 @@ pub mod memory_monitor;
 mod open;
 mod probe_net;
 pub mod reload;
+mod reloader;
 mod startup;
 mod writable;
 
@@ -21,9 +22,7 @@ use crate::access::users;
 use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
-use crate::commands::serve::reload::{
-    AccessFiles, log_nothing_to_reload, reload_access, reload_certificates, reload_log,
-};
+use crate::commands::serve::reload::log_nothing_to_reload;
 use crate::config::{ClusterOptions, Config, DurabilityOption, ExtraOptions, Source};
 use crate::discovery::{Announcement, discover};
 use crate::error::Failure;
@@ -47,9 +46,9 @@ use broker_core::ids::NodeId;
 use clap::ArgMatches;
 use listen::BoundListeners;
 use open::{Opened, open, random_u64};
+use reloader::OptionValues;
 use startup::{Mode, Prepared};
 use std::net::SocketAddr;
-use std::path::Path;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -78,6 +77,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
     // are lowered to fit this process's file descriptor limit.
     let bundle_source = join_bundle::source(&config, args.config.as_deref());
+    let options = OptionValues::of(&config, &extra);
     let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
     let runtime = runtime(&config)?;
     let serving = async {
@@ -91,7 +91,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
         }
         let prepared =
             startup::prepare(TokioNet, &config, &extra, handshakes, Mode::Serve(&mut signals)).await?;
-        serve(prepared, &config, &extra, args.config.as_deref(), bundle_source, refused, signals).await
+        serve(prepared, &config, &extra, (args, options), bundle_source, refused, signals).await
     };
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
@@ -207,7 +207,7 @@ async fn serve(
     prepared: Prepared<TokioNet>,
     config: &Config,
     extra: &ExtraOptions,
-    config_path: Option<&Path>,
+    (args, options): (&ServeArgs, OptionValues),
     bundle_source: Option<JoinBundleSource>,
     refused: Option<u32>,
     mut signals: StopSignals,
@@ -240,7 +240,7 @@ async fn serve(
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
-    reload_on_sighup(config, config_path, &node, net.keys())?;
+    reload_on_sighup((args, config, options), &node, net.keys())?;
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
@@ -302,26 +302,15 @@ async fn serve(
     Ok(())
 }
 
-/// Reloads users, access rules, certificates and logging options on SIGHUP.
+/// Reloads users, access rules, certificates, limits and logging options on SIGHUP, and on request.
 fn reload_on_sighup<S: Stream>(
-    config: &Config,
-    config_path: Option<&Path>,
+    (args, config, options): (&ServeArgs, &Config, OptionValues),
     node: &SharedNode<S>,
     keys: &Keys,
 ) -> Result<(), Failure> {
     let signal = || ReloadSignal::install().map_err(|error| signals_failure(&error));
-    if config.password_file.is_some() || config_path.is_some() {
-        let files =
-            AccessFiles { config: config_path.map(Path::to_owned), passwords: config.password_file.clone() };
-        spawn_local(reload_access(signal()?, files, node.clone()));
-    }
-    if let Some(path) = config_path {
-        spawn_local(reload_log(signal()?, path.to_owned(), config.log.clone()));
-    }
-    if config.tls.is_some() {
-        spawn_local(reload_certificates(signal()?, config.clone(), keys.clone()));
-    }
-    if config.password_file.is_none() && config_path.is_none() {
+    reloader::start(signal()?, (args, config, options), node, keys);
+    if config.password_file.is_none() && args.config.is_none() {
         spawn_local(log_nothing_to_reload(signal()?));
     }
     Ok(())

@@ -33,86 +33,109 @@ pub async fn reload_passwords<S: Stream>(signal: ReloadSignal, path: PathBuf, no
 pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFiles, node: SharedNode<S>) {
     // A signal that arrives during a reload triggers one more reload.
     while signal.next().await.is_some() {
-        let files = files.clone();
-        // Read on the blocking pool, because the disk may be slow and the files large.
-        let read = tokio::task::spawn_blocking(move || {
-            let rules = files.config.as_deref().map(access_rules).transpose();
-            let users = files.passwords.as_deref().map(Passwords::read).transpose();
-            (rules, users)
-        });
-        match read.await {
-            Ok((Ok(rules), Ok(users))) => replace_access(&node, rules, users),
-            Ok((rules, users)) => {
-                let readable = (rules.is_ok(), users.is_ok());
-                if let Err(why) = rules {
-                    tracing::error!(
-                        name: "rules_not_reloaded", target: "auth",
-                        "cannot reload the access rules; the previous rules stay in effect: {why}"
-                    );
-                }
-                if let Err(why) = users {
-                    tracing::error!(
-                        name: "passwords_not_reloaded", target: "auth",
-                        "cannot reload the password file; the previous users stay in effect: {why}"
-                    );
-                }
-                match readable {
-                    (true, false) => {
-                        tracing::error!(
-                            name: "rules_not_reloaded", target: "auth",
-                            "the access rules were not reloaded either, because they are applied together \
-                             with the password file"
-                        );
-                    }
-                    (false, true) => {
-                        tracing::error!(
-                            name: "passwords_not_reloaded", target: "auth",
-                            "the password file was not reloaded either, because it is applied together \
-                             with the access rules"
-                        );
-                    }
-                    _ => {}
-                }
-            }
-            Err(error) => {
-                tracing::error!(
-                    name: "access_not_reloaded", target: "auth",
-                    %error, "the task that reloads users and access rules failed; the previous ones stay in \
-                         effect"
-                );
-            }
-        }
+        apply_access_files(files.clone(), &node).await;
     }
 }
 
-fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, users: Option<Passwords>) {
-    let mut node = node.borrow_mut();
-    if let Some(rules) = rules {
-        if rules.is_empty() && !node.file_access().acl.is_empty() {
-            // The rules may be gone by accident, for example if an editor ran out of disk space and
-            // left an empty file.
+/// The result of reloading users and access rules.
+#[derive(Default)]
+pub(super) struct AccessReload {
+    pub(super) has_new_passwords: bool,
+    pub(super) errors: Vec<String>,
+}
+
+/// One reload of [`reload_access`].
+pub(super) async fn apply_access_files<S: Stream>(files: AccessFiles, node: &SharedNode<S>) -> AccessReload {
+    // Read on the blocking pool, because the disk may be slow and the files large.
+    let read = tokio::task::spawn_blocking(move || {
+        let rules = files.config.as_deref().map(access_rules).transpose();
+        let users = files.passwords.as_deref().map(Passwords::read).transpose();
+        (rules, users)
+    });
+    let mut errors = Vec::new();
+    match read.await {
+        Ok((Ok(rules), Ok(users))) => return replace_access(node, rules, users),
+        Ok((rules, users)) => {
+            let readable = (rules.is_ok(), users.is_ok());
+            if let Err(why) = rules {
+                errors.push(why.to_string());
+                tracing::error!(
+                    name: "rules_not_reloaded", target: "auth",
+                    "cannot reload the access rules; the previous rules stay in effect: {why}"
+                );
+            }
+            if let Err(why) = users {
+                errors.push(why.to_string());
+                tracing::error!(
+                    name: "passwords_not_reloaded", target: "auth",
+                    "cannot reload the password file; the previous users stay in effect: {why}"
+                );
+            }
+            match readable {
+                (true, false) => {
+                    tracing::error!(
+                        name: "rules_not_reloaded", target: "auth",
+                        "the access rules were not reloaded either, because they are applied together \
+                         with the password file"
+                    );
+                }
+                (false, true) => {
+                    tracing::error!(
+                        name: "passwords_not_reloaded", target: "auth",
+                        "the password file was not reloaded either, because it is applied together \
+                         with the access rules"
+                    );
+                }
+                _ => {}
+            }
+        }
+        Err(error) => {
+            errors.push(format!("the task that reads the files failed: {error}"));
             tracing::error!(
-                name: "rules_not_reloaded", target: "auth",
-                "the configuration no longer has access rules, which would allow everything; the previous \
-                 rules stay in effect. To remove all rules, restart the node"
-            );
-        } else {
-            let count = rules.len();
-            node.replace_acl(Arc::from(rules));
-            tracing::info!(
-                name: "rules_reloaded", target: "auth",
-                rules = count, "reloaded the access rules; changes to other options, except [log], need a restart"
+                name: "access_not_reloaded", target: "auth",
+                %error, "the task that reloads users and access rules failed; the previous ones stay in \
+                     effect"
             );
         }
     }
-    if let Some(users) = users {
-        let count = users.users();
-        node.replace_passwords(Arc::new(users));
+    AccessReload { has_new_passwords: false, errors }
+}
+
+fn replace_access<S: Stream>(
+    node: &SharedNode<S>,
+    mut rules: Option<Vec<AclRule>>,
+    users: Option<Passwords>,
+) -> AccessReload {
+    let mut node = node.borrow_mut();
+    let mut result = AccessReload { has_new_passwords: users.is_some(), errors: Vec::new() };
+    // The rules may be gone by accident, for example if an editor ran out of disk space and left an
+    // empty file.
+    if rules.take_if(|rules| rules.is_empty() && !node.file_access().acl.is_empty()).is_some() {
+        let why = "the configuration no longer has access rules, which would allow everything; the previous \
+                   rules stay in effect. To remove all rules, restart the node";
+        tracing::error!(
+            name: "rules_not_reloaded", target: "auth",
+            "{why}"
+        );
+        result.errors.push(why.to_owned());
+    }
+    let counts = (rules.as_ref().map(Vec::len), users.as_ref().map(Passwords::users));
+    if counts != (None, None) {
+        node.replace_files(rules.map(Arc::from), users.map(Arc::new));
+    }
+    if let Some(rules) = counts.0 {
         tracing::info!(
-            name: "passwords_reloaded", target: "auth",
-            users = count, "reloaded the password file"
+            name: "rules_reloaded", target: "auth",
+            rules, "reloaded the access rules"
         );
     }
+    if let Some(users) = counts.1 {
+        tracing::info!(
+            name: "passwords_reloaded", target: "auth",
+            users, "reloaded the password file"
+        );
+    }
+    result
 }
 
 /// Reloads the certificates and revocation lists named in `config` on every signal. If a file is
@@ -121,33 +144,34 @@ fn replace_access<S: Stream>(node: &SharedNode<S>, rules: Option<Vec<AclRule>>, 
 pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys: Keys) {
     let config = Arc::new(config);
     while signal.next().await.is_some() {
-        let config = config.clone();
-        let read = tokio::task::spawn_blocking(move || KeyFiles::load(&config)).await;
-        let read =
-            read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
-        match read.and_then(|files| Ok(files?)) {
-            Ok(files) => {
-                keys.replace(files);
-                if let Err(error) = keys.disconnect_rejected().await {
-                    tracing::error!(
-                        name: "certificates_not_rechecked", target: "tls",
-                        %error, "cannot recheck the certificates of open connections; restart the node to \
-                             close connections with revoked certificates"
-                    );
-                }
-                tracing::info!(
-                    name: "certificates_reloaded", target: "tls",
-                    "reloaded the certificates"
-                );
-            }
-            Err(why) => {
-                tracing::error!(
-                    name: "certificates_not_reloaded", target: "tls",
-                    "cannot reload the certificates; the previous ones stay in effect: {why}"
-                );
-            }
-        }
+        // The failure is logged, and there is no caller to report it to.
+        apply_certificates(config.clone(), &keys).await.ok();
     }
+}
+
+/// One reload of [`reload_certificates`]. Logs the result.
+pub(super) async fn apply_certificates(config: Arc<Config>, keys: &Keys) -> Result<(), Failure> {
+    let read = tokio::task::spawn_blocking(move || KeyFiles::load(&config)).await;
+    let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
+    let files = read.and_then(|files| Ok(files?)).inspect_err(|why| {
+        tracing::error!(
+            name: "certificates_not_reloaded", target: "tls",
+            "cannot reload the certificates; the previous ones stay in effect: {why}"
+        );
+    })?;
+    keys.replace(files);
+    if let Err(error) = keys.disconnect_rejected().await {
+        tracing::error!(
+            name: "certificates_not_rechecked", target: "tls",
+            %error, "cannot recheck the certificates of open connections; restart the node to \
+                 close connections with revoked certificates"
+        );
+    }
+    tracing::info!(
+        name: "certificates_reloaded", target: "tls",
+        "reloaded the certificates"
+    );
+    Ok(())
 }
 
 /// Reloads the `[log]` section of the configuration at `path` on every signal. If the file is
@@ -155,28 +179,31 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
 /// effect.
 pub async fn reload_log(mut signal: ReloadSignal, path: PathBuf, mut current: LogOptions) {
     while signal.next().await.is_some() {
-        let path = path.clone();
-        let read = tokio::task::spawn_blocking(move || Source::read(&path)?.parse()).await;
-        match read.unwrap_or_else(|error| {
-            Err(Failure::run(format!("the task that reads the file failed: {error}")))
-        }) {
-            Ok(Config { log: options, .. }) if options != current => {
-                log::change(&options);
-                tracing::info!(
-                    name: "log_reloaded", target: "node",
-                    level = %options.level, before = %current.level, "reloaded the [log] options"
-                );
-                current = options;
-            }
-            Ok(_) => {}
-            Err(why) => {
-                tracing::error!(
-                    name: "log_not_reloaded", target: "node",
-                    "cannot reload the [log] options; the previous ones stay in effect: {why}"
-                );
-            }
-        }
+        // The failure is logged, and there is no caller to report it to.
+        apply_log_options(path.clone(), &mut current).await.ok();
     }
+}
+
+/// One reload of [`reload_log`]. Logs the result.
+pub(super) async fn apply_log_options(path: PathBuf, current: &mut LogOptions) -> Result<(), Failure> {
+    let read = tokio::task::spawn_blocking(move || Source::read(&path)?.parse()).await;
+    let read = read
+        .unwrap_or_else(|error| Err(Failure::run(format!("the task that reads the file failed: {error}"))));
+    let Config { log: options, .. } = read.inspect_err(|why| {
+        tracing::error!(
+            name: "log_not_reloaded", target: "node",
+            "cannot reload the [log] options; the previous ones stay in effect: {why}"
+        );
+    })?;
+    if options != *current {
+        log::change(&options);
+        tracing::info!(
+            name: "log_reloaded", target: "node",
+            level = %options.level, before = %current.level, "reloaded the [log] options"
+        );
+        *current = options;
+    }
+    Ok(())
 }
 
 /// Logs on every signal that there is nothing to reload.

@@ -28,6 +28,14 @@ pub(crate) fn shadowed_rules(acl: &[AclRule]) -> Vec<String> {
     warnings
 }
 
+/// Returns a warning if the rule at `index` is shadowed. Rules are numbered from 1.
+pub(crate) fn shadow_warning(acl: &[AclRule], index: usize) -> Option<String> {
+    let first_covering =
+        |action: &Action| (0..index).find(|other| covers(&acl[*other], &acl[index], *action));
+    let shadows: Option<Vec<usize>> = acl[index].action.actions().iter().map(first_covering).collect();
+    Some(warning(acl, index, shadows?))
+}
+
 fn literal(pattern: Option<&str>) -> Option<&str> {
     pattern.filter(|pattern| !pattern.contains('*'))
 }

@@ -178,6 +178,10 @@ impl<S: Stream> AlertHost for Node<S> {
         self.clock.now()
     }
 
+    fn member_differences(&self) -> Vec<String> {
+        self.access.member_differences.clone()
+    }
+
     fn alert_tracker(&mut self) -> &mut AlertTracker {
         &mut self.inspect_state.alerts
     }

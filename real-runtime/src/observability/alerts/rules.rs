@@ -38,6 +38,8 @@ pub(super) struct RuleInput {
     pub(super) failed_logins: u64,
     /// The damaged snapshots that a recent startup has skipped.
     pub(super) damaged_snapshots: Vec<String>,
+    /// The files and security settings in which the members differ.
+    pub(super) member_differences: Vec<String>,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -45,6 +47,8 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// How long replica lag must last before its alert fires, so that message bursts are ignored.
 const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
+/// How long members must differ before the alert fires, so that a script can update them in turn.
+const DIFFERENCE_ALERT_DELAY: Duration = Duration::from_secs(10);
 /// Maximum number of characters of a client identifier that an alert shows.
 const CLIENT_CHARACTERS_MAX: usize = 64;
 
@@ -148,6 +152,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             input.damaged_snapshots.join(", ")
         );
         add("snapshot_damaged", here(), text, Duration::ZERO, false);
+    }
+    if !input.member_differences.is_empty() {
+        let text = format!(
+            "the members differ in {}, so a client's access depends on its node; make the files equal and run \
+             `quorate config reload`",
+            input.member_differences.join(" and in ")
+        );
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, true);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(
@@ -269,6 +281,7 @@ mod tests {
                 RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..healthy() },
             ),
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
+            ("settings_differ", RuleInput { member_differences: vec!["rules".into()], ..healthy() }),
             ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
         ];
         for (alert, input) in cases {

@@ -33,6 +33,8 @@ pub(crate) trait AlertHost {
     /// The node's metrics and cluster health for the alert rules. Omits metrics that are expensive
     /// to collect.
     fn alert_metrics(&self) -> (NodeView, Health);
+    /// The files and security settings in which the members differ.
+    fn member_differences(&self) -> Vec<String>;
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The alerts raised on this node.
@@ -70,6 +72,7 @@ pub(crate) fn watch<H: AlertHost>(
             }
             let input = RuleInput {
                 damaged_snapshots: damaged_snapshots.clone(),
+                member_differences: node.member_differences(),
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 host: HostStats::sample_disk(&data),
                 certificate: keys.time_left(),

@@ -97,9 +97,9 @@ impl Keys {
         });
     }
 
-    /// Whether `fingerprint` identifies the key of the node's own certificate.
-    pub(crate) fn is_own_key(&self, fingerprint: &str) -> bool {
-        self.files.borrow().fingerprint.as_deref() == Some(fingerprint)
+    /// The fingerprint of the key of the node's own certificate.
+    pub(crate) fn own_fingerprint(&self) -> Option<String> {
+        self.files.borrow().fingerprint.clone()
     }
 
     /// Digests of the CAs and CRLs for clients and for members. Empty where there is no CA.

@@ -1,5 +1,6 @@
 //! The handlers of the routes, one module for each kind of resource.
 
+pub(super) mod access;
 pub(super) mod alerts;
 pub(super) mod backup;
 pub(super) mod clients;

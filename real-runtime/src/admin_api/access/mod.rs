@@ -1,0 +1,20 @@
+//! The parts of access administration that involve other members: calls on all of them, the
+//! deletion of removed users' sessions, and the comparison of their files.
+
+pub(crate) mod calls;
+mod drift;
+pub(super) mod session_cleanup;
+
+use super::state::Server;
+use std::rc::Rc;
+use tokio::task::spawn_local;
+
+/// Registers the member calls, and spawns the background tasks.
+pub(super) fn start(server: &Rc<Server>) {
+    calls::register(server);
+    spawn_local(session_cleanup::follow_password_file(server.clone()));
+    spawn_local(session_cleanup::resume_purges(server.clone()));
+    if server.config.cluster.is_some() {
+        spawn_local(drift::watch(server.clone()));
+    }
+}

@@ -1,0 +1,10 @@
+//! The routes for users, access rules, bans, revoked certificates, limits and reloads.
+
+pub(in crate::admin_api::v1) mod acl;
+pub(in crate::admin_api::v1) mod bans;
+mod commit;
+pub(in crate::admin_api::v1) mod limits;
+pub(in crate::admin_api::v1) mod reload;
+pub(in crate::admin_api::v1) mod revocations;
+pub(in crate::admin_api::v1) mod transfer;
+pub(in crate::admin_api::v1) mod users;

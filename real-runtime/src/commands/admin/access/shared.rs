@@ -1,0 +1,45 @@
+//! The arguments and output that the access commands share.
+
+use crate::admin_types::to_json;
+use crate::admin_types::v1::access::SettingsChanged;
+use crate::commands::admin::api::connection_args;
+use crate::commands::admin::render::{json_arg, print_result};
+use crate::error::Failure;
+use crate::util::escape::plain;
+use clap::{Arg, ArgMatches, Command};
+use serde::Serialize;
+
+/// A command with subcommands, the connection options and `--json`.
+pub(super) fn group(name: &'static str, about: &'static str) -> Command {
+    Command::new(name).about(about).subcommand_required(true).args(connection_args()).arg(json_arg())
+}
+
+/// A required positional argument.
+pub(super) fn positional(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).value_name(value_name).required(true).help(help)
+}
+
+/// A `--name VALUE` option.
+pub(super) fn option(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).value_name(value_name).help(help)
+}
+
+/// The API's name for a variant of an enum.
+pub(super) fn name_of(variant: impl Serialize) -> String {
+    to_json(&variant).as_str().unwrap_or_default().to_owned()
+}
+
+/// Prints `summary` and the warnings of a change.
+pub(super) fn print_change(
+    matches: &ArgMatches,
+    changed: &SettingsChanged,
+    summary: &str,
+) -> Result<(), Failure> {
+    print_result(matches, changed, |changed| format!("{}\n{}", plain(summary), notes(&changed.warnings)))
+}
+
+/// One line for each warning.
+pub(super) fn notes(warnings: &[impl AsRef<str>]) -> String {
+    let lines: Vec<String> = warnings.iter().map(|text| format!("note: {}", plain(text.as_ref()))).collect();
+    lines.join("\n")
+}

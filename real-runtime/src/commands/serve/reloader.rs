@@ -1,0 +1,159 @@
+//! Reloads all of a node's files, on SIGHUP or for `quorate config reload`, and reports the effect
+//! of each changed option.
+
+use super::reload::{AccessFiles, apply_access_files, apply_certificates, apply_log_options};
+use super::{ServeArgs, load_config};
+use crate::access::limits::Limit;
+use crate::admin_api::ReloadFiles;
+use crate::admin_types::to_json;
+use crate::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
+use crate::config::{Config, ExtraOptions, LogOptions};
+use crate::node::SharedNode;
+use crate::os::signals::ReloadSignal;
+use crate::transport::Stream;
+use crate::transport::tls::Keys;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio::task::{spawn_blocking, spawn_local};
+
+/// The value of every option, by its name.
+pub(super) struct OptionValues(BTreeMap<String, Value>);
+
+impl OptionValues {
+    pub(super) fn of(config: &Config, extra: &ExtraOptions) -> Self {
+        let mut values = BTreeMap::new();
+        // A path that is not UTF-8 has no JSON form. Such a configuration reports no changes.
+        let parts = [serde_json::to_value(config), serde_json::to_value(extra)];
+        for (name, value) in parts.iter().flatten().filter_map(Value::as_object).flatten() {
+            match value.as_object() {
+                Some(section) => {
+                    values
+                        .extend(section.iter().map(|(key, value)| (format!("{name}.{key}"), value.clone())));
+                }
+                None => drop(values.insert(name.clone(), value.clone())),
+            }
+        }
+        // Host names are kept in fields that are not serialized.
+        values.insert("listen".to_owned(), format!("{:?}", config.plaintext_addresses()).into());
+        if let Some(cluster) = &config.cluster {
+            values.insert("cluster.members".to_owned(), format!("{:?}", cluster.member_addresses()).into());
+        }
+        values.insert("acl".to_owned(), to_json(&config.acl));
+        OptionValues(values)
+    }
+
+    fn changed_in(&self, new: &Self) -> BTreeSet<String> {
+        let names = self.0.keys().chain(new.0.keys());
+        names.filter(|name| self.0.get(*name) != new.0.get(*name)).cloned().collect()
+    }
+}
+
+struct Reloader<S> {
+    args: ServeArgs,
+    /// The configuration with which the node started.
+    config: Arc<Config>,
+    node: SharedNode<S>,
+    keys: Keys,
+    /// The options in effect. The lock serializes reloads.
+    loaded: Mutex<(OptionValues, LogOptions)>,
+}
+
+/// Reloads on every `signal` and on every [`ReloadFiles`] call. `values` are the options at startup.
+pub(super) fn start<S: Stream>(
+    mut signal: ReloadSignal,
+    (args, config, values): (&ServeArgs, &Config, OptionValues),
+    node: &SharedNode<S>,
+    keys: &Keys,
+) {
+    let reloader = Rc::new(Reloader {
+        args: args.clone(),
+        config: Arc::new(config.clone()),
+        node: node.clone(),
+        keys: keys.clone(),
+        loaded: Mutex::new((values, config.log.clone())),
+    });
+    let (calls, shared) = (node.borrow().member_calls(), reloader.clone());
+    calls.register(async move |ReloadFiles| Ok(shared.reload().await));
+    spawn_local(async move {
+        // A signal that arrives during a reload triggers one more reload.
+        while signal.next().await.is_some() {
+            reloader.reload().await;
+        }
+    });
+}
+
+impl<S: Stream> Reloader<S> {
+    async fn reload(&self) -> NodeReload {
+        let mut loaded = self.loaded.lock().await;
+        let (values, log) = &mut *loaded;
+        let mut report = NodeReload::default();
+        let files =
+            AccessFiles { config: self.args.config.clone(), passwords: self.config.password_file.clone() };
+        let access = apply_access_files(files, &self.node).await;
+        report.reloaded.extend(access.has_new_passwords.then(|| "passwords".to_owned()));
+        report.errors.extend(access.errors);
+        if self.config.tls.is_some() {
+            match apply_certificates(self.config.clone(), &self.keys).await {
+                Ok(()) => report.reloaded.push("certificates".to_owned()),
+                Err(error) => report.errors.push(error.to_string()),
+            }
+        }
+        let Some(path) = self.args.config.clone() else { return report };
+        report.errors.extend(apply_log_options(path, log).await.err().map(|error| error.to_string()));
+        let args = self.args.clone();
+        let read = spawn_blocking(move || load_config(&args).map_err(|error| error.to_string())).await;
+        match read.unwrap_or_else(|error| Err(format!("the task that reads the file failed: {error}"))) {
+            Ok((config, extra)) => report.changes = self.apply_options(&config, &extra, values, log),
+            Err(error) if report.errors.contains(&error) => {}
+            Err(error) => {
+                tracing::error!(
+                    name: "options_invalid", target: "node",
+                    "the configuration is invalid, so the limits stay unchanged and a restart would fail: {error}"
+                );
+                report.errors.push(error);
+            }
+        }
+        report.errors.dedup();
+        report
+    }
+
+    /// Applies the run-time limits, and determines the effect of each option that differs from `values`.
+    fn apply_options(
+        &self,
+        config: &Config,
+        extra: &ExtraOptions,
+        values: &mut OptionValues,
+        log: &LogOptions,
+    ) -> Vec<OptionChange> {
+        let mut node = self.node.borrow_mut();
+        node.replace_protection(config.protection.clone());
+        let new = OptionValues::of(config, extra);
+        let applied_if = |is_applied| if is_applied { ReloadEffect::Applied } else { ReloadEffect::Failed };
+        let mut changes = Vec::new();
+        for option in values.changed_in(&new) {
+            let effect = match Limit::named(&option) {
+                Some(limit) if limit.replicated(&node.settings()).is_some() => ReloadEffect::Overridden,
+                Some(_) => ReloadEffect::Applied,
+                None if option == "acl" => applied_if(*node.file_access().acl == *config.acl),
+                None if option.starts_with("log.") => applied_if(*log == config.log),
+                None => ReloadEffect::NeedsRestart,
+            };
+            match effect {
+                ReloadEffect::Applied | ReloadEffect::Overridden => {
+                    values.0.remove(&option);
+                    values.0.extend(new.0.get(&option).map(|value| (option.clone(), value.clone())));
+                }
+                ReloadEffect::NeedsRestart => tracing::info!(
+                    name: "option_needs_restart", target: "node",
+                    "`{option}` has changed and needs a restart"
+                ),
+                ReloadEffect::Failed => {}
+            }
+            changes.push(OptionChange { option, effect });
+        }
+        changes
+    }
+}

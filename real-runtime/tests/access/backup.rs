@@ -1,0 +1,55 @@
+//! Tests that a backup carries users, rules, bans, revocations and limits to another node.
+
+use super::{ACCEPTED, BAD_LOGIN, Lab, NOT_AUTHORIZED, connect, login};
+
+#[test]
+fn online_and_offline_backups_restore_the_access_settings() {
+    let lab = Lab::new();
+    lab.with_password("passwd --stdin passwords-1 alice", "one");
+    lab.with_password("passwd --stdin passwords-1 gone", "x");
+    lab.configure(1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = '%u/#'\n");
+    lab.succeed("certs certs lamp");
+    let (source, address) = lab.serve(1);
+    lab.with_password("users add bob --stdin --config 1.toml", "two");
+    for change in [
+        "users remove gone --yes",
+        "acl add allow subscribe lab/#",
+        "bans add intruder --yes",
+        "revocations add certs/lamp.crt --yes",
+        "limits set publishes_per_second_max 500",
+    ] {
+        lab.succeed(&format!("{change} --config 1.toml"));
+    }
+    assert_eq!(connect(address, "logger", false, ("bob", "two")).1, [0, ACCEPTED]);
+    let online = lab.json("backup --config 1.toml online");
+    assert_eq!(
+        ["users", "rules", "bans", "revocations", "limits"].map(|kind| &online[kind]),
+        [2, 2, 1, 1, 1]
+    );
+    source.kill();
+    lab.succeed("backup --config 1.toml --data data-1 offline");
+    assert!(lab.succeed("backup --data data-1 partial").contains("Without --config"));
+    lab.succeed("backup --verify online --extract files");
+    assert_eq!(lab.read("files/passwords").lines().count(), 2);
+    assert_eq!(lab.read("files/acl.toml").matches("[[acl]]").count(), 2);
+
+    for (node, backup) in [(2, "online"), (3, "offline")] {
+        lab.configure(node, "");
+        let (_target, address) = lab.serve(node);
+        lab.with_password(&format!("users add bob --stdin --config {node}.toml"), "other");
+        lab.with_password(&format!("users add carol --stdin --config {node}.toml"), "three");
+        let output = lab.succeed(&format!("restore --config {node}.toml {backup}"));
+        assert!(output.contains("replaced or removed these users of the target: bob\n"), "{output}");
+        assert!(output.contains("which the backup does not have: carol\n"), "{output}");
+
+        let logins = [("alice", "one"), ("carol", "three"), ("bob", "other"), ("gone", "x")];
+        let codes = logins.map(|(user, password)| login(address, "c", user, password));
+        assert_eq!(codes, [ACCEPTED, ACCEPTED, BAD_LOGIN, BAD_LOGIN]);
+        assert_eq!(login(address, "intruder", "alice", "one"), NOT_AUTHORIZED);
+        let (mut bob, connack) = connect(address, "logger", false, ("bob", "two"));
+        assert_eq!(connack, [1, ACCEPTED]);
+        assert_eq!(["bob/a", "lab/a", "alice/a"].map(|filter| bob.try_subscribe(filter)), [1, 1, 0x80]);
+        assert_eq!(lab.json(&format!("revocations list --config {node}.toml"))["total"], 1);
+        assert_eq!(lab.json(&format!("limits list --config {node}.toml"))["items"][3]["value"], 500);
+    }
+}
