@@ -112,6 +112,7 @@
 
 pub mod config;
 
+mod access;
 #[cfg(not(madsim))]
 mod admin_api;
 #[cfg(not(madsim))]
