@@ -20,7 +20,6 @@ mod server;
 pub(crate) mod socket;
 mod state;
 mod trace_stream;
-#[allow(dead_code, reason = "no route or command uses pagination yet")]
 mod v1;
 
 pub(crate) use access::calls::ReloadFiles;

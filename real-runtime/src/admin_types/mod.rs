@@ -10,7 +10,6 @@
 pub(crate) mod cluster;
 pub(crate) mod node;
 #[cfg(not(madsim))]
-#[allow(dead_code, reason = "no route or command uses pagination yet")]
 pub(crate) mod v1;
 
 use schemars::{JsonSchema, Schema, SchemaGenerator};

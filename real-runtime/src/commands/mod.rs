@@ -23,7 +23,6 @@ pub mod serve;
 mod top;
 
 // Helper modules that several subcommands share.
-#[allow(dead_code, reason = "no route or command uses lists or confirmations yet")]
 mod admin;
 mod args;
 mod invitation;

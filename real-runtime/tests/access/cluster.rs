@@ -32,12 +32,19 @@ fn removed_user_is_refused_by_every_node_including_one_that_was_down() {
     let (_third, three) = lab.serve(3);
     assert_eq!(Client::connect(three, "early", true, Some(("bob", "two"))).1[1], UNAVAILABLE);
     let mut others = Vec::new();
-    let codes = std::thread::scope(|scope| {
-        let attempts = users.map(|(user, password)| scope.spawn(move || login(three, user, user, password)));
+    // The node may authenticate these clients from its stale copy. It then learns of the removal while
+    // their sessions attach, and closes their connections without CONNACK.
+    let is_refused = |(user, password)| match Client::return_code(three, user, Some((user, password))) {
+        None | Some(UNAVAILABLE) => false,
+        Some(BAD_LOGIN | NOT_AUTHORIZED) => true,
+        Some(code) => panic!("{user} got the return code {code}"),
+    };
+    std::thread::scope(|scope| {
+        for user in users {
+            scope.spawn(move || eventually(|| is_refused(user)));
+        }
         others.extend([lab.serve(1), lab.serve(2)]);
-        attempts.map(|attempt| attempt.join().expect("a CONNACK"))
     });
-    assert!(codes.iter().all(|code| [BAD_LOGIN, NOT_AUTHORIZED].contains(code)), "{codes:?}");
     eventually(|| login(three, "bob", "carol", "three") == ACCEPTED);
 }
 

@@ -103,7 +103,7 @@ fn bans_end_connections_until_they_are_lifted_or_expire() {
         assert_eq!(lab.json("bans list --config 1.toml")["items"][0]["reason"], "flood");
         lab.succeed(&format!("bans remove {target} --config 1.toml"));
     }
-    lab.succeed("bans add a --yes --config 1.toml");
+    lab.succeed("clients ban a --yes --config 1.toml");
     assert_eq!(login(address, "a", "alice", "one"), NOT_AUTHORIZED);
     lab.succeed("bans add a --duration 1s --yes --config 1.toml");
     eventually(|| login(address, "a", "alice", "one") == ACCEPTED);

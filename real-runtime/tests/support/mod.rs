@@ -231,9 +231,16 @@ impl Client {
     /// Whether the broker currently accepts a client. It may refuse by closing the connection
     /// without a CONNACK.
     pub(crate) fn is_let_in(address: SocketAddr, id: &str) -> bool {
-        let mut client = Self::ask(dial(address), id, true, None);
+        Self::return_code(address, id, None) == Some(0)
+    }
+
+    /// The return code for a clean session. `None` if the broker closes the connection instead.
+    pub(crate) fn return_code(address: SocketAddr, id: &str, login: Option<(&str, &str)>) -> Option<u8> {
+        let mut client = Self::ask(dial(address), id, true, login);
         let mut answer = [0; 4];
-        client.stream.read_exact(&mut answer).is_ok() && answer == [0x20, 2, 0, 0]
+        client.stream.read_exact(&mut answer).ok()?;
+        assert_eq!(answer[..3], [0x20, 2, 0], "CONNACK");
+        Some(answer[3])
     }
 }
 

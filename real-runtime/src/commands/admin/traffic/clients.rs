@@ -2,6 +2,7 @@
 
 use super::listing::{self, INCOMPLETE, counted, duration, id_arg, limit_arg, option, or_dash, print_list};
 use crate::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, IdQuery, Kicked};
+use crate::commands::admin::access::bans;
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result};
@@ -9,19 +10,16 @@ use crate::commands::args::value;
 use crate::error::Failure;
 use crate::util::escape::plain;
 use clap::{ArgGroup, ArgMatches, Command};
-use serde_json::{Value, json};
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {
     let user = || option("user", "NAME", "The clients of this user");
     let address =
         || option("address", "IP", "The clients at this IP address, or in a network such as 10.0.0.0/8");
-    let selecting = |name, about| {
-        Command::new(name)
-            .about(about)
-            .args([id_arg().required(false), user(), address(), yes_arg()])
-            .group(ArgGroup::new("selection").args(["id", "user", "address"]).required(true))
-    };
+    let kick = Command::new("kick")
+        .about("Disconnect clients; their sessions remain, and they may reconnect")
+        .args([id_arg().required(false), user(), address(), yes_arg()])
+        .group(ArgGroup::new("selection").args(["id", "user", "address"]).required(true));
     let list = Command::new("list").about("List the connected clients").args([
         option("search", "TEXT", "A part of the client identifier, user or address"),
         user(),
@@ -31,12 +29,8 @@ pub(in crate::commands) fn command() -> Command {
     listing::parent("clients", "List, show, disconnect or ban the clients of all nodes").subcommands([
         list,
         Command::new("show").about("Show a connected client and its subscriptions").arg(id_arg()),
-        selecting("kick", "Disconnect clients; their sessions remain, and they may reconnect"),
-        selecting("ban", "Disconnect clients and refuse them at every node").args([
-            option("duration", "TIME", "Such as 90s, 15m, 12h or 7d [default: until the ban is removed]")
-                .value_parser(parse_duration),
-            option("reason", "TEXT", "A note for administrators"),
-        ]),
+        kick,
+        bans::ban_command("ban"),
     ])
 }
 
@@ -46,7 +40,7 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         ("list", matches) => list(matches),
         ("show", matches) => show(matches),
         ("kick", matches) => kick(matches),
-        ("ban", matches) => ban(matches),
+        ("ban", matches) => bans::ban(matches),
         (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
     }
 }
@@ -106,22 +100,6 @@ fn kick(matches: &ArgMatches) -> Result<(), Failure> {
     }
 }
 
-fn ban(matches: &ArgMatches) -> Result<(), Failure> {
-    let (mut api, (selector, description)) = (Api::connect(matches)?, selection(matches));
-    let duration_s = matches.get_one::<u32>("duration").copied();
-    let period = duration_s.map_or_else(
-        || "until the ban is removed".to_owned(),
-        |seconds| format!("for {}", duration(seconds.into())),
-    );
-    confirm(matches, &format!("ban {description} {period}"))?;
-    let request = json!({
-        "client": selector.client, "user": selector.user, "address": selector.address,
-        "duration_s": duration_s, "reason": matches.get_one::<String>("reason"),
-    });
-    let ban: Value = api.post("/bans", &request)?;
-    print_result(matches, &ban, |_| format!("banned {} {period}", plain(&description)))
-}
-
 /// The selected clients, and a phrase that names them.
 fn selection(matches: &ArgMatches) -> (ClientSelector, String) {
     let [client, user, address] =
@@ -132,29 +110,4 @@ fn selection(matches: &ArgMatches) -> (ClientSelector, String) {
         (.., address) => format!("all clients at {}", or_dash(address.as_ref())),
     };
     (ClientSelector { client, user, address }, description)
-}
-
-/// Parses a positive number with an optional unit, and returns seconds.
-fn parse_duration(text: &str) -> Result<u32, &'static str> {
-    let units = [("s", 1), ("m", 60), ("h", 3_600), ("d", 86_400), ("", 1)];
-    let seconds =
-        |(suffix, unit): (&str, u32)| text.strip_suffix(suffix)?.parse::<u32>().ok()?.checked_mul(unit);
-    let parsed = units.into_iter().find_map(seconds).filter(|seconds| *seconds > 0);
-    parsed.ok_or("write a duration between 1s and 49710d, such as 90s, 15m, 12h or 7d")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_duration;
-
-    #[test]
-    fn durations_have_an_optional_unit() {
-        assert_eq!(
-            ["90", "90s", "15m", "2h", "1d"].map(parse_duration),
-            [90, 90, 900, 7_200, 86_400].map(Ok)
-        );
-        for invalid in ["", "0", "-1h", "h", "1.5h", "1w", "49711d"] {
-            assert!(parse_duration(invalid).is_err(), "{invalid}");
-        }
-    }
 }
