@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-const PATIENCE_MS = 30000;
+const PATIENCE_MS = 60000;
 
 /** Starts a browser with one tab. */
 export async function open({ width = 1400, height = 1000, dark = false } = {}) {
@@ -22,6 +22,7 @@ export async function open({ width = 1400, height = 1000, dark = false } = {}) {
       "--no-first-run",
       "--disable-background-networking",
       "--disable-component-update",
+      "--no-proxy-server",
       "--remote-debugging-pipe",
       `--user-data-dir=${folder}`,
       "about:blank",
@@ -121,7 +122,7 @@ class Tab {
         fault = ` (${error.message})`;
       });
       if (value) return value;
-      await new Promise(done => setTimeout(done, 100));
+      await new Promise(done => setTimeout(done, 50));
     }
     throw new Error(`not within ${PATIENCE_MS / 1000} s: ${what}${fault}`);
   }
@@ -134,7 +135,7 @@ class Tab {
 
   /** Presses a key that has no character, or Enter. */
   async press(key) {
-    const code = { Enter: 13, ArrowLeft: 37, ArrowRight: 39 }[key];
+    const code = { Enter: 13, Escape: 27, Delete: 46, ArrowLeft: 37, ArrowRight: 39 }[key];
     await this.tell("Input.dispatchKeyEvent", {
       type: "keyDown",
       key,

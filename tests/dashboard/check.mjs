@@ -12,31 +12,29 @@ import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
 import { open } from "./browser.mjs";
 
-/** Checks the dashboard at `url`. Throws if a check fails. */
+/** Checks the dashboard at `url` in a browser's `tab`. Throws if a check fails. */
 export async function check(
+  tab,
   url,
   { down = "", "no-quorum": lost = "", client: clients = [], token, screenshot } = {},
 ) {
-  const tab = await open();
-  try {
-    await tab.go(url);
-    if (token !== undefined) {
-      await tab.until(`document.querySelector("#token")?.hidden === false`, "the page shows the token form");
-      await tab.type("#token input", token);
-      await tab.press("Enter");
-    }
-    await tab.until(
-      `/^(good|warn|bad)$/.test(document.documentElement.dataset.state) && !document.querySelector("#picture").hidden`,
-      "the page shows a cluster",
-    );
-    await checkOutages(tab, down.split(",").filter(Boolean), lost);
-    for (const client of clients) await showsAsText(tab, client);
-    await fits(tab);
-    if (screenshot) await writeFile(screenshot, await tab.picture());
-    checkIsolation(tab, url);
-  } finally {
-    await tab.close();
+  await tab.go(url);
+  await tab.until(`location.origin === "${new URL(url).origin}"`, "the page loads");
+  tab.events.splice(0, tab.events.findLastIndex(([method]) => method === "Page.frameNavigated"));
+  if (token !== undefined) {
+    await tab.until(`document.querySelector("#token")?.hidden === false`, "the page shows the token form");
+    await tab.type("#token input", token);
+    await tab.press("Enter");
   }
+  await tab.until(
+    `/^(good|warn|bad)$/.test(document.documentElement.dataset.state) && !document.querySelector("#picture").hidden`,
+    "the page shows a cluster",
+  );
+  await checkOutages(tab, down.split(",").filter(Boolean), lost);
+  for (const client of clients) await showsAsText(tab, client);
+  await fits(tab);
+  if (screenshot) await writeFile(screenshot, await tab.picture());
+  checkIsolation(tab, url);
 }
 
 async function checkOutages(tab, down, lost) {
@@ -69,7 +67,7 @@ async function showsAsText(tab, client) {
     `client ${JSON.stringify(client.slice(0, 60))} is listed`,
   );
   const strange = await tab.value(
-    `[...document.querySelectorAll("#panel-clients tbody *")].map(element => element.localName).filter(name => !["tr", "td", "bdi", "button"].includes(name)).join()`,
+    `[...document.querySelectorAll("#panel-clients tbody *")].map(element => element.localName).filter(name => !["tr", "td", "bdi", "button", "span"].includes(name)).join()`,
   );
   if (strange) throw new Error(`the text of a client became elements: ${strange}`);
 }
@@ -82,7 +80,8 @@ async function fits(tab) {
   }
 }
 
-function checkIsolation(tab, url) {
+/** Throws if the page has logged an error, run a foreign script, or sent a request to another host. */
+export function checkIsolation(tab, url) {
   const { origin } = new URL(url);
   const faults = [];
   for (const [method, event] of tab.events) {
@@ -94,6 +93,8 @@ function checkIsolation(tab, url) {
       faults.push(`requested ${event.request.url}`);
     if (method === "Runtime.exceptionThrown")
       faults.push(event.exceptionDetails.exception?.description ?? event.exceptionDetails.text);
+    if (method === "Runtime.consoleAPICalled" && event.type === "error")
+      faults.push(`logged ${event.args.map(argument => argument.description ?? argument.value).join(" ")}`);
     if (method === "Page.javascriptDialogOpening") faults.push(`a script ran: ${event.message}`);
     if (method === "Audits.issueAdded" && event.issue.code === "ContentSecurityPolicyIssue")
       faults.push(
@@ -117,6 +118,7 @@ if (import.meta.url === pathToFileURL(process.argv[1]).href) {
     positionals: [url],
   } = parseArgs({ options, allowPositionals: true });
   if (!url) throw new Error("missing argument: the dashboard's URL");
-  await check(url, values);
+  const tab = await open();
+  await check(tab, url, values).finally(() => tab.close());
   console.log("ok");
 }

@@ -1,4 +1,5 @@
 // Usage: mock.mjs SCENE [PORT]. Serves the dashboard, with mock API responses for that scene.
+// It has no routes for detail views or administration; actions.mjs tests those on real nodes.
 //
 // Prints `listening URL`. Scenes are in scenes.mjs.
 
@@ -39,22 +40,30 @@ async function answer(scene, request, response) {
   const { pathname, searchParams } = new URL(request.url, "http://node");
   if (!pathname.startsWith("/api/")) return file(pathname, response);
   if (scene.token && request.headers.authorization !== `Bearer ${scene.token}`)
-    return response.writeHead(401).end("a token is needed\n");
-  if (pathname === "/api/trace") return trace(scene, searchParams, response);
+    return response.writeHead(401).end(JSON.stringify({ error: "a token is needed" }));
+  if (pathname === "/api/v1/trace") return trace(scene, searchParams, response);
   const wanted = {
     search: searchParams.get("search") ?? "",
     sort: searchParams.get("sort"),
-    limit: Math.min(Number(searchParams.get("limit") ?? 100), 1000),
+  };
+  const page = items => {
+    const start = Number(searchParams.get("cursor"));
+    const end = start + Number(searchParams.get("limit") ?? 100);
+    const next_cursor = end < items.length ? `${end}` : null;
+    return { items: items.slice(start, end), total: items.length, next_cursor, is_complete: true };
   };
   const answers = {
-    "/api/cluster": () => {
+    "/api/v1/whoami": () => ({ role: "monitor" }),
+    "/api/v1/history": () => scene.history(),
+    "/api/v1/cluster": () => {
       scene.tick();
       return scene.cluster();
     },
-    "/api/clients": () => scene.clientsOf(wanted),
-    "/api/sessions": () => scene.sessionsOf(wanted),
-    "/api/topics": () => scene.topicsOf(wanted),
-    "/api/events": () => scene.eventsAfter(searchParams.get("after") ?? ""),
+    "/api/v1/clients": () => page(scene.clientsOf(wanted)),
+    "/api/v1/sessions": () => page(scene.sessionsOf(wanted)),
+    "/api/v1/retained": () => page(scene.retainedOf(wanted)),
+    "/api/v1/subscriptions": () => page(scene.subscriptionsOf(wanted)),
+    "/api/v1/events": () => scene.eventsAfter(searchParams.get("after") ?? ""),
   };
   if (!(pathname in answers)) return response.writeHead(404).end();
   response.writeHead(200, { "Content-Type": "application/json" }).end(JSON.stringify(answers[pathname]()));
@@ -74,7 +83,7 @@ function trace(scene, searchParams, response) {
 }
 
 async function file(path, response) {
-  const name = path === "/" ? "index.html" : path.match(/^\/page\/([a-z-]+\.(?:js|css))$/)?.[1];
+  const name = path === "/" ? "index.html" : path.match(/^\/page\/([a-z/-]+\.(?:js|css))$/)?.[1];
   const text = name && (await readFile(new URL(name, PAGE)).catch(() => null));
   if (!text) return response.writeHead(404).end();
   response

@@ -200,6 +200,17 @@ export class Scene {
     };
   }
 
+  /** One hour of samples. */
+  history() {
+    const samples = Array.from({ length: 360 }, (_, i) => {
+      const time_ms = this.now - (359 - i) * 10000;
+      const received = this.clients * 0.8 * (1 + 0.25 * Math.sin(time_ms / 40000));
+      const latency = { p50: 2000, p99: 9000 };
+      return { time_ms, received, sent: received * 2.6, dropped: 0, acknowledgements: received, acknowledged: latency, delivered: latency, replicated: latency, synced: latency };
+    });
+    return { interval_ms: 10000, samples };
+  }
+
   hasQuorums() {
     return !this.alone && !this.architecture;
   }
@@ -291,7 +302,7 @@ export class Scene {
     return this.hostile ? [...HOSTILE, ...usual] : usual;
   }
 
-  clientsOf({ search, sort, limit }) {
+  clientsOf({ search, sort }) {
     const found = this.names().map((client, i) => ({
       node: this.up()[i % this.up().length],
       client,
@@ -310,14 +321,11 @@ export class Scene {
     }));
     const matching = found.filter(row => row.client.includes(search));
     if (sort) matching.sort((a, b) => b[sort] - a[sort]);
-    return {
-      total: search ? matching.length : Math.max(this.clients, matching.length),
-      clients: matching.slice(0, limit),
-    };
+    return matching;
   }
 
-  sessionsOf({ search, limit }) {
-    const found = this.names()
+  sessionsOf({ search }) {
+    return this.names()
       .filter(client => client.includes(search))
       .map((client, i) => ({
         shard: i % this.shards,
@@ -329,26 +337,24 @@ export class Scene {
         subscriptions: (i % 5) + 1,
         expires_in_s: i % 4 ? null : 3600 * (i + 1),
       }));
-    return { total: found.length, sessions: found.slice(0, limit) };
   }
 
-  topicsOf({ search, limit }) {
-    const topics = this.names().filter(name => name.includes(search));
-    const retained = topics.map((name, i) => ({
-      topic: this.hostile ? name : `lab/room${(i % 9) + 1}/${name}`,
-      bytes: 4 + i,
-      text: this.hostile ? name : `${(20 + ((i * 0.37) % 9)).toFixed(1)}`,
-      publisher: name,
-    }));
-    const subscriptions = topics
+  retainedOf({ search }) {
+    return this.names()
+      .filter(name => name.includes(search))
+      .map((name, i) => ({
+        topic: this.hostile ? name : `lab/room${(i % 9) + 1}/${name}`,
+        bytes: 4 + i,
+        text: this.hostile ? name : `${(20 + ((i * 0.37) % 9)).toFixed(1)}`,
+        publisher: name,
+      }));
+  }
+
+  subscriptionsOf({ search }) {
+    return this.names()
       .slice(0, 40)
-      .map((name, i) => ({ filter: this.hostile ? `${name}/#` : `lab/room${i + 1}/+`, subscribers: 40 - i }));
-    return {
-      retained_total: retained.length,
-      retained: retained.slice(0, limit),
-      subscriptions_total: subscriptions.length,
-      subscriptions: subscriptions.slice(0, limit),
-    };
+      .map((name, i) => ({ filter: this.hostile ? `${name}/#` : `lab/room${i + 1}/+`, subscribers: 40 - i }))
+      .filter(({ filter }) => filter.includes(search));
   }
 
   /** The log: sixty initial lines, and an occasional new one. */

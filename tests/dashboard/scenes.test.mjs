@@ -1,4 +1,4 @@
-// Usage: node --test tests/dashboard. Tests the dashboard in each scene, and its interactions.
+// Usage: node scenes.test.mjs. Tests the dashboard in each scene, and its interactions.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -6,6 +6,10 @@ import { open } from "./browser.mjs";
 import { check } from "./check.mjs";
 import { serve } from "./mock.mjs";
 import { HOSTILE } from "./scenes.mjs";
+
+// Starting a browser takes seconds, so all tests share one.
+const tab = await open();
+after(() => tab.close());
 
 const EXPECTED = {
   healthy: {},
@@ -24,7 +28,7 @@ for (const [name, expected] of Object.entries(EXPECTED)) {
   test(`the dashboard reports the cluster state: ${name}`, async () => {
     const server = await serve(name);
     try {
-      await check(server.url, expected);
+      await check(tab, server.url, expected);
     } finally {
       server.close();
     }
@@ -32,38 +36,33 @@ for (const [name, expected] of Object.entries(EXPECTED)) {
 }
 
 test("the dashboard shows the health that the node reports, and unknown numbers as unknown", async () => {
-  const tab = await open();
-  try {
-    for (const [name, selector, wanted, unwanted] of [
-      ["healthy", "header", /Tolerates 1 node failure as configured, 1 right now/, /unknown|at least/],
-      ["no-quorum", "header", /0 right now[^]*sessions unknown/, /\b0 sessions/],
-      ["no-quorum", "#shards tbody", /unknown/, /\b0 B/],
-      ["some-without-quorum", "#totals", /at least [\d,]+ sessions/, /unknown/],
-      ["broken", "header", /Node 3 cannot serve[^]*<img src=x/, / down/],
-      ["missing-link", "header", /No link between nodes 1 and 3/, /All 3 nodes are up/],
-      ["flooding", "body", /Node 3 is down/, /quorum|Tolerates/i],
-      ["single", "body", /The node is up/, /quorum|Tolerates/i],
-    ]) {
-      const server = await serve(name);
-      try {
-        await tab.go(server.url);
-        await tab.until(`location.href === "${server.url}" && !document.querySelector("#picture").hidden`);
-        const text = await tab.value(`document.querySelector("${selector}").innerText`);
-        assert.match(text, wanted, name);
-        assert.doesNotMatch(text, unwanted, name);
-      } finally {
-        server.close();
-      }
+  for (const [name, selector, wanted, unwanted] of [
+    ["healthy", "header", /Tolerates 1 node failure as configured, 1 right now/, /unknown|at least/],
+    ["no-quorum", "header", /0 right now[^]*sessions unknown/, /\b0 sessions/],
+    ["no-quorum", "#shards tbody", /unknown/, /\b0 B/],
+    ["some-without-quorum", "#totals", /at least [\d,]+ sessions/, /unknown/],
+    ["broken", "header", /Node 3 cannot serve[^]*<img src=x/, / down/],
+    ["missing-link", "header", /No link between nodes 1 and 3/, /All 3 nodes are up/],
+    ["flooding", "body", /Node 3 is down/, /quorum|Tolerates/i],
+    ["single", "body", /The node is up/, /quorum|Tolerates/i],
+  ]) {
+    const server = await serve(name);
+    try {
+      await tab.go(server.url);
+      await tab.until(`location.href === "${server.url}" && !document.querySelector("#picture").hidden`);
+      const text = await tab.value(`document.querySelector("${selector}").innerText`);
+      assert.match(text, wanted, name);
+      assert.doesNotMatch(text, unwanted, name);
+    } finally {
+      server.close();
     }
-  } finally {
-    await tab.close();
   }
 });
 
 test("client-supplied text is never interpreted as markup", async () => {
   const server = await serve("hostile");
   try {
-    await check(server.url, { client: HOSTILE.filter(text => text.length < 1000) });
+    await check(tab, server.url, { client: HOSTILE.filter(text => text.length < 1000) });
   } finally {
     server.close();
   }
@@ -71,15 +70,16 @@ test("client-supplied text is never interpreted as markup", async () => {
 
 test("client-supplied text is escaped in every list and in a trace, at phone width", async () => {
   const server = await serve("hostile");
-  const tab = await open({ width: 390, height: 844 });
+  await tab.resize(390, 844);
   try {
     await tab.go(server.url);
-    for (const name of ["clients", "sessions", "topics"]) {
+    await tab.until(`location.href === "${server.url}" && !document.querySelector("#picture").hidden`);
+    for (const name of ["clients", "sessions", "retained", "subscriptions"]) {
       await tab.until(
         `document.querySelector("#tab-${name}").click(), document.querySelector("#panel-${name} tbody tr") !== null`,
       );
     }
-    await tab.value(`document.querySelector("#panel-topics tbody button").click()`);
+    await tab.value(`document.querySelector("#panel-subscriptions tbody button").click()`);
     await tab.until(`document.querySelectorAll("#trace-rows tr").length > 30`);
     const strange = `document.querySelectorAll("img, iframe, object, body script, [onerror]").length`;
     assert.equal(await tab.value(strange), 0);
@@ -89,22 +89,20 @@ test("client-supplied text is escaped in every list and in a trace, at phone wid
       [],
     );
   } finally {
-    await tab.close();
     server.close();
   }
 });
 
 test("user interactions", async t => {
   const server = await serve("healthy");
-  const tab = await open();
-  after(() => server.close());
-  after(() => tab.close());
+  t.after(() => server.close());
+  await tab.resize(1400, 1000);
   const cluster = () =>
     tab.events.filter(
       ([method, event]) => method === "Network.requestWillBeSent" && event.request.url.includes("/api/"),
     ).length;
   await tab.go(server.url);
-  await tab.until(`document.querySelectorAll("#panel-clients tbody tr").length === 50`);
+  await tab.until(`location.href === "${server.url}" && document.querySelectorAll("#panel-clients tbody tr").length === 50`);
 
   await t.test("clients are above the fold on a laptop and on a phone", async () => {
     for (const [width, height] of [[390, 700], [1366, 650]]) {
@@ -115,9 +113,12 @@ test("user interactions", async t => {
     await tab.resize(1400, 1000);
   });
 
-  await t.test("charts have a time axis", async () => {
+  await t.test("charts start with the last hour, and have a time axis", async () => {
+    await tab.until(`document.querySelector("#when").textContent === "the last 60 minutes"`);
+    await tab.value(`document.querySelector("#spans button").click()`);
+    assert.equal(await tab.value(`document.querySelector("#when").textContent`), "the last 5 minutes");
     await tab.until(`document.querySelectorAll("figure.wide .time").length >= 3`);
-    assert.match(await tab.value(`document.querySelector("figure.wide .time").textContent`), /^\d\d:\d\d:\d0$/);
+    assert.match(await tab.value(`document.querySelector("figure.wide .time").textContent`), /^\d\d:\d\d(:\d0)?$/);
   });
 
   await t.test("a full CPU bar is one core", async () => {
@@ -134,7 +135,7 @@ test("user interactions", async t => {
     );
     await tab.until(`document.querySelector("#panel-clients [aria-sort]").textContent === "Sent"`);
     const sent = await tab.value(
-      `[...document.querySelectorAll("#panel-clients td:nth-child(9)")].map(cell => Number(cell.textContent.replaceAll(",", "")))`,
+      `[...document.querySelectorAll("#panel-clients td:nth-child(8)")].map(cell => Number(cell.textContent.replaceAll(",", "")))`,
     );
     assert.deepEqual(
       sent,
@@ -151,7 +152,8 @@ test("user interactions", async t => {
   });
 
   await t.test("a trace can be started, paused, stopped and cleared", async () => {
-    await tab.value(`document.querySelector("#panel-clients tbody button").click()`);
+    await tab.value(`document.querySelector("#tab-subscriptions").click()`);
+    await tab.until(`document.querySelector("#panel-subscriptions tbody button").click(), true`);
     await tab.until(`document.querySelectorAll("#trace-rows tr").length > 5`);
     await tab.value(`document.querySelector("#trace-pause").click()`);
     const rows = await tab.value(`document.querySelectorAll("#trace-rows tr").length`);
@@ -170,13 +172,16 @@ test("user interactions", async t => {
         `Object.defineProperty(document, "hidden", { value: ${hidden}, configurable: true }), document.dispatchEvent(new Event("visibilitychange")), 0`,
       );
     await hide(true);
-    await pause(500);
-    const before = cluster();
-    await pause(2500);
-    assert.equal(cluster(), before);
+    // A poll that is in flight may still send its remaining requests.
+    let before;
+    for (let attempt = 0; before !== cluster(); attempt++) {
+      assert.ok(attempt < 10, "the hidden page keeps polling");
+      before = cluster();
+      await pause(2000);
+    }
+    const facts = await tab.value(`document.querySelector("#facts").textContent`);
     await hide(false);
-    await pause(500);
-    assert.ok(cluster() > before);
+    await tab.until(`document.querySelector("#facts").textContent !== ${JSON.stringify(facts)}`);
   });
 
   await t.test("the page reports that its node failed, and keeps the last data", async () => {

@@ -13,9 +13,11 @@ use std::pin::Pin;
 /// A response body. It is not `Send`, because it stays on the node's thread.
 pub(super) type Body = Pin<Box<dyn HttpBody<Data = Bytes, Error = Infallible>>>;
 
-/// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`.
+/// The dashboard's Content Security Policy: no external resources, inline scripts or `eval`, and no
+/// markup from strings.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
-                      frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
+                      frame-ancestors 'none'; base-uri 'none'; form-action 'none'; \
+                      require-trusted-types-for 'script'";
 
 pub(super) fn text(status: StatusCode, line: &str) -> Response<Body> {
     respond(status, "text/plain; charset=utf-8", format!("{line}\n").into())

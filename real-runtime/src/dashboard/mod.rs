@@ -17,20 +17,31 @@ const FILES: &[File] = files! {
     "app.js": SCRIPT,
     "charts.js": SCRIPT,
     "cluster.js": SCRIPT,
+    "dialog.css": STYLE,
+    "dialog.js": SCRIPT,
     "dom.js": SCRIPT,
     "events.js": SCRIPT,
+    "fields.js": SCRIPT,
     "header.js": SCRIPT,
     "history.js": SCRIPT,
     "listing.js": SCRIPT,
-    "lists.js": SCRIPT,
     "load.js": SCRIPT,
+    "login.js": SCRIPT,
     "numbers.js": SCRIPT,
+    "panels/bans.js": SCRIPT,
+    "panels/clients.js": SCRIPT,
+    "panels/retained.js": SCRIPT,
+    "panels/rules.js": SCRIPT,
+    "panels/sessions.js": SCRIPT,
+    "panels/settings.js": SCRIPT,
+    "panels/subscriptions.js": SCRIPT,
+    "panels/users.js": SCRIPT,
     "ring.js": SCRIPT,
     "shards.js": SCRIPT,
     "status.js": SCRIPT,
     "style.css": STYLE,
+    "tables.js": SCRIPT,
     "tabs.js": SCRIPT,
-    "token.js": SCRIPT,
     "trace.js": SCRIPT,
 };
 
@@ -50,11 +61,14 @@ mod tests {
     #[test]
     fn every_file_of_the_page_is_served() {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dashboard/assets");
-        let on_disk = std::fs::read_dir(dir)
-            .expect("the directory exists")
-            .map(|file| file.expect("readable").file_name());
-        let on_disk: BTreeSet<String> =
-            on_disk.map(|name| name.into_string().expect("a UTF-8 name")).collect();
+        let mut on_disk = BTreeSet::new();
+        for prefix in ["", "panels/"] {
+            for file in std::fs::read_dir(dir.join(prefix)).expect("the directory exists") {
+                let name = file.expect("readable").file_name().into_string().expect("a UTF-8 name");
+                on_disk.insert(format!("{prefix}{name}"));
+            }
+        }
+        on_disk.remove("panels");
         assert_eq!(FILES.iter().map(|(name, ..)| (*name).to_owned()).collect::<BTreeSet<_>>(), on_disk);
         assert!(asset("/").is_some_and(|(_, page)| page.contains("<html")) && asset("/page/../x").is_none());
     }

@@ -2,6 +2,7 @@
 
 mod bridge;
 mod browser;
+mod dashboard;
 mod mosquitto;
 mod others;
 mod paho;

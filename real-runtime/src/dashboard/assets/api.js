@@ -1,41 +1,58 @@
 // Requests to the HTTP API of the node that served this page.
 
-const REQUEST_TIMEOUT_MS = 8000;
-const KEY = "quorate-token";
+const READ_TIMEOUT_MS = 8000;
+const WRITE_TIMEOUT_MS = 60000; // a test alert waits for mail servers and webhooks
 
 /** The node is unreachable, or returned an error. */
 export class RequestError extends Error {}
 
-/** The token is missing or wrong. The message is the body of the node's 401 response. */
-export class TokenError extends RequestError {}
+/** The node refused a request. The message is the node's. */
+export class ApiError extends RequestError {}
 
-export function storeToken(token) {
-  sessionStorage.setItem(KEY, token);
+/** The token is missing or wrong. */
+export class TokenError extends ApiError {}
+
+/** The tokens by role. They stay in this browser tab until it closes, and are never sent as cookies. */
+export const tokens = {
+  get: role => sessionStorage.getItem(`quorate-${role}-token`),
+  set: (role, token) => sessionStorage.setItem(`quorate-${role}-token`, token),
+  remove: role => sessionStorage.removeItem(`quorate-${role}-token`),
+};
+
+/** Sends GET to `api/v1/PATH`, and parses the response as JSON. `token` overrides the stored tokens. */
+export async function fetchJson(path, query = {}, token = undefined) {
+  return parse(await request(path, { query, token, signal: AbortSignal.timeout(READ_TIMEOUT_MS) }));
 }
-export const hasToken = () => sessionStorage.getItem(KEY) !== null;
 
-/** Fetches `api/PATH` and parses the response as JSON. */
-export async function fetchJson(path, parameters = {}) {
-  const response = await request(path, parameters, AbortSignal.timeout(REQUEST_TIMEOUT_MS));
-  return response.json().catch(cause => {
+/** Sends a request that changes something, and parses the response as JSON. */
+export async function send(method, path, { query, body } = {}) {
+  try {
+    return await parse(await request(path, { method, query, body, signal: AbortSignal.timeout(WRITE_TIMEOUT_MS) }));
+  } catch (cause) {
+    if (cause instanceof ApiError || !(cause instanceof RequestError)) throw cause;
+    throw new RequestError(`${cause.message}; check whether the change took effect before you repeat it`, { cause });
+  }
+}
+
+/** Sends a request, without its empty query parameters. The response streams until `signal` aborts it. */
+export async function request(path, { method = "GET", query = {}, body, token, signal }) {
+  const parameters = new URLSearchParams(Object.entries(query).filter(([, value]) => (value ?? "") !== ""));
+  const headers = body ? { "Content-Type": "application/json" } : {};
+  token ??= tokens.get("admin") ?? tokens.get("monitor");
+  // Header values are bytes, so a non-ASCII token is sent as UTF-8.
+  if (token) headers.Authorization = `Bearer ${String.fromCharCode(...new TextEncoder().encode(token))}`;
+  const options = { method, headers, body: body && JSON.stringify(body), signal, cache: "no-store" };
+  const response = await fetch(`api/v1/${path}?${parameters}`, options).catch(cause => {
+    throw new RequestError("the node is not responding", { cause });
+  });
+  if (response.ok) return response;
+  // The error page of a reverse proxy is not JSON.
+  const { error } = await response.json().catch(() => ({}));
+  if (response.status === 401) throw new TokenError(error ?? "the token is missing or wrong");
+  throw error ? new ApiError(error) : new RequestError(`the node returned status ${response.status}`);
+}
+
+const parse = response =>
+  response.json().catch(cause => {
     throw new RequestError("the response is incomplete", { cause });
   });
-}
-
-/** Fetches `api/PATH`. The response body streams until `signal` aborts the request. */
-export async function request(path, parameters, signal) {
-  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value !== ""));
-  const token = sessionStorage.getItem(KEY);
-  // Header values are bytes, so a non-ASCII token is sent as UTF-8.
-  const headers = token
-    ? { Authorization: `Bearer ${String.fromCharCode(...new TextEncoder().encode(token))}` }
-    : {};
-  const response = await fetch(`api/${path}?${query}`, { headers, signal, cache: "no-store" }).catch(
-    cause => {
-      throw new RequestError("cannot connect to the node", { cause });
-    },
-  );
-  if (response.status === 401) throw new TokenError((await response.text()).trim());
-  if (!response.ok) throw new RequestError(`the node returned status ${response.status}`);
-  return response;
-}

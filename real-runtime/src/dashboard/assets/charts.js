@@ -1,17 +1,15 @@
-// Throughput and latency over the last minutes.
+// Throughput and latency over the last hour.
 
 import { draw, make, setText } from "./dom.js";
-import { WINDOW_MS } from "./history.js";
 import { latency, mark, rate, time } from "./numbers.js";
 
 const HEIGHT = 84; // pixels
 const AXIS = 14; // pixels below the plot, for the time labels
 const TICK_SPACING_MIN = 64; // pixels
-const TICK_STEPS_S = [10, 15, 30, 60, 120, 300];
+const TICK_STEPS_S = [10, 15, 30, 60, 120, 300, 600, 900, 1800];
 const GUTTER = 42; // pixels reserved for the axis labels
 const FLOOR_US = 100; // the lower end of a latency axis
 const TOP_US = 1e6; // the minimum upper end of a latency axis
-const GAP_MS = 5000; // a longer gap between samples breaks the line
 
 const CHARTS = [
   {
@@ -46,7 +44,17 @@ const CHARTS = [
 
 /** The charts inside `container`. `show(samples)` draws them. */
 export class Charts {
-  constructor(container, when) {
+  /** The `value` of each button in `spans` is a length of the time axis, in minutes. */
+  constructor(container, when, spans) {
+    this.container = container;
+    this.spanMax = spans.querySelector("[aria-pressed=true]").value * 60000;
+    for (const button of spans.children)
+      button.addEventListener("click", () => {
+        for (const other of spans.children) other.setAttribute("aria-pressed", other === button);
+        this.spanMax = button.value * 60000;
+        this.show(this.all);
+      });
+    this.all = [];
     this.when = when; // the element that displays the selected time range
     this.samples = [];
     this.pointed = null; // the time under the pointer
@@ -58,7 +66,7 @@ export class Charts {
       const svg = draw("svg", {
         height: HEIGHT + AXIS,
         role: "img",
-        "aria-label": `${chart.name} over the last minutes`,
+        "aria-label": `${chart.name} over time`,
       });
       svg.addEventListener("pointermove", event =>
         this.point((event.offsetX - GUTTER) / (svg.clientWidth - GUTTER)),
@@ -72,7 +80,9 @@ export class Charts {
   }
 
   show(samples) {
-    this.samples = samples;
+    this.all = samples;
+    this.samples = samples.filter(sample => samples.at(-1).time - sample.time <= this.spanMax);
+    this.container.dataset.since = this.samples[0]?.time;
     this.draw();
   }
 
@@ -84,7 +94,7 @@ export class Charts {
 
   /** The length of the time axis: the recorded history, but at least a minute. */
   span() {
-    return Math.min(Math.max(this.end() - (this.samples[0]?.time ?? 0), 60000), WINDOW_MS);
+    return Math.max(this.end() - (this.samples[0]?.time ?? 0), 60000);
   }
   end() {
     return this.samples.at(-1)?.time ?? 0;
@@ -115,6 +125,7 @@ export class Charts {
       const hasAny = this.samples.some(read); // an all-zero line would only cover the axis
       const points = this.samples.map(m => ({
         time: m.time,
+        gapMs: m.gapMs,
         x: x(m.time),
         y: read(m) === null ? null : y(read(m)),
       }));
@@ -168,8 +179,8 @@ function logarithmic(most) {
 function path(points) {
   let last = -Infinity;
   let d = "";
-  for (const { time, x, y } of points) {
-    if (y !== null) d += time - last > GAP_MS ? `M${x} ${y}h0` : `L${x} ${y}`;
+  for (const { time, gapMs, x, y } of points) {
+    if (y !== null) d += time - last > gapMs ? `M${x} ${y}h0` : `L${x} ${y}`;
     last = y === null ? -Infinity : time;
   }
   return d;

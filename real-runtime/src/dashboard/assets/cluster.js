@@ -1,4 +1,4 @@
-// Prepares a response of `api/cluster` for display. The node has already evaluated the cluster's health.
+// Prepares a response of `api/v1/cluster` for display. The node has already evaluated the cluster's health.
 
 const JITTER_MS = 5000;
 const downTimes = new Map(); // the time at which each node went down

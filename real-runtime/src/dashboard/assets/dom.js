@@ -2,7 +2,10 @@
 
 export const $ = id => document.getElementById(id);
 
-/** Creates an element from attributes (`{ name: value }`; functions become listeners), text and children. */
+/**
+ * Creates an element from attributes (`{ name: value }`; functions become listeners), text and children.
+ * Parts that are null, undefined or false are skipped.
+ */
 export const make = (tag, ...parts) => fill(document.createElement(tag), parts);
 
 /** Like `make`, for SVG elements. */
@@ -13,7 +16,7 @@ function fill(element, parts) {
   for (const part of parts) {
     // A string becomes a text node, never markup.
     if (typeof part === "string" || part instanceof Node) element.append(part);
-    else for (const [name, value] of Object.entries(part)) set(element, name, value);
+    else for (const [name, value] of Object.entries(part ?? {})) set(element, name, value);
   }
   return element;
 }
@@ -44,5 +47,13 @@ export function untrusted(text) {
   return make("bdi", { class: "foreign", title: shown.length > 24 ? whole : null }, shown);
 }
 
-const readable = text =>
+/** Renders client-supplied text in full, with its line breaks and tabs. */
+export const untrustedBlock = text =>
+  make("pre", { class: "payload", tabindex: 0 }, text.replace(/[^\n\t]+/g, readable));
+
+/** Renders a message of the API, which may quote client-supplied text, as a sentence. */
+export const sentence = text =>
+  readable(text).replace(/^[a-z]+(?= )/, word => word[0].toUpperCase() + word.slice(1)).replace(/[^.]$/, "$&.");
+
+export const readable = text =>
   text.replace(INVISIBLE, c => ESCAPES[c] ?? `\\u${c.charCodeAt(0).toString(16).padStart(4, "0")}`);

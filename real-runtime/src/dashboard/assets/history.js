@@ -1,16 +1,34 @@
-// Derives rates and latency percentiles from the cumulative counters in successive responses of
-// `api/cluster`.
+// Rates and latency percentiles over time. The last minutes are derived from the cumulative counters in
+// successive responses of `api/v1/cluster`. Earlier samples come from the node's coarser history.
 
-export const WINDOW_MS = 5 * 60 * 1000;
+import { fetchJson } from "./api.js";
+
+const LIVE_MS = 5 * 60 * 1000;
 const RATE_WINDOW_MS = 5000; // per-node rates are averaged over this time, to keep them readable
 const GAP_MS = 5000; // reports that are further apart yield no sample
+const PAUSE_MS = 15000; // a longer pause between responses discards the live samples
 export const HISTOGRAMS = ["acknowledged", "delivered", "replicated", "synced"]; // the histograms of a report
 
-/** The history of the last minutes. `samples` are cluster-wide, oldest first. */
+/** The history of the last hour. */
 export class History {
   constructor() {
     this.reports = new Map(); // each node's latest reports, oldest first
-    this.samples = [];
+    this.live = [];
+    this.stored = [];
+  }
+
+  /** The cluster-wide samples, oldest first. A sample's `gapMs` is the longest distance to its predecessor without a gap. */
+  get samples() {
+    const start = this.live[0]?.time ?? Infinity;
+    const stored = this.stored.filter(sample => sample.time < start);
+    // The first live sample continues the line of the stored samples.
+    return [...stored, ...this.live.map((sample, i) => (i ? sample : { ...sample, gapMs: stored.at(-1)?.gapMs ?? GAP_MS }))];
+  }
+
+  /** Fetches the node's history. */
+  async refresh() {
+    const { interval_ms, samples } = await fetchJson("history");
+    this.stored = samples.map(sample => ({ ...sample, time: sample.time_ms, gapMs: interval_ms * 2.5 }));
   }
 
   add(response) {
@@ -30,8 +48,10 @@ export class History {
       while (kept.length > 2 && report.time_ms - kept[0].time_ms > RATE_WINDOW_MS) kept.shift();
       this.reports.set(node, kept);
     }
-    if (steps.length) this.samples.push({ time: response.time_ms, ...aggregate(steps) });
-    while (this.samples.length && response.time_ms - this.samples[0].time > WINDOW_MS) this.samples.shift();
+    // The node's history covers the time for which the page was hidden.
+    if (response.time_ms - this.live.at(-1)?.time > PAUSE_MS) this.live = [];
+    if (steps.length) this.live.push({ time: response.time_ms, gapMs: GAP_MS, ...aggregate(steps) });
+    while (response.time_ms - this.live[0]?.time > LIVE_MS) this.live.shift();
   }
 
   /** A node's messages per second and CPU usage in cores; undefined until there are two reports. */

@@ -1,110 +1,127 @@
-// A searchable, sortable list that fetches a limited number of rows.
+// A searchable, sortable list that shows one page of a paginated route.
 
 import { fetchJson, RequestError } from "./api.js";
-import { make, setText } from "./dom.js";
+import { make, sentence, setText } from "./dom.js";
 import { count } from "./numbers.js";
+import { button, headerCell, scrollable, tableRow } from "./tables.js";
 
-const LIMIT_INITIAL = 50;
-const LIMIT_MAX = 1000; // rows
+const PAGE_ROWS = 50;
 const DEBOUNCE_MS = 250; // after a keystroke
 
 /**
- * `tables` describe the response of `api/PATH`: `rows` and `total` are names of its fields, and
- * `columns` have a `name` and a `cell(row)`. A column with `sort` can be sorted by that field.
+ * Lists `api/v1/PATH` in `panel`.
+ * - `noun` has the singular and plural of an item, and `key(row)` identifies a row.
+ * - `columns` are described in tables.js. A column with `sort` can be sorted by that field.
+ * - `searches` maps query parameters to the labels of their search fields.
+ * - `tools` are buttons above the list, and `empty` explains a list without items.
+ * - `remark(page)` returns a sentence to show below the list.
  */
 export class Listing {
-  constructor(panel, { path, hint, tables }) {
-    Object.assign(this, { path, search: "", sort: "", limit: LIMIT_INITIAL, requestId: 0 });
+  constructor(panel, { path, noun, key, columns, searches = {}, tools = [], empty = "", remark }) {
+    Object.assign(this, { path, noun, key, columns, empty, remark, query: {}, requestId: 0 });
+    this.cursors = []; // of the pages after the first, up to the current page
     this.note = make("output");
-    this.more = make(
-      "button",
-      { type: "button", hidden: true, click: () => this.change({ limit: Math.min(this.limit * 4, LIMIT_MAX) }) },
-      "Show more",
-    );
-    panel.append(make("div", { class: "tools" }, this.field(hint), this.note));
-    this.tables = tables.map(table => {
-      const head = make("tr", ...table.columns.map(column => this.header(column)));
-      const body = make("tbody");
-      const caption = table.caption ? [make("caption", table.caption)] : [];
-      const frame = { class: "scroll", tabindex: 0, role: "region", "aria-label": table.caption ?? path };
-      panel.append(make("div", frame, make("table", { class: path }, ...caption, make("thead", head), body)));
-      return { ...table, head, body };
-    });
-    panel.append(this.more);
+    this.previous = button("Previous", () => this.turnTo(this.cursors.slice(0, -1)));
+    this.next = button("Next", () => this.nextCursor && this.turnTo([...this.cursors, this.nextCursor]));
+    this.pager = make("nav", { class: "pager", "aria-label": `Pages of ${noun[1]}`, hidden: true }, this.previous, this.next);
+    this.head = make("tr", ...columns.map(column => this.header(column)));
+    this.body = make("tbody");
+    this.frame = scrollable(noun[1], { class: path }, make("thead", this.head), this.body);
+    this.placeholder = make("p", { class: "placeholder", hidden: true });
+    const fields = Object.entries(searches).map(([name, label]) => this.searchField(name, label));
+    const toolbar = make("div", { class: "tools" }, ...fields, this.note, make("span", { class: "buttons" }, ...tools));
+    this.footnote = make("p", { class: "remark" });
+    panel.append(toolbar, this.frame, this.placeholder, make("div", { class: "list-foot" }, this.footnote, this.pager));
   }
 
-  field(hint) {
-    const input = make("input", {
-      type: "search",
-      placeholder: hint,
-      "aria-label": hint,
-      autocomplete: "off",
-      spellcheck: "false",
-    });
+  searchField(name, label) {
+    const attributes = { type: "search", name, autocomplete: "off", spellcheck: "false" };
+    const input = make("input", attributes, { placeholder: label, "aria-label": label });
     let typing;
     input.addEventListener("input", () => {
       clearTimeout(typing);
-      typing = setTimeout(() => this.change({ search: input.value, limit: LIMIT_INITIAL }), DEBOUNCE_MS);
+      typing = setTimeout(() => this.change({ [name]: input.value }), DEBOUNCE_MS);
     });
     return input;
   }
 
-  header({ name, title, sort, attributes = {} }) {
-    if (sort === undefined) return make("th", { scope: "col", title }, attributes, name);
-    const button = make("button", { type: "button", click: () => this.change({ sort, limit: LIMIT_INITIAL }) }, name);
-    return make("th", { scope: "col", title, "data-sort": sort }, attributes, button);
+  header(column) {
+    const { name, sort } = column;
+    if (sort === undefined) return headerCell(column);
+    const attributes = { ...column.attributes, "data-sort": sort };
+    return headerCell({ ...column, attributes, name: button(name, () => this.change({ sort })) });
   }
 
-  /** Changes the search, sort order or limit, and fetches the rows. */
-  change(changes) {
-    Object.assign(this, changes);
-    this.refresh("polite");
+  /** Changes the search or sort order, and fetches the first page. */
+  change(query) {
+    Object.assign(this.query, query);
+    this.turnTo([]);
   }
 
-  /** Fetches the rows. `live` is the note's aria-live, so that screen readers announce only user actions. */
+  turnTo(cursors) {
+    this.cursors = cursors;
+    this.nextCursor = null;
+    this.frame.scrollTop = 0;
+    return this.refresh("polite");
+  }
+
+  /** Fetches the page. `live` is the note's aria-live, so that screen readers announce only user actions. */
   async refresh(live = "off") {
     this.note.setAttribute("aria-live", live);
     const requestId = ++this.requestId;
-    const { search, sort, limit } = this;
-    let response;
+    let page;
     try {
-      response = await fetchJson(this.path, { search, sort, limit });
+      page = await fetchJson(this.path, { ...this.query, limit: PAGE_ROWS, cursor: this.cursors.at(-1) });
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
-      if (requestId === this.requestId) setText(this.note, "The node is not responding; these rows are stale.");
+      const stale = this.body.rows.length ? " These rows are stale." : "";
+      if (requestId === this.requestId) this.showNote(`${sentence(error.message)}${stale}`, "error");
       return;
     }
     if (requestId !== this.requestId) return; // a newer request is in flight
-    const found = this.tables.map(table => {
-      const rows = response[table.rows] ?? [];
-      const total = response[table.total] ?? rows.length;
-      this.fill(table, rows);
-      const isPartial = response.is_complete === false;
-      const all = isPartial ? (total ? `at least ${count(total)}` : "unknown number of") : count(total);
-      return {
-        isAll: rows.length >= total,
-        text: `${rows.length < total ? `${count(rows.length)} of ` : ""}${all} ${table.what}`,
-      };
-    });
-    const isAll = found.every(({ isAll }) => isAll);
-    const isMost = limit >= LIMIT_MAX;
-    this.more.hidden = isAll || isMost;
-    setText(
-      this.note,
-      `${found.map(({ text }) => text).join(", ")}${!isAll && isMost ? "; use the search to find the rest" : ""}`,
-    );
+    if (!page.items.length && this.cursors.length) return this.turnTo(this.cursors.slice(0, -1));
+    this.page = page;
+    this.nextCursor = page.next_cursor;
+    this.showRows(page.items, live === "polite");
+    this.showPager();
+    this.showNote(this.describe(page));
+    setText(this.footnote, this.remark?.(page) ?? "");
+    const isSearching = Object.entries(this.query).some(([name, value]) => value && name !== "sort");
+    this.placeholder.hidden = page.items.length > 0 || !page.is_complete;
+    setText(this.placeholder, isSearching ? "Nothing matches the search." : this.empty);
   }
 
-  fill({ head, body, columns }, rows) {
+  describe({ total, is_complete }) {
+    const noun = this.noun[total === 1 ? 0 : 1];
+    const all = is_complete ? count(total) : total ? `at least ${count(total)}` : "unknown number of";
+    return `${all} ${noun}${this.pager.hidden ? "" : `, page ${this.cursors.length + 1}`}`;
+  }
+
+  showNote(text, kind = "") {
+    this.note.className = kind;
+    setText(this.note, text);
+  }
+
+  showPager() {
+    this.previous.disabled = !this.cursors.length;
+    this.next.disabled = !this.nextCursor;
+    this.pager.hidden = this.previous.disabled && this.next.disabled;
+  }
+
+  showRows(rows, isRequested) {
+    const { head, body, columns } = this;
+    const sort = this.query.sort ?? "";
     for (const th of head.querySelectorAll("[data-sort]")) {
-      if (th.dataset.sort === this.sort) th.setAttribute("aria-sort", this.sort ? "descending" : "ascending");
+      if (th.dataset.sort === sort) th.setAttribute("aria-sort", sort ? "descending" : "ascending");
       else th.removeAttribute("aria-sort");
     }
     const selection = getSelection();
-    if (!selection.isCollapsed && body.contains(selection.anchorNode)) return; // keep the user's text selection
-    const focused = body.contains(document.activeElement) ? document.activeElement.dataset.key : null;
-    const cells = row => columns.map(({ cell, attributes = {} }) => make("td", attributes, cell(row) ?? "–"));
-    body.replaceChildren(...rows.map(row => make("tr", ...cells(row))));
-    if (focused) [...body.querySelectorAll("button")].find(button => button.dataset.key === focused)?.focus();
+    const isInUse = body.matches(":active") || (!selection.isCollapsed && body.contains(selection.anchorNode));
+    if (isInUse && !isRequested) return; // keep the user's click or text selection
+    const buttonsOf = row => [...(row?.querySelectorAll("button") ?? [])];
+    const focused = [...body.rows].find(row => row.contains(document.activeElement));
+    const index = buttonsOf(focused).indexOf(document.activeElement);
+    body.replaceChildren(...rows.map(row => Object.assign(tableRow(columns, row), { key: this.key(row) })));
+    if (focused) (buttonsOf([...body.rows].find(row => row.key === focused.key))[index] ?? this.frame).focus();
   }
 }

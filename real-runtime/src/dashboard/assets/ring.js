@@ -22,7 +22,7 @@ export const BEHIND = 100;
 const radius = (SHARD[0] + SHARD[1]) / 2;
 const at = (r, angle) => `${(r * Math.sin(angle)).toFixed(2)} ${(-r * Math.cos(angle)).toFixed(2)}`;
 
-/** Draws the response of `api/cluster` into `svg`. `point` is called with the shard under the pointer. */
+/** Draws the response of `api/v1/cluster` into `svg`. `point` is called with the shard under the pointer. */
 export function drawRing(svg, response, point) {
   // Redraw only if the diagram would change.
   const compact = svg.clientWidth < 440;

@@ -1,7 +1,7 @@
 // The live packet trace of one client or topic filter.
 
-import { TokenError, request } from "./api.js";
-import { $, untrusted, make, setText } from "./dom.js";
+import { ApiError, request } from "./api.js";
+import { $, untrusted, make, sentence, setText } from "./dom.js";
 import { bytes, count, time } from "./numbers.js";
 
 const ROWS_MAX = 500; // older rows are discarded
@@ -41,13 +41,12 @@ export class Trace {
     this.clear();
     this.showNote("Connecting …");
     try {
-      const response = await request("trace", subject, running.signal);
+      const response = await request("trace", { query: subject, signal: running.signal });
       this.showNote("Waiting for packets …");
       for await (const line of lines(response.body)) this.take(JSON.parse(line));
       if (this.running === running) this.stop("The node has ended the trace");
     } catch (error) {
-      const reason =
-        error instanceof TokenError ? "The node requires a token" : "The node stopped responding";
+      const reason = error instanceof ApiError ? sentence(error.message) : "The node stopped responding";
       if (this.running === running) this.stop(reason);
     }
   }

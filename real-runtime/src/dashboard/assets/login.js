@@ -1,0 +1,105 @@
+// Logging in and out, and the buttons that need the admin role.
+
+import { fetchJson, RequestError, TokenError, tokens } from "./api.js";
+import { closeDialogs, InputError, openForm } from "./dialog.js";
+import { $, make, sentence, setText } from "./dom.js";
+import { textField } from "./fields.js";
+import { setHeadline } from "./header.js";
+
+const HINT = "Log in with the admin token to use this action";
+const root = document.documentElement; // `data-role` is read by the style sheet
+
+export const isTokenFormOpen = () => !$("token").hidden;
+
+/** A button that is disabled without the admin role. */
+export const adminButton = (label, click, attributes = {}) =>
+  applyRole(make("button", { type: "button", "data-admin": true, click }, attributes, label));
+
+function applyRole(button) {
+  button.disabled = root.dataset.role !== "admin";
+  button.title = button.disabled ? HINT : "";
+  return button;
+}
+
+/** Asks the node for the role of the stored token, which changes if the node restarts with another token. */
+export async function refreshRole() {
+  const token = tokens.get("admin");
+  const role = token ? await roleOf(token) : "monitor";
+  if (token !== tokens.get("admin")) return; // the user logged in or out meanwhile
+  if (role !== "admin") tokens.remove("admin");
+  showRole();
+}
+
+/** The role that `token` grants, or null. */
+async function roleOf(token) {
+  try {
+    return (await fetchJson("whoami", {}, token)).role;
+  } catch (error) {
+    if (error instanceof TokenError) return null;
+    throw error;
+  }
+}
+
+function showRole() {
+  const isAdmin = tokens.get("admin") !== null;
+  root.dataset.role = isAdmin ? "admin" : "monitor";
+  $("account").hidden = false;
+  $("login").hidden = isAdmin;
+  $("logout").hidden = !isAdmin && tokens.get("monitor") === null;
+  setText($("role"), isAdmin ? "Administrator" : "Read-only. Log in to make changes.");
+  document.querySelectorAll("[data-admin]").forEach(applyRole);
+}
+
+$("login").addEventListener("click", () =>
+  openForm({
+    title: "Log in",
+    text: [
+      "Enter the admin token: the first line of the file that ",
+      make("code", "admin.token_file"),
+      " names in the node's configuration. This browser tab keeps the token until you log out or close it.",
+    ],
+    fields: [textField("token", "Admin token", { type: "password", autocomplete: "current-password", required: true })],
+    submit: "Log in",
+    run: async ({ token }) => {
+      if ((await roleOf(token.trim())) !== "admin") throw new InputError("this is not the node's admin token");
+      tokens.set("admin", token.trim());
+      showRole();
+      return "Logged in as administrator.";
+    },
+  }),
+);
+
+$("logout").addEventListener("click", () => {
+  tokens.remove("admin");
+  tokens.remove("monitor");
+  location.reload(); // discards the data on the page, and ends a running trace
+});
+
+/** Replaces the page with the form for a node that needs a token to read. Calls `done` once a token is accepted. */
+export function showTokenForm(done) {
+  const form = $("token");
+  if (isTokenFormOpen()) return;
+  const refusal = (tokens.get("admin") ?? tokens.get("monitor")) ? "The node no longer accepts your token. " : "";
+  tokens.remove("admin");
+  tokens.remove("monitor");
+  closeDialogs();
+  setHeadline("warn", "This node requires a token", `${refusal}The monitoring token can read, and the admin token can also make changes.`);
+  $("picture").hidden = $("account").hidden = true;
+  form.hidden = false;
+  form.elements.token.focus();
+  form.onsubmit = async event => {
+    event.preventDefault();
+    const token = form.elements.token.value.trim();
+    setText($("token-error"), "");
+    try {
+      tokens.set((await fetchJson("whoami", {}, token)).role, token);
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      return setText($("token-error"), sentence(error.message));
+    }
+    form.reset();
+    form.hidden = true;
+    showRole();
+    done();
+  };
+}

@@ -1,0 +1,106 @@
+// The retained messages, and publishing.
+
+import { fetchJson, send } from "../api.js";
+import { openDetails, openForm, withWarnings } from "../dialog.js";
+import { make, untrusted, untrustedBlock } from "../dom.js";
+import { checkbox, fieldRow, selectField, textArea, textField } from "../fields.js";
+import { Listing } from "../listing.js";
+import { adminButton } from "../login.js";
+import { bytes, count, plural } from "../numbers.js";
+import { actionColumn, button, link, NUMBER, optional, properties } from "../tables.js";
+
+/** A longer payload is truncated, to keep layout fast. */
+const PAYLOAD_CHARS_MAX = 100000;
+
+/** `trace({ topic })` starts a trace. */
+export const retainedPanel = (panel, trace) =>
+  new Listing(panel, {
+    path: "retained",
+    noun: ["message", "messages"],
+    key: message => message.topic,
+    searches: { search: "Search topics", filter: "Filter, such as $SYS/#" },
+    tools: [adminButton("Publish", publish), adminButton("Delete by filter", deleteByFilter)],
+    empty: "There are no retained messages.",
+    columns: [
+      { name: "Topic", cell: ({ topic }) => link(topic, () => showMessage(topic, trace)) },
+      { name: "Payload", cell: payloadPreview },
+      { name: "Size", attributes: NUMBER, cell: message => bytes(message.bytes) },
+      actionColumn(({ topic }) => [adminButton("Delete", () => deleteMessage(topic))]),
+    ],
+  });
+
+/** The start of a message's payload, for a table cell. */
+export function payloadPreview({ text, payload_base64, is_truncated }) {
+  if (text !== null) return untrusted(is_truncated ? `${text}…` : text);
+  return make("i", payload_base64 === null ? "not shown" : "binary");
+}
+
+const showMessage = (topic, trace) =>
+  openDetails("Retained message", async () => {
+    const message = await fetchJson("retained/message", { topic });
+    return {
+      content: [
+        untrustedBlock(topic),
+        properties({
+          Publisher: optional(message.publisher || null),
+          QoS: `${message.qos}`,
+          Size: bytes(message.bytes),
+        }),
+        payloadSection(message),
+      ],
+      actions: [button("Trace", () => trace({ topic })), adminButton("Delete", () => deleteMessage(topic))],
+    };
+  });
+
+function payloadSection({ text, payload_base64, is_truncated }) {
+  const payload = text ?? payload_base64;
+  if (payload === null) return make("p", "The payload is binary. Log in to see it.");
+  const notes = [text === null && "base64", (is_truncated || payload.length > PAYLOAD_CHARS_MAX) && "truncated"];
+  const title = make("h3", ["Payload", ...notes.filter(Boolean)].join(", "));
+  return make("section", title, untrustedBlock(payload.slice(0, PAYLOAD_CHARS_MAX)));
+}
+
+async function deleteMatching(filter) {
+  const { deleted, remaining } = await send("DELETE", "retained", { query: { filter } });
+  const warnings = remaining ? [`${count(remaining)} more match the filter; repeat the action to delete them`] : [];
+  return withWarnings({ warnings }, `Deleted ${plural(deleted, "retained message")}.`);
+}
+
+const deleteMessage = topic =>
+  openForm({
+    title: "Delete the retained message?",
+    text: ["New subscribers of ", untrusted(topic), " no longer receive it. Current subscribers receive an empty message."],
+    submit: "Delete message",
+    isDestructive: true,
+    run: () => deleteMatching(topic),
+  });
+
+const deleteByFilter = () =>
+  openForm({
+    title: "Delete retained messages",
+    text: "This deletes every retained message that matches the filter, and cannot be undone. Current subscribers receive empty messages.",
+    fields: [textField("filter", "Topic filter", { required: true, placeholder: "lab/room1/#" })],
+    submit: "Delete messages",
+    isDestructive: true,
+    run: ({ filter }) => deleteMatching(filter),
+  });
+
+const publish = () =>
+  openForm({
+    title: "Publish a message",
+    fields: [
+      textField("topic", "Topic", { required: true }),
+      textArea("payload", "Payload"),
+      fieldRow(
+        selectField("encoding", "Payload encoding", [["text", "text"], ["base64", "base64"]]),
+        selectField("qos", "QoS", [[0, "0: at most once"], [1, "1: at least once"], [2, "2: exactly once"]]),
+      ),
+      checkbox("retain", "Retain, replacing the topic's retained message"),
+    ],
+    submit: "Publish",
+    run: async ({ topic, payload, encoding, qos, retain }) => {
+      const content = encoding === "base64" ? { payload_base64: payload.replace(/\s/g, "") } : { payload };
+      await send("POST", "publish", { body: { topic, ...content, qos: Number(qos), retain: Boolean(retain) } });
+      return ["Published to ", untrusted(topic), "."];
+    },
+  });

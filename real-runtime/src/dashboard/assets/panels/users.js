@@ -1,0 +1,86 @@
+// The users who log in with a password.
+
+import { send } from "../api.js";
+import { openForm, withWarnings } from "../dialog.js";
+import { untrusted } from "../dom.js";
+import { checkbox, textField } from "../fields.js";
+import { Listing } from "../listing.js";
+import { adminButton } from "../login.js";
+import { plural } from "../numbers.js";
+import { actionColumn } from "../tables.js";
+
+export function usersPanel(panel) {
+  const listing = new Listing(panel, {
+    path: "users",
+    noun: ["user", "users"],
+    key: user => user.name,
+    tools: [adminButton("Add user", () => addUser(listing.page?.passwords_required))],
+    empty: "There are no users.",
+    remark: page => (page.passwords_required ? "" : "This node does not check passwords."),
+    columns: [
+      { name: "User", cell: user => untrusted(user.name) },
+      { name: "Stored in", cell: source },
+      { name: "Login", cell: user => (user.is_removed ? null : user.scram ? "password or SCRAM" : "password") },
+      actionColumn(user =>
+        user.is_removed
+          ? []
+          : [adminButton("Change password", () => changePassword(user)), adminButton("Remove", () => removeUser(user))],
+      ),
+    ],
+  });
+  return listing;
+}
+
+function source({ source, is_removed, overrides_file }) {
+  if (is_removed) return "removed; the password file's entry has no effect";
+  if (source === "file") return "password file";
+  return overrides_file ? "cluster, overriding the password file" : "cluster";
+}
+
+const passwordField = label =>
+  textField("password", label, { type: "password", autocomplete: "new-password", required: true });
+
+const addUser = arePasswordsRequired =>
+  openForm({
+    title: "Add a user",
+    text: arePasswordsRequired
+      ? "The user can log in at every node."
+      : "The first user turns password checks on permanently. Clients without a valid password may lose access.",
+    fields: [
+      textField("name", "Name", { required: true }),
+      passwordField("Password"),
+      checkbox("scram", "Also allow login with SCRAM-SHA-256"),
+    ],
+    submit: "Add user",
+    isDestructive: !arePasswordsRequired,
+    run: async ({ name, password, scram }) => {
+      const result = await send("POST", "users", { body: { name, password, scram: Boolean(scram) } });
+      return withWarnings(result, "Added the user ", untrusted(name), ".");
+    },
+  });
+
+const changePassword = ({ name }) =>
+  openForm({
+    title: "Change the password",
+    text: ["This ends all connections of ", untrusted(name), "."],
+    fields: [passwordField("New password")],
+    submit: "Change password",
+    isDestructive: true,
+    run: async ({ password }) => {
+      const result = await send("PUT", "user/password", { body: { name, password } });
+      return withWarnings(result, "Changed the password of ", untrusted(name), ".");
+    },
+  });
+
+const removeUser = ({ name }) =>
+  openForm({
+    title: "Remove the user?",
+    text: ["This ends all connections of ", untrusted(name), ", and deletes the user's sessions and queued messages."],
+    submit: "Remove user",
+    isDestructive: true,
+    run: async () => {
+      const result = await send("DELETE", "user", { query: { name } });
+      const sessions = result.deleted_sessions ? ` and ${plural(result.deleted_sessions, "session")}` : "";
+      return withWarnings(result, "Removed the user ", untrusted(name), `${sessions}.`);
+    },
+  });

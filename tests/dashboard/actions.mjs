@@ -1,0 +1,354 @@
+// Usage: node actions.mjs PATH_TO_QUORATE. Tests each action of the dashboard in Chromium, against three
+// real nodes. The browser uses node 1, and MQTT clients observe the effects at the other nodes.
+
+import assert from "node:assert/strict";
+import { appendFile } from "node:fs/promises";
+import { resolve } from "node:path";
+import { test } from "node:test";
+import { open } from "./browser.mjs";
+import { checkIsolation } from "./check.mjs";
+import { ADMIN_TOKEN, Cluster, DEVICE, eventually, LAB, MONITOR_TOKEN } from "./nodes.mjs";
+import { Page } from "./page.mjs";
+
+if (!process.argv[2]) throw new Error("missing argument: the path of the quorate executable");
+
+/** A name that would create an element and run a script if it became markup. It is one topic level. */
+const html = name => `${name}"'><img src=x onerror=alert(1)>&amp;`;
+const PAYLOAD = "</td></pre><script>alert(2)</script><marquee>21.5 °C</marquee>";
+const PERSISTENT = { clean: false, properties: { sessionExpiryInterval: 3600 } };
+const [GRANTED, BAD_PASSWORD, NOT_AUTHORIZED, BANNED] = [0x01, 0x86, 0x87, 0x8a];
+
+const cluster = new Cluster();
+let tab, page;
+
+/** The tests run in this order. All but the first need the login of the first. */
+const TESTS = {
+  async "only the admin token enables actions"() {
+    const client = await cluster.accepted(html("observed"));
+    await page.shows("This node requires a token");
+    await page.fill({ token: MONITOR_TOKEN });
+    await tab.press("Enter");
+    await page.lists(html("observed"));
+    await page.shows("Read-only. Log in to make changes.");
+    assert.ok((await countOf("[data-admin]:disabled[title*='Log in']")) > 5);
+    assert.equal(await countOf("[data-admin]:enabled"), 0);
+    await page.click("Log in");
+    for (const token of [MONITOR_TOKEN, "wrong"]) {
+      await page.fill({ token });
+      await page.click("Log in");
+      await page.shows("This is not the node's admin token.");
+    }
+    await page.submit("Log in", { token: ADMIN_TOKEN });
+    assert.equal(await countOf("[data-admin]:disabled"), 0);
+    assert.ok(!client.isClosed);
+  },
+
+  async "users: add, change the password, remove"() {
+    const user = { username: html("alice"), password: html("first") };
+    assert.equal(await cluster.refused("a", user), BAD_PASSWORD);
+    await page.click("Users");
+    await page.lists(LAB.username);
+    assert.ok((await addUser(user)).includes(user.username));
+    await page.lists(user.username);
+    const first = await cluster.accepted("a", user);
+
+    await page.click("Add user");
+    await page.fill({ name: user.username, password: "other" });
+    await page.click("Add user");
+    await tab.until(`/exists/.test(document.querySelector("dialog [role=alert]").textContent)`);
+    await page.shows("<img src=x onerror=alert(1)>");
+    await page.escape();
+
+    const changed = { ...user, password: html("second") };
+    await page.click("Change password", user.username);
+    await page.submit("Change password", { password: changed.password });
+    await first.closes();
+    assert.equal(await cluster.refused("a", user), BAD_PASSWORD);
+    const second = await cluster.accepted("a", changed);
+
+    await page.click("Remove", user.username);
+    await page.shows(user.username);
+    await page.submit("Remove user");
+    await second.closes();
+    assert.equal(await cluster.refused("a", { ...changed, node: 3 }), BAD_PASSWORD);
+    await page.doesNotList(user.username);
+  },
+
+  async "clients: show, and kick after a confirmation"() {
+    const [id, filter] = [html("shown"), `${html("room")}/#`];
+    const client = await cluster.accepted(id);
+    assert.equal(await client.subscribe(filter), GRANTED);
+    await page.click("Subscriptions");
+    await page.lists(filter);
+    await page.click("Clients");
+    await page.click(id, id);
+    await page.shows(id, filter, LAB.username);
+    await page.click("Kick");
+    assert.equal(await countOf("dialog[role=alertdialog][aria-labelledby][aria-describedby]:modal:focus-within"), 1);
+    await page.click("Cancel");
+    assert.ok(await client.publish("still/connected", ""));
+    await page.click("Kick");
+    await page.submit("Kick");
+    await client.closes();
+    await page.doesNotList(id);
+  },
+
+  async "clients: kick and ban by identifier, user and address, and lift each ban"() {
+    const [id, user, from] = [html("target"), { username: html("bob"), password: "secret" }, "127.0.0.77"];
+    await page.click("Users");
+    await addUser(user);
+    const bystander = await cluster.accepted("bystander");
+    for (const [kind, value] of Object.entries({ client: id, user: user.username, address: from })) {
+      const kicked = await cluster.accepted(id, { ...user, from });
+      await page.click("Clients");
+      await page.click("Kick clients");
+      assert.match(await page.submit("Kick", { kind, value }), /\b1 client\b/);
+      await kicked.closes();
+
+      const banned = await cluster.accepted(id, { ...user, from });
+      await page.click("Clients");
+      await page.click(id, id);
+      await page.click("Ban");
+      assert.ok((await page.submit("Ban", { kind, reason: html("reason") })).includes(value));
+      await banned.closes();
+      assert.equal(await cluster.refused(id, { ...user, from, node: 3 }), BANNED);
+      await page.click("Bans");
+      await page.lists(html("reason"));
+      await page.click("Lift", html("reason"));
+      await page.shows(value);
+      await page.submit("Lift ban");
+      await page.doesNotList(html("reason"));
+      await (await cluster.accepted(id, { ...user, from, node: 3 })).end();
+    }
+    assert.ok(await bystander.publish("still/connected", ""));
+  },
+
+  async "bans: a duration sets the end of the ban"() {
+    const id = html("temporary");
+    await page.click("Bans");
+    await page.click("Add ban");
+    const before = Date.now();
+    await page.submit("Ban", { kind: "client", value: id, duration: "2", unit: "3600" });
+    await page.lists(id);
+    assert.equal(await cluster.refused(id), BANNED);
+    const start = (await read("bans")).items.find(ban => ban.client === id).until_ms - 2 * 3600e3;
+    assert.ok(Math.abs(start - before) < 600e3, `the ban ends two hours after ${start}`);
+  },
+
+  async "sessions: show the queue, and delete"() {
+    const [id, topic] = [html("sleeper"), html("queue")];
+    const sleeper = await cluster.accepted(id, PERSISTENT);
+    assert.equal(await sleeper.subscribe(topic), GRANTED);
+    await sleeper.end();
+    assert.ok(await (await cluster.accepted("publisher")).publish(topic, PAYLOAD));
+    await eventually("the session is offline with a queue", async () =>
+      (await read("sessions")).items.some(session => session.connected_to === null && session.messages === 1),
+    );
+    await page.click("Sessions");
+    await page.click(id, id);
+    await page.shows(id, LAB.username, "Offline since", topic, PAYLOAD);
+    await page.click("Delete");
+    await page.submit("Delete session");
+    await page.doesNotList(id);
+    assert.equal((await cluster.accepted(id, PERSISTENT)).sessionPresent, false);
+  },
+
+  async "publish: text and binary payloads"() {
+    const subscriber = await cluster.accepted("subscriber", { node: 3 });
+    assert.equal(await subscriber.subscribe("sent/#"), GRANTED);
+    await page.click("Retained");
+    await page.click("Publish");
+    await page.fill({ topic: "sent/#" });
+    await page.click("Publish");
+    await tab.until(`/topic|wildcard/.test(document.querySelector("dialog [role=alert]").textContent)`);
+    const topic = `sent/${html("text")}`;
+    assert.ok((await page.submit("Publish", { topic, payload: PAYLOAD, qos: "1", retain: true })).includes(topic));
+    const { payload, qos } = await subscriber.receives(topic);
+    assert.deepEqual([payload.toString(), qos], [PAYLOAD, 1]);
+    await page.lists(PAYLOAD);
+    await page.click("Publish");
+    await page.submit("Publish", { topic: "sent/binary", payload: "AP8Q", encoding: "base64" });
+    assert.deepEqual([...(await subscriber.receives("sent/binary")).payload], [0x00, 0xff, 0x10]);
+  },
+
+  async "retained: page, show, delete one, delete by filter"() {
+    const publisher = await cluster.accepted(html("publisher"));
+    const [first, kept] = [`a/${html("first")}`, "a/kept"];
+    const many = Array.from({ length: 60 }, (_, i) => `a/${html("many")}/${100 + i}`);
+    const accepted = await Promise.all([first, kept, ...many].map(topic => publisher.publish(topic, PAYLOAD, true)));
+    assert.ok(accepted.every(Boolean));
+    await page.click("Retained");
+    await page.lists(first);
+    await page.click("Next");
+    await page.lists(many.at(-1));
+    await page.doesNotList(first);
+    await page.click("Previous");
+    await page.click(first, first);
+    await page.shows(first, PAYLOAD, html("publisher"));
+    await page.click("Delete");
+    await page.submit("Delete message");
+    await page.click("Delete by filter");
+    assert.match(await page.submit("Delete messages", { filter: `a/${html("many")}/#` }), /\b60 retained messages/);
+    await page.doesNotList(many[0]);
+
+    // Retained messages precede a message that is published after the subscription.
+    const subscriber = await cluster.accepted("subscriber", { node: 3 });
+    assert.equal(await subscriber.subscribe("a/#"), GRANTED);
+    await publisher.publish("a/end", "");
+    await Promise.all([kept, "a/end"].map(topic => subscriber.receives(topic)));
+    assert.deepEqual(subscriber.messages.map(message => message.topic).sort(), ["a/end", kept]);
+  },
+
+  async "trace: shows a client's packets"() {
+    const client = await cluster.accepted(html("traced"));
+    await page.click("Clients");
+    await page.click(html("traced"), html("traced"));
+    await page.click("Trace");
+    await eventually("the trace shows a packet", async () => {
+      await client.publish(html("trace"), PAYLOAD);
+      return (await countOf("#trace-rows tr")) > 0;
+    });
+    await page.lists(html("trace"));
+    await page.lists(PAYLOAD);
+    await page.click("Stop");
+  },
+
+  async "rules: add, test, remove"() {
+    const [topic, id] = [html("secret"), html("ruled")];
+    const client = await cluster.accepted(id);
+    await page.click("Rules");
+    await page.click("Add rule");
+    await page.submit("Add rule", { filter: "#" });
+    await page.click("Add rule");
+    await page.submit("Add rule", { access: "deny", filter: topic, user: LAB.username, client: id, position: "1" });
+    await page.lists(topic);
+    await eventually("the publish is denied", async () => !(await client.publish(topic, "")));
+    assert.equal(await client.subscribe(topic), NOT_AUTHORIZED);
+
+    await page.click("Test access");
+    await page.fill({ topic, user: LAB.username, client: id });
+    await page.click("Test");
+    await page.shows(`Publish is denied by rule 1: deny publish and subscribe on ${topic}`);
+    await page.fill({ client: "other" });
+    await page.click("Test");
+    await page.shows("Subscribe is allowed by rule 2");
+    await page.escape();
+
+    await page.click("Remove", topic);
+    await page.shows(topic, id);
+    await page.submit("Remove rule");
+    await eventually("the publish is allowed", () => client.publish(topic, ""));
+  },
+
+  async "certificates: revoke and reinstate"() {
+    const device = await cluster.accepted(DEVICE, { withCertificate: true });
+    await page.click("Bans");
+    await page.click("Revoke certificate");
+    await page.submit("Revoke", { certificate: await cluster.readCertificate(`${DEVICE}.crt`) });
+    await device.closes();
+    await cluster.refused(DEVICE, { withCertificate: true });
+    await page.shows(DEVICE);
+    await page.click("Reinstate");
+    await page.submit("Reinstate");
+    await cluster.accepted(DEVICE, { withCertificate: true });
+  },
+
+  async "limits: set and reset"() {
+    const [limit, options] = ["connections_per_address_max", { from: "127.0.0.78" }];
+    await page.click("Settings");
+    await page.click("Change", limit);
+    await page.submit("Change limit", { value: "1" });
+    await eventually("node 2 applies the limit", async () =>
+      (await read("limits", 2)).items.some(({ name, value }) => name === limit && value === 1),
+    );
+    await cluster.accepted("one", options);
+    await cluster.refused("two", options);
+    await page.click("Change", limit);
+    await page.submit("Change limit", { value: "" });
+    await cluster.accepted("two", options);
+  },
+
+  async "configuration: reload reports the effect of each option"() {
+    const client = await cluster.accepted("reloaded");
+    // The replicated rule that allows everything would precede the rule of the file.
+    await page.click("Rules");
+    await page.click("Remove", "#");
+    await page.submit("Remove rule");
+    await eventually("the publish is denied", async () => !(await client.publish("file/rule", "")));
+    const rule = `[[acl]]\naccess = "allow"\naction = "all"\nfilter = "file/#"\n`;
+    for (const node of cluster.nodes) await appendFile(node.config, `receive_max = 7\n${rule}`);
+    await page.click("Settings");
+    await page.click("Reload configuration");
+    await page.click("Reload");
+    await page.shows("Node 1", "Node 3", "acl took effect", "limits.receive_max needs a restart");
+    assert.ok(await client.publish("file/rule", ""));
+
+    await appendFile(cluster.nodes[1].config, `"<marquee>" = 1\n`);
+    await page.click("Reload");
+    await page.shows("<marquee>");
+  },
+
+  async "alerts: a test alert reaches the webhook"() {
+    await page.click("Settings");
+    await page.click("Send test alert");
+    await page.click("Send");
+    await page.shows("alerts.webhook", "delivered");
+    assert.ok(cluster.alerts.some(body => JSON.parse(body).alert === "test"), cluster.alerts.join("\n"));
+  },
+
+  async "the charts of a new page start with the node's history"() {
+    await eventually("the node has a history", async () => (await read("history")).samples.length > 1);
+    await tab.go(`${cluster.nodes[0].url}?again`);
+    await tab.until(`location.search === "?again" && !document.querySelector("#picture").hidden`);
+    const opened = await tab.value("performance.timeOrigin");
+    await tab.until(`Number(document.querySelector("#charts").dataset.since) < ${opened}`);
+  },
+
+  async "logging out discards the tokens"() {
+    await page.click("Log out");
+    await page.shows("This node requires a token");
+    assert.equal(await tab.value("sessionStorage.length + localStorage.length + document.cookie.length"), 0);
+  },
+};
+
+test("dashboard actions", async t => {
+  try {
+    await cluster.start(resolve(process.argv[2]));
+    tab = await open();
+    page = new Page(tab);
+    await tab.go(cluster.nodes[0].url);
+    for (const [name, run] of Object.entries(TESTS)) {
+      let hasPassed = false;
+      await t.test(name, async () => {
+        await run();
+        await page.assertNoMarkup();
+        checkIsolation(tab, cluster.nodes[0].url);
+        await page.escape();
+        await cluster.endClients();
+        hasPassed = true;
+      });
+      if (hasPassed) continue;
+      // Later tests would only time out.
+      for (const node of cluster.nodes) t.diagnostic(`node ${node.id}:\n${node.log.slice(-15).join("\n")}`);
+      break;
+    }
+  } finally {
+    await tab?.close();
+    await cluster.stop();
+  }
+});
+
+const countOf = selector => tab.value(`document.querySelectorAll(${JSON.stringify(selector)}).length`);
+
+async function addUser({ username, password }) {
+  await page.click("Add user");
+  return page.submit("Add user", { name: username, password });
+}
+
+/** Reads a route of the API without the browser. */
+async function read(path, node = 1) {
+  const headers = { Authorization: `Bearer ${MONITOR_TOKEN}` };
+  const response = await fetch(`${cluster.nodes[node - 1].url}api/v1/${path}`, { headers });
+  assert.ok(response.ok, `${path}: status ${response.status}`);
+  return response.json();
+}

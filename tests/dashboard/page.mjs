@@ -1,0 +1,93 @@
+// Operates the dashboard as a user does: with the mouse and keyboard, by the labels on the page.
+
+import assert from "node:assert/strict";
+
+const json = JSON.stringify;
+/** An expression for the topmost dialog, or the page if no dialog is open. */
+const SCOPE = `([...document.querySelectorAll("dialog[open]")].at(-1) ?? document.body)`;
+/** An expression for the visible row that has a cell with exactly this text. */
+const rowWith = text =>
+  `[...${SCOPE}.querySelectorAll("[role=tabpanel]:not([hidden]) tbody tr")].find(row => [...row.cells].some(cell => cell.textContent === ${json(text)}))`;
+
+export class Page {
+  /** `tab` comes from browser.mjs. */
+  constructor(tab) {
+    this.tab = tab;
+  }
+
+  /** Clicks the enabled button with this label, optionally in the row that has a cell with the text `row`. */
+  async click(label, row) {
+    const scope = row === undefined ? SCOPE : rowWith(row);
+    // One evaluation finds and clicks the button, because the page may replace its row at any time.
+    await this.tab.until(
+      `(() => {
+        const button = [...${scope}.querySelectorAll("button:enabled")].find(button => button.textContent === ${json(label)} && button.offsetParent);
+        button?.focus();
+        button?.click();
+        return Boolean(button);
+      })()`,
+      `there is a button ${json(label)}${row ? ` for ${json(row)}` : ""}`,
+    );
+  }
+
+  /** Fills in the topmost dialog's fields by name. */
+  async fill(values) {
+    for (const [name, value] of Object.entries(values)) {
+      const field = `${SCOPE}.querySelector("[name=${name}]")`;
+      const type = await this.tab.until(`${field}.type`);
+      if (type === "checkbox") await this.tab.value(`${field}.checked = ${value}`);
+      else if (type === "select-one") await this.tab.value(`${field}.value = ${json(value)}`);
+      else {
+        await this.tab.value(`${field}.focus(), ${field}.select()`);
+        await (value ? this.tab.tell("Input.insertText", { text: value }) : this.tab.press("Delete"));
+      }
+    }
+  }
+
+  /** Submits the topmost dialog with the button `label`, and resolves to the notice of its success. */
+  async submit(label, values = {}) {
+    await this.fill(values);
+    await this.assertNoMarkup();
+    await this.tab.value(`document.querySelector("#notice button")?.click()`);
+    await this.click(label);
+    const { notice, error } = await this.tab.until(
+      `(() => {
+        const [notice, error] = ["#notice span", "dialog [role=alert]"].map(selector => document.querySelector(selector)?.textContent);
+        return (notice || error) && { notice, error };
+      })()`,
+      `${label} has a result`,
+    );
+    assert.ok(notice, `${label} failed: ${error}`);
+    await this.assertNoMarkup();
+    return notice;
+  }
+
+  /** Waits until the topmost dialog, or else the page, shows each of `texts` literally. */
+  async shows(...texts) {
+    for (const text of texts)
+      await this.tab.until(`${SCOPE}.innerText.includes(${json(text)})`, `the page shows ${json(text)}`).catch(async error => {
+        throw new Error(`${error.message}; it shows:\n${await this.tab.value(`${SCOPE}.innerText`)}`);
+      });
+    await this.assertNoMarkup();
+  }
+
+  async lists(text) {
+    await this.tab.until(`Boolean(${rowWith(text)})`, `${json(text)} is listed`);
+    await this.assertNoMarkup();
+  }
+
+  doesNotList(text) {
+    return this.tab.until(`!${rowWith(text)}`, `${json(text)} is not listed`);
+  }
+
+  /** Closes all dialogs with the Escape key. */
+  async escape() {
+    while (await this.tab.value(`document.querySelector("dialog[open]") !== null`)) await this.tab.press("Escape");
+  }
+
+  /** Fails if any text has become an element that the dashboard never creates. */
+  async assertNoMarkup() {
+    const selector = "img, iframe, marquee, body script, [onerror], [onload]";
+    assert.deepEqual(await this.tab.value(`[...document.querySelectorAll("${selector}")].map(element => element.outerHTML)`), []);
+  }
+}

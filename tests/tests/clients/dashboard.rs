@@ -1,0 +1,46 @@
+//! The dashboard in a real browser. The tests are the Node scripts in `tests/dashboard`.
+
+use std::process::Command;
+use tests::broker::quorate_binary;
+use tests::installed::{has_loopback_network, runs, skip};
+use tests::sources::root;
+
+/// The directory of Debian's Node modules.
+const MODULES: &str = "/usr/share/nodejs";
+
+#[test]
+fn every_action_takes_effect_on_real_nodes_and_shows_html_as_text() {
+    if !has_browser() || !has_loopback_network() {
+        return;
+    }
+    if !node().args(["-e", "require('mqtt')"]).output().is_ok_and(|output| output.status.success()) {
+        skip("MQTT.js is not installed");
+        return;
+    }
+    assert_succeeds(node().arg("actions.mjs").arg(quorate_binary()));
+}
+
+#[test]
+fn every_mock_cluster_state_is_displayed() {
+    if has_browser() {
+        assert_succeeds(node().arg("scenes.test.mjs"));
+    }
+}
+
+fn has_browser() -> bool {
+    (runs("chromium", &["--version"]) && runs("node", &["--version"]))
+        || skip("Chromium or Node is not installed")
+}
+
+fn node() -> Command {
+    let mut command = Command::new("node");
+    command.current_dir(root().join("tests/dashboard")).env("NODE_PATH", MODULES);
+    command
+}
+
+/// Runs a script to its end. Each of its steps has a timeout.
+fn assert_succeeds(command: &mut Command) {
+    let output = command.output().expect("Node is installed");
+    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{stdout}\n{stderr}");
+}
