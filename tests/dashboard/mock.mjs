@@ -11,7 +11,8 @@ import { Scene } from "./scenes.mjs";
 const PAGE = new URL("../../real-runtime/src/dashboard/assets/", import.meta.url);
 const TYPES = { html: "text/html", css: "text/css", js: "text/javascript" };
 const POLICY =
-  "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:";
+  "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +
+  "require-trusted-types-for 'script'";
 
 /** Starts a server for the scene. Resolves to `{ url, scene, close }`. */
 export function serve(name, port = 0) {

@@ -80,7 +80,7 @@ export class Listing {
     }
     if (requestId !== this.requestId) return; // a newer request is in flight
     if (!page.items.length && this.cursors.length) return this.turnTo(this.cursors.slice(0, -1));
-    this.page = page;
+    this.page = page; // for the forms that depend on the list's other fields
     this.nextCursor = page.next_cursor;
     this.showRows(page.items, live === "polite");
     this.showPager();

@@ -21,7 +21,7 @@ export function bansPanel(panel) {
     columns: [
       { name: "Banned", cell: ban => untrusted(targetOf(ban)[1]) },
       { name: "Kind", cell: ban => TARGETS[targetOf(ban)[0]].toLowerCase() },
-      { name: "Until", cell: ban => (ban.until_ms === null ? "lifted" : since(ban.until_ms)) },
+      { name: "Expires", cell: ban => (ban.until_ms === null ? "never" : since(ban.until_ms)) },
       { name: "Reason", cell: ban => optional(ban.reason) },
       actionColumn(ban => [adminButton("Lift", () => liftBan(targetOf(ban)))]),
     ],

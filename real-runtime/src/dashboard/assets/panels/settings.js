@@ -72,8 +72,8 @@ function reloadResult({ node, changes, reloaded, errors }) {
     make("h3", `Node ${node}`),
     ...changed,
     !changes.length && !errors.length && make("p", "No option has changed."),
-    reloaded.length > 0 && make("p", { class: "remark" }, `Also reloaded: ${reloaded.join(", ")}.`),
     ...errors.map(error => make("p", { class: "error" }, sentence(error))),
+    reloaded.length > 0 && make("p", { class: "remark" }, `Reloaded: ${reloaded.join(", ")}.`),
   );
 }
 
