@@ -114,7 +114,7 @@ fn import_reproduces_the_effective_access_and_is_idempotent() {
     let entries = [users::set("c", "3"), users::remove(&settings, "b"), vec![list.entry()]].concat();
     apply(&mut settings, entries);
     let backup = transfer::export(&source, &settings);
-    for target in [source.clone(), FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
+    for target in [source, FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
         let mut restored = Settings::default();
         let (change, _) = transfer::import(&target, &restored, backup.clone());
         apply(&mut restored, change);

@@ -76,12 +76,6 @@ impl Api {
         self.json(Method::PUT, path, Some(to_json(body).to_string()))
     }
 
-    /// Sends a binary body, and returns the body of the response.
-    pub(crate) fn post_bytes(&mut self, path: &str, body: Bytes) -> Result<Bytes, Failure> {
-        let response = self.send(Method::POST, path, Some(("application/octet-stream", body)))?;
-        self.success_body(response)
-    }
-
     /// Fetches the pages of the list at `path`, until it ends or has `limit` items.
     pub(crate) fn list<T: DeserializeOwned>(
         &mut self,

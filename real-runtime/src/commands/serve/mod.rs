@@ -244,9 +244,9 @@ async fn serve(
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
-    if !users::are_required(node.borrow().file_access(), &node.borrow().settings())
-        && !(config.plaintext_addresses().is_empty() && config.needs_certificates())
-    {
+    let needs_passwords = users::are_required(node.borrow().file_access(), &node.borrow().settings());
+    let needs_certificates = config.plaintext_addresses().is_empty() && config.needs_certificates();
+    if !needs_passwords && !needs_certificates {
         tracing::warn!(
             name: "no_password_file", target: "auth",
             "no password file is configured, so any client can read and publish every message; set \

@@ -8,7 +8,6 @@ use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::value;
 use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{ArgGroup, ArgMatches, Command};
 
 /// Defines the subcommand.
