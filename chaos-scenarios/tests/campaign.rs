@@ -7,6 +7,7 @@
 
 use chaos_scenarios::architectures;
 use chaos_scenarios::campaign::{self, Summary, Task};
+use chaos_scenarios::families;
 use chaos_scenarios::situations;
 use chaos_scenarios::trial::Ending;
 use sim::scenario::FaultKind;
@@ -32,7 +33,13 @@ fn single_node() {
 
 #[test]
 fn cluster() {
-    let summary = run("cluster", &campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 }));
+    let mut tasks = campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 });
+    // The swarms also run the seeds that the backup family takes from them, so that their reach is not reduced.
+    let taken = tasks.iter().filter(|task| task.story.name == "backup-and-restore" && !task.regression);
+    let swarms: Vec<Task> =
+        taken.map(|task| Task { story: families::cluster::turn(task.seed), ..*task }).collect();
+    tasks.extend(swarms);
+    let summary = run("cluster", &tasks);
     if is_full() {
         assert_reach(&summary, |_| true);
         let injected = |name: &&str| summary.faults.get(name).is_some_and(|times| *times > 0);
