@@ -5,7 +5,7 @@ use crate::support::Client;
 use serde_json::{Value, json};
 use std::fs;
 
-/// What a browser sends for another site's page, without and with fetch metadata.
+/// The headers of a browser's cross-site request, without and with fetch metadata.
 const FOREIGN: [&str; 2] = [
     "Origin: https://other.example\r\n",
     "Origin: https://other.example\r\nSec-Fetch-Site: cross-site\r\nContent-Type: text/plain\r\n",
