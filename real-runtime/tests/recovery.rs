@@ -124,8 +124,6 @@ fn member_keeps_its_id_and_data_at_a_new_address() {
     let [taken, _, old, new] = &cluster.addresses;
     let refused = cluster.run(&format!("members --config 1.toml address 3 {taken}"));
     assert!(refused.sentence(1).contains("node 1 is already a member at this address"), "{refused:?}");
-    // A new cluster raises its feature level only while all members run. This command waits for that.
-    cluster.succeed(&format!("members --config 1.toml address 3 {old}"));
     third.kill();
     cluster.succeed(&format!("members --config 1.toml address 3 {new}"));
     let path = cluster.folder.path().join("3.toml");

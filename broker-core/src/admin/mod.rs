@@ -68,6 +68,9 @@ pub enum Outcome {
 pub trait Admin {
     /// This node's copy of the replicated settings.
     fn settings(&self) -> &Settings;
+    /// Whether this node is linked with all members, and they all support a higher feature level
+    /// than the cluster uses. The cluster is then about to raise its level.
+    fn is_level_raise_pending(&self) -> bool;
     /// Starts a command. The driver must run an event-loop turn afterwards.
     fn submit(&mut self, now: Instant, command: Command) -> RequestId;
     /// Takes the outcomes of the commands that have finished since the last call.

@@ -43,6 +43,10 @@ pub trait AdminBackend {
     fn is_federated(&self) -> bool {
         false
     }
+    /// See [`Admin::is_level_raise_pending`](crate::admin::Admin::is_level_raise_pending).
+    fn is_level_raise_pending(&self) -> bool {
+        false
+    }
     /// The current time on the clock of `shard`.
     fn shard_time(&self, _shard: ShardId, gateway: &Gateway) -> WallTime {
         gateway.wall()

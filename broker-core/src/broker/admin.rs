@@ -48,6 +48,10 @@ impl Admin for Node {
         self.routing.admin().expect(HAS_BACKEND).settings()
     }
 
+    fn is_level_raise_pending(&self) -> bool {
+        self.routing.admin().expect(HAS_BACKEND).is_level_raise_pending()
+    }
+
     fn submit(&mut self, now: Instant, command: Command) -> RequestId {
         self.advance_to(now);
         self.commands.last += 1;

@@ -7,14 +7,12 @@ use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::task::{Poll, Waker};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
 /// Timeout for a command. Longer than a gateway's lease, whose expiry fails the command anyway.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a command waits for the cluster's feature level. A new cluster raises its level shortly
-/// after it has become ready.
-const UPGRADE_TIMEOUT: Duration = Duration::from_secs(4);
-const UPGRADE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
+/// Timeout for a pending raise of the feature level, which needs an election and one commit.
+const LEVEL_RAISE_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The commands whose outcomes are awaited.
 #[derive(Debug, Default)]
@@ -24,6 +22,8 @@ pub(super) struct Commands {
     is_used: bool,
     /// The revision of the settings that the node has applied. `None` before the first turn.
     revision: Option<u64>,
+    /// The tasks that wait for the cluster to raise its feature level.
+    level_wakers: Vec<Waker>,
 }
 
 #[derive(Debug)]
@@ -67,18 +67,7 @@ impl<S: Stream> Node<S> {
         shared: &SharedNode<S>,
         command: Command,
     ) -> Result<Outcome, AdminError> {
-        let deadline = Instant::now() + UPGRADE_TIMEOUT;
-        loop {
-            match Self::execute_once(shared, command.clone()).await {
-                Err(AdminError::NotUpgraded) if Instant::now() < deadline => {
-                    sleep(UPGRADE_RETRY_INTERVAL).await;
-                }
-                outcome => return outcome,
-            }
-        }
-    }
-
-    async fn execute_once(shared: &SharedNode<S>, command: Command) -> Result<Outcome, AdminError> {
+        Self::await_level_raise(shared).await;
         let guard = PendingGuard { node: shared, request: shared.borrow_mut().submit(command)? };
         let outcome = poll_fn(|context| {
             let commands = &mut shared.borrow_mut().commands;
@@ -91,6 +80,22 @@ impl<S: Stream> Node<S> {
             pending.outcome.take_if(is_final).map_or(Poll::Pending, Poll::Ready)
         });
         timeout(COMMAND_TIMEOUT, outcome).await.unwrap_or(Err(AdminError::Undecided))
+    }
+
+    /// Waits while the cluster is about to raise its feature level, for at most
+    /// [`LEVEL_RAISE_TIMEOUT`]. The level rises only while all members run, so a cluster that loses
+    /// a member before that lacks the features of the new level until the member returns.
+    pub(crate) async fn await_level_raise(shared: &SharedNode<S>) {
+        let raised = poll_fn(|context| {
+            let node = &mut *shared.borrow_mut();
+            if !admin::of(&*node.broker).is_some_and(|admin| admin.is_level_raise_pending()) {
+                return Poll::Ready(());
+            }
+            node.commands.level_wakers.push(context.waker().clone());
+            Poll::Pending
+        });
+        // After a timeout the node serves at the lower level, and commands report that level.
+        timeout(LEVEL_RAISE_TIMEOUT, raised).await.unwrap_or_default();
     }
 
     fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {
@@ -110,6 +115,9 @@ impl<S: Stream> Node<S> {
     pub(super) fn poll_commands(&mut self) {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
         let revision = Some(admin.settings().revision());
+        if !self.commands.level_wakers.is_empty() && !admin.is_level_raise_pending() {
+            self.commands.level_wakers.drain(..).for_each(Waker::wake);
+        }
         if self.commands.is_used {
             for (request, outcome) in admin.take_outcomes() {
                 if let Some(pending) = self.commands.pending.get_mut(&request) {

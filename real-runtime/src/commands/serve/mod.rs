@@ -332,9 +332,10 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 }
 
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
-/// linked with every other member.
+/// linked with every other member. A pending raise of the feature level completes first.
 async fn announce_ready<S: Stream>(node: SharedNode<S>) {
     Node::leaders_known(&node).await;
+    Node::await_level_raise(&node).await;
     systemd::status(SERVING);
     if let Err(error) = print_line("cluster ready") {
         tracing::warn!(

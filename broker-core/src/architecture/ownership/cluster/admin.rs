@@ -45,6 +45,11 @@ impl AdminBackend for Ownership {
         self.placement
     }
 
+    fn is_level_raise_pending(&self) -> bool {
+        Ownership::common_level(self.max_level, self.node, &self.peer_levels, &self.directory)
+            .is_some_and(|common| common > self.directory.level())
+    }
+
     fn shard_time(&self, shard: ShardId, gateway: &Gateway) -> WallTime {
         let (now, wall) = (gateway.now(), gateway.wall());
         self.replicas.get(shard).map_or(wall, |replica| replica.time(now, wall))
