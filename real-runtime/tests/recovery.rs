@@ -120,7 +120,9 @@ fn interrupted_replacement_of_a_damaged_member_is_repeated_and_keeps_its_data() 
 
 #[test]
 fn member_keeps_its_id_and_data_at_a_new_address() {
-    let (cluster, [first, second, third]) = Cluster::start();
+    let (cluster, [mut first, second, third]) = Cluster::start();
+    // Nodes 1 and 2 can become ready before node 3 has linked with both.
+    first.log_line("the cluster raised its feature level");
     let [taken, _, old, new] = &cluster.addresses;
     let refused = cluster.run(&format!("members --config 1.toml address 3 {taken}"));
     assert!(refused.sentence(1).contains("node 1 is already a member at this address"), "{refused:?}");

@@ -52,7 +52,9 @@ export class Page {
     await this.click(label);
     const { notice, error } = await this.tab.until(
       `(() => {
-        const [notice, error] = ["#notice span", "dialog [role=alert]"].map(selector => document.querySelector(selector)?.textContent);
+        const notice = document.querySelector("#notice span")?.textContent;
+        // A closed dialog stays in the document until the next animation frame.
+        const error = ${SCOPE}.querySelector("dialog[open] [role=alert]")?.textContent;
         return (notice || error) && { notice, error };
       })()`,
       `${label} has a result`,

@@ -12,6 +12,8 @@ export DPKG_DEB_COMPRESSOR_TYPE=none
 
 # start NAME COMMAND...: runs COMMAND in the background, with its output in NAME.log.
 start() {
+    # Truncate before the fork, or `await_line` could read the log of an earlier command of this name.
+    : >"$session/work/$1.log"
     "${@:2}" >"$session/work/$1.log" 2>&1 &
     echo $! >"$session/$1.pid"
 }
