@@ -1,6 +1,6 @@
 //! Tests host names as addresses, and listen addresses that the host does not have yet.
 
-use crate::support::{Client, Running, quorate, run};
+use crate::support::{Client, Running, free_address, quorate, run};
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -14,15 +14,10 @@ fn serve(folder: &Path, config: &Path) -> Command {
 }
 
 /// A port that is currently free on the loopback interface.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
-    listener.local_addr().expect("bound").port()
-}
-
 #[test]
 fn host_name_is_bound_on_all_its_addresses() {
     let folder = tempdir().expect("a temporary folder");
-    let port = free_port();
+    let port = free_address().port();
     let mut command = quorate();
     command
         .args(["serve", "--listen", &format!("localhost:{port}"), "--data"])
@@ -42,7 +37,7 @@ fn host_name_is_bound_on_all_its_addresses() {
 fn node_waits_for_unavailable_listen_address() {
     let folder = tempdir().expect("a temporary folder");
     // An address reserved for documentation by RFC 5737, so no host has it.
-    let listen = format!("192.0.2.77:{}", free_port());
+    let listen = format!("192.0.2.77:{}", free_address().port());
     let config = folder.path().join("q.toml");
     fs::write(&config, format!("listen = [\"{listen}\"]\nallow_anonymous = true\n")).expect("writable");
     let mut broker = Running::start(&mut serve(folder.path(), &config));
@@ -76,7 +71,7 @@ fn members_connect_by_host_name_with_matching_certificates() {
     let folder = folder.path();
     let made = run(quorate().args(["certs", "certs", "node,localhost"]).current_dir(folder));
     assert!(made.status.success(), "{made:?}");
-    let ports = [free_port(), free_port(), free_port()];
+    let ports = [free_address().port(), free_address().port(), free_address().port()];
     let founders = [(1, ports[0]), (2, ports[1])];
     let mut running: Vec<Running> = founders
         .iter()

@@ -1,9 +1,8 @@
 //! Tests that a new host joins a cluster with one command and an invitation token.
 
-use crate::support::{Running, has_loopback_network, quorate, run};
+use crate::support::{Running, free_address, has_loopback_network, quorate, run};
 use real_runtime::config::Source;
 use std::fs;
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use tempfile::tempdir;
@@ -15,11 +14,6 @@ fn in_folder(folder: &Path, arguments: &[&str]) -> Command {
 }
 
 /// A port that is currently free on all IPv4 interfaces.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0)).expect("a port");
-    listener.local_addr().expect("bound").port()
-}
-
 #[test]
 fn new_host_joins_with_a_token() {
     if !has_loopback_network() {
@@ -37,7 +31,7 @@ fn new_host_joins_with_a_token() {
     let host = |number: u32| format!("127.{}.{}.{number}", 64 + pid / 250 % 64, pid % 250);
     let made = run(&mut in_folder(folder, &["prepare", "lab", &host(1), &host(2), &host(3)]));
     assert!(made.status.success(), "{made:?}");
-    let ports = ["8883", "7001", "9883"].map(|port| (port, free_port()));
+    let ports = ["8883", "7001", "9883"].map(|port| (port, free_address().port()));
     for node in 1..=3 {
         let path = folder.join(format!("lab/node-{node}/quorate.toml"));
         let text = fs::read_to_string(&path).expect("it was made");

@@ -1,8 +1,8 @@
 //! Tests the replacement of a member that has lost its data, and the change of a member's address.
 
-use crate::support::{Client, Ended, Running, quorate, run};
+use crate::support::{Client, Ended, Running, free_address, quorate, run};
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::Command;
 use tempfile::{TempDir, tempdir};
 
@@ -15,8 +15,7 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> (Self, [Running; 3]) {
-        let listeners = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let addresses = listeners.map(|listener| listener.local_addr().expect("bound").to_string());
+        let addresses = [(); 4].map(|()| free_address().to_string());
         let cluster = Cluster { folder: tempdir().expect("a temporary folder"), addresses };
         let member =
             |node: usize| format!("{{ node = {node}, address = '{}' }}", cluster.addresses[node - 1]);

@@ -1,7 +1,7 @@
 //! Tests that a failing command prints one error message, exits with a non-zero status, and neither
 //! loses nor overwrites data.
 
-use crate::support::{Client, Running, run, serve};
+use crate::support::{Client, Running, free_address, run, serve};
 use broker_core::ids::NodeId;
 use broker_core::wal::{DataId, Record, Wal, WalOptions};
 use bytes::Bytes;
@@ -208,9 +208,7 @@ fn newer_record_is_reported_and_left_unchanged() {
 fn member_leaves_newer_record_unchanged() {
     let folder = folder();
     let data = folder.path().join("data");
-    // A port that was free a moment ago.
-    let address =
-        TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+    let address = free_address();
     let text = format!(
         "[cluster]\nname = \"lab\"\nnode = 1\nlisten = \"{address}\"\nmembers = [{{ node = 1, address = \"{address}\" }}]\n"
     );
@@ -255,9 +253,7 @@ fn members_command_needs_config_of_a_reachable_member() {
     let shown = path.to_str().expect("our names are ASCII");
     let ended = members(&["--config", shown]);
     assert!(ended.sentence(2).contains("configures a standalone node"), "{ended:?}");
-    // A port that was free a moment ago.
-    let address =
-        TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port");
+    let address = free_address();
     let text = format!(
         "[cluster]\nname = \"lab\"\nnode = 1\nlisten = \"{address}\"\nmembers = [{{ node = 1, address = \"{address}\" }}]\n"
     );

@@ -1,8 +1,8 @@
 //! End-to-end tests of `quorate serve`, from startup to shutdown.
 
-use crate::support::{Client, LONG, Running, quorate, run, serve};
+use crate::support::{Client, LONG, Running, free_address, quorate, run, serve};
 use std::io::Write as _;
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -82,9 +82,7 @@ fn clients_are_refused_before_file_descriptors_run_out() {
 #[test]
 fn client_flood_does_not_block_peer_links() {
     let folder = tempdir().expect("a temporary folder");
-    // Ports that were free a moment ago.
-    let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let ports = listeners.map(|listener| listener.local_addr().expect("bound").port());
+    let ports = [(); 2].map(|()| free_address().port());
     let member = |node: usize| {
         let members =
             (1..=2).map(|node| format!("{{ node = {node}, address = \"127.0.0.1:{}\" }}", ports[node - 1]));

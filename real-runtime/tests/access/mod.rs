@@ -5,10 +5,10 @@ mod cluster;
 mod reload;
 mod single_node;
 
-use crate::support::{Client, Ended, LONG, Running, quorate, run};
+use crate::support::{Client, Ended, LONG, Running, free_address, quorate, run};
 use serde_json::Value;
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -42,8 +42,7 @@ impl Lab {
     /// Starts three members whose password files have the user `alice` with the password `one`.
     fn start_cluster(&self) -> [(Running, SocketAddr); 3] {
         self.with_password("passwd --stdin passwords-1 alice", "one");
-        let listeners = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-        let peers = listeners.map(|listener| listener.local_addr().expect("bound"));
+        let peers = [(); 3].map(|()| free_address());
         let members = [1, 2, 3].map(|node| format!("{{ node = {node}, address = '{}' }}", peers[node - 1]));
         let mut nodes = [1, 2, 3].map(|node| {
             self.write(&format!("passwords-{node}"), &self.read("passwords-1"));

@@ -1,10 +1,10 @@
 //! Nodes with both tokens, an audit log and HTTPS, and a minimal HTTP client for them.
 
-use crate::support::{Ended, LONG, Running, dial, quorate, run};
+use crate::support::{Ended, LONG, Running, dial, free_address, quorate, run};
 use serde_json::Value;
 use std::fmt::Debug;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 use tempfile::TempDir;
@@ -42,12 +42,7 @@ impl Nodes {
         nodes.succeed("certs certs node,127.0.0.1");
         nodes.write("monitoring-token", "monitor-0123456789abcdef");
         nodes.write("admin-token", "admin-0123456789abcdef");
-        let bind = |()| TcpListener::bind("127.0.0.1:0").expect("a free port");
-        let reserved: Vec<_> = (0..count).map(|_| [(); 3].map(bind)).collect();
-        let addresses: Vec<[SocketAddr; 3]> = reserved
-            .iter()
-            .map(|three| three.each_ref().map(|one| one.local_addr().expect("bound")))
-            .collect();
+        let addresses: Vec<_> = (0..count).map(|_| [(); 3].map(|()| free_address())).collect();
         let member = |(node, [peers, ..]): (u32, &[SocketAddr; 3])| {
             format!("{{ node = {node}, address = '{peers}' }}")
         };
@@ -66,7 +61,6 @@ impl Nodes {
             }
             nodes.write(&format!("{node}.toml"), &text);
         }
-        drop(reserved);
         for (node, [_, http, https]) in (1..).zip(addresses) {
             let config = nodes.folder.path().join(format!("{node}.toml"));
             let mut process = Running::start(quorate().args(["serve", "--config"]).arg(config));

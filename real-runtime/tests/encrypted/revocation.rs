@@ -2,7 +2,7 @@
 //! their name is ambiguous.
 
 use super::{Stream, certify, client_config, encrypt, encrypt_with, lab, serve};
-use crate::support::{Client, Running, quorate, run};
+use crate::support::{Client, Running, free_address, quorate, run};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
     KeyPair, RevokedCertParams, date_time_ymd,
@@ -11,7 +11,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DEFAULT_VERSIONS, HandshakeKind};
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -246,8 +246,7 @@ fn a_revoked_member_loses_its_link_until_it_has_a_new_key() {
     let folder = folder.path();
     certify(folder, &["node-1,127.0.0.1", "node-2,127.0.0.1"]);
     write(folder, "secret", "0123456789abcdef0123456789abcdef");
-    let free = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
-    let addresses: [SocketAddr; 2] = free.map(|listener| listener.local_addr().expect("it is bound"));
+    let addresses: [SocketAddr; 2] = [(); 2].map(|()| free_address());
     let start = |node: usize| {
         let (own, [one, two]) = (addresses[node - 1], addresses);
         let text = format!(

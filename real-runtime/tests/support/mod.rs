@@ -2,9 +2,10 @@
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::io::{BufRead as _, BufReader, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,6 +24,22 @@ pub(crate) fn has_loopback_network() -> bool {
     // The test harness would capture `eprintln!`.
     writeln!(std::io::stderr(), "SKIPPED: {reason}").expect("standard error is open");
     false
+}
+
+/// A free loopback address for a node to bind later. The port is below the ephemeral range, so the
+/// kernel does not assign it to another socket meanwhile, or while the node is down.
+pub(crate) fn free_address() -> SocketAddr {
+    const FIRST_PORT: u32 = 20_000;
+    const PORTS: u32 = 10_000;
+    static NEXT: AtomicU32 = AtomicU32::new(0);
+    // Concurrent test processes start at different ports.
+    let offset = std::process::id() % 100 * (PORTS / 100);
+    let next = |_| {
+        let port = FIRST_PORT + (offset + NEXT.fetch_add(1, Ordering::Relaxed)) % PORTS;
+        SocketAddr::from((Ipv4Addr::LOCALHOST, u16::try_from(port).expect("a valid port")))
+    };
+    // Probe by connecting. A child that another thread is spawning would briefly inherit a listener.
+    (0..PORTS).map(next).find(|address| TcpStream::connect(address).is_err()).expect("a free port")
 }
 
 /// A `Command` for the `quorate` binary.
