@@ -5,7 +5,7 @@
 
 use super::Node;
 use crate::api::Broker;
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::Gateway;
@@ -37,6 +37,11 @@ impl<'n> Browser<'n> {
     /// The node's counters and latencies, without shards. The cost does not depend on the shards.
     pub fn traffic(&self) -> NodeView {
         self.gateway.view()
+    }
+
+    /// The shards that the node leads.
+    pub fn led_shards(&self) -> impl Iterator<Item = ShardId> {
+        self.shards.iter().map(|(state, _)| state.shard())
     }
 
     /// The connected clients.

@@ -49,8 +49,6 @@ pub(super) struct Gathered<T> {
     pub(super) responses: Responses<T>,
     /// Whether the responses cover all connections.
     pub(super) has_all_members: bool,
-    /// Whether the responses cover all sessions and messages.
-    pub(super) has_all_shards: bool,
 }
 
 /// Serves cluster-wide API requests from this node.
@@ -101,8 +99,7 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         let results = self.call_all_within(request, READ_TIMEOUT).await;
         let has_all_members = results.values().all(Result::is_ok);
         let responses = results.into_iter().filter_map(|(node, result)| Some((node, result.ok()?))).collect();
-        let has_all_shards = overview::is_complete(&self.node.borrow().health(), &responses);
-        Gathered { responses, has_all_members, has_all_shards }
+        Gathered { responses, has_all_members }
     }
 
     /// Whether the members keep their own sessions and their own copies of the retained messages.

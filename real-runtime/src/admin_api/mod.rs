@@ -17,6 +17,7 @@ mod overview;
 mod response;
 mod routes;
 mod server;
+mod shard_read;
 pub(crate) mod socket;
 mod state;
 mod trace_stream;

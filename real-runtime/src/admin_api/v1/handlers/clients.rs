@@ -28,7 +28,7 @@ pub(in crate::admin_api::v1) async fn list(
     };
     network(&request.selector).map_err(ApiError::bad_request)?;
     let members = call.cluster().read_all(&request).await;
-    let list = request.pager.merge(members.responses.into_values(), |one| sort_key(request.sort, one));
+    let list = request.pager.merge(members.responses.into_values(), |client| sort_key(request.sort, client));
     Ok(Json(List { is_complete: members.has_all_members, ..list }))
 }
 
@@ -37,7 +37,7 @@ pub(in crate::admin_api::v1) async fn show(
     IdQuery { id }: IdQuery,
     (): (),
 ) -> Result<Json<ConnectionDetails>, ApiError> {
-    let members = call.cluster().read_all(&Lookup { client: id, queued: None }).await;
+    let members = call.cluster().read_shards(&Lookup { client: id, queued: None }).await;
     let (mut connections, mut filters) = (Vec::new(), Vec::new());
     for found in members.responses.into_values() {
         connections.extend(found.connection);

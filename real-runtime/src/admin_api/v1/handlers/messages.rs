@@ -71,7 +71,7 @@ pub(in crate::admin_api::v1) async fn delete_retained(
     let list = read_retained(&call, &first_matches(filter, Reveal::Nothing, DELETED_MAX)).await?;
     if !list.is_complete {
         return Err(ApiError::unavailable(
-            "a node did not respond, so nothing was deleted; check `quorate members`, and try again",
+            "a shard could not be read, so nothing was deleted; check `quorate members`, and try again",
         ));
     }
     let mut deleted = 0;
@@ -96,7 +96,7 @@ pub(in crate::admin_api::v1) async fn list_subscriptions(
     (): (),
 ) -> Result<Json<List<Subscription>>, ApiError> {
     let pager = Pager::new(query.limit, query.cursor.as_deref())?;
-    let members = call.cluster().read_all(&CountFilters(Search::parse(query.search)?)).await;
+    let members = call.cluster().read_shards(&CountFilters(Search::parse(query.search)?)).await;
     let mut is_complete = members.has_all_members && members.has_all_shards;
     let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for part in members.responses.into_values() {
@@ -160,7 +160,7 @@ fn first_matches(filter: String, reveal: Reveal, limit: usize) -> ListRetained {
 
 async fn read_retained(call: &Call, request: &ListRetained) -> Result<List<MessageDetails>, ApiError> {
     request.filter.as_deref().map(parse_filter).transpose().map_err(ApiError::bad_request)?;
-    let members = call.cluster().read_all(request).await;
+    let members = call.cluster().read_shards(request).await;
     let largest = members.responses.values().map(|part| part.total).max().unwrap_or(0);
     let list = request.pager.merge(members.responses.into_values(), |message| {
         let (is_system, topic) = topic_key(&message.topic);

@@ -33,17 +33,17 @@ pub(in crate::admin_api::v1) async fn list(
     let (search, pager) = (Search::parse(query.search)?, Pager::new(query.limit, query.cursor.as_deref())?);
     let mut lengths: BTreeMap<String, u64> = BTreeMap::new();
     if matches!(query.sort.unwrap_or_default(), SessionSort::Messages) {
-        let longest = call.cluster().read_all(&QueueSizes::Longest(search.clone())).await;
+        let longest = call.cluster().read_shards(&QueueSizes::Longest(search.clone())).await;
         for (client, (messages, _)) in longest.responses.into_values().flatten() {
             *lengths.entry(client).or_default() += messages;
         }
     }
     let request = ListSessions { search, user: query.user.filter(|user| !user.is_empty()), lengths, pager };
-    let members = call.cluster().read_all(&request).await;
+    let members = call.cluster().read_shards(&request).await;
     let page = request.pager.merge(members.responses.into_values(), |(key, _)| key.clone());
     let mut items: Vec<SessionSummary> = page.items.into_iter().map(|(_, session)| session).collect();
     let clients = items.iter().map(|session| session.client.clone()).collect();
-    let queues = call.cluster().read_all(&QueueSizes::Of(clients)).await;
+    let queues = call.cluster().read_shards(&QueueSizes::Of(clients)).await;
     for session in &mut items {
         for (messages, bytes) in queues.responses.values().filter_map(|sizes| sizes.get(&session.client)) {
             session.messages += messages;
@@ -63,7 +63,7 @@ pub(in crate::admin_api::v1) async fn show(
         Role::Admin => Reveal::Bytes(QUEUED_PAYLOAD_BYTES_MAX),
         Role::Monitor => Reveal::Nothing,
     };
-    let members = call.cluster().read_all(&Lookup { client: id, queued: Some(reveal) }).await;
+    let members = call.cluster().read_shards(&Lookup { client: id, queued: Some(reveal) }).await;
     let is_complete = members.has_all_shards;
     let session = members.responses.values().find_map(|found| found.session.clone());
     let session = session.ok_or_else(|| ApiError::missing(NO_SESSION, is_complete))?;

@@ -2,6 +2,7 @@
 
 use super::payload::Reveal;
 use super::search::Search;
+use crate::admin_api::shard_read::ShardRead;
 use crate::admin_api::state::ApiNode;
 use crate::admin_api::v1::page::{Pager, PartialPage};
 use crate::admin_types::v1::clients::{Connection, ConnectionDetails};
@@ -36,9 +37,9 @@ pub(in crate::admin_api::v1) enum QueueSizes {
     Of(BTreeSet<String>),
 }
 
-impl MemberCall for QueueSizes {
+impl ShardRead for QueueSizes {
     const NAME: &'static str = "sessions.queues";
-    type Response = BTreeMap<String, (u64, u64)>;
+    type Output = BTreeMap<String, (u64, u64)>;
 }
 
 impl QueueSizes {
@@ -70,9 +71,9 @@ pub(in crate::admin_api::v1) struct ListSessions {
     pub(in crate::admin_api::v1) pager: Pager<SessionKey>,
 }
 
-impl MemberCall for ListSessions {
+impl ShardRead for ListSessions {
     const NAME: &'static str = "sessions.list";
-    type Response = PartialPage<(SessionKey, SessionSummary)>;
+    type Output = PartialPage<(SessionKey, SessionSummary)>;
 }
 
 impl ListSessions {
@@ -111,9 +112,9 @@ pub(in crate::admin_api::v1) struct Found {
     pub(in crate::admin_api::v1) bytes: u64,
 }
 
-impl MemberCall for Lookup {
+impl ShardRead for Lookup {
     const NAME: &'static str = "sessions.lookup";
-    type Response = Found;
+    type Output = Found;
 }
 
 impl Lookup {

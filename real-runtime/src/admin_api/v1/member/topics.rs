@@ -2,9 +2,9 @@
 
 use super::payload::Reveal;
 use super::search::Search;
+use crate::admin_api::shard_read::ShardRead;
 use crate::admin_api::v1::page::{Pager, PartialPage};
 use crate::admin_types::v1::messages::MessageDetails;
-use crate::node::member_calls::MemberCall;
 use broker_core::TopicFilter;
 use broker_core::internal::admin::Message;
 use broker_core::internal::admin::browse::Browser;
@@ -39,9 +39,9 @@ pub(in crate::admin_api::v1) struct ListRetained {
     pub(in crate::admin_api::v1) pager: Pager<(bool, String)>,
 }
 
-impl MemberCall for ListRetained {
+impl ShardRead for ListRetained {
     const NAME: &'static str = "retained.list";
-    type Response = PartialPage<MessageDetails>;
+    type Output = PartialPage<MessageDetails>;
 }
 
 impl ListRetained {
@@ -65,9 +65,9 @@ impl ListRetained {
 #[derive(Serialize, Deserialize)]
 pub(in crate::admin_api::v1) struct CountFilters(pub(in crate::admin_api::v1) Search);
 
-impl MemberCall for CountFilters {
+impl ShardRead for CountFilters {
     const NAME: &'static str = "subscriptions.count";
-    type Response = PartialPage<(String, u64)>;
+    type Output = PartialPage<(String, u64)>;
 }
 
 impl CountFilters {
