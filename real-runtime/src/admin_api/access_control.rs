@@ -5,11 +5,13 @@ use crate::config::{Config, ExtraOptions};
 use crate::transport::host_header::literal_host;
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use sha2::{Digest as _, Sha256};
+use std::cell::RefCell;
 use std::fmt;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use subtle::ConstantTimeEq as _;
 
 /// Minimum length of the token, in bytes.
@@ -66,9 +68,15 @@ impl fmt::Display for Peer {
     }
 }
 
+/// The guard of a running node, which a reload replaces.
+pub(crate) type SharedGuard = Rc<RefCell<Guard>>;
+
 /// Determines the [`Role`] of a request from its bearer token. If no monitoring token is
 /// configured, a request whose `Host` header is an IP address or `localhost` may read.
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Guard {
+    monitor_file: Option<PathBuf>,
+    admin_file: Option<PathBuf>,
     /// The SHA-256 hash of the monitoring token.
     monitor: Option<[u8; 32]>,
     /// The SHA-256 hash of the admin token.
@@ -85,12 +93,25 @@ impl Guard {
         Guard::new(monitor, extra.admin.token_file.as_deref())
     }
 
+    /// Reads the same token files again.
+    ///
+    /// # Errors
+    /// As for [`Guard::read`].
+    pub(crate) fn reread(&self) -> Result<Self, TokenError> {
+        Guard::new(self.monitor_file.as_deref(), self.admin_file.as_deref())
+    }
+
     fn new(monitor_file: Option<&Path>, admin_file: Option<&Path>) -> Result<Self, TokenError> {
         let monitor = monitor_file.map(read_token).transpose()?;
         let admin = admin_file.map(read_token).transpose()?;
         match admin_file {
             Some(path) if admin == monitor => Err(TokenError::SameAsMonitoring(path.to_owned())),
-            _ => Ok(Guard { monitor, admin }),
+            _ => Ok(Guard {
+                monitor_file: monitor_file.map(Path::to_owned),
+                admin_file: admin_file.map(Path::to_owned),
+                monitor,
+                admin,
+            }),
         }
     }
 

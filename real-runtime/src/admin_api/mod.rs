@@ -24,5 +24,5 @@ mod trace_stream;
 mod v1;
 
 pub(crate) use access::calls::ReloadFiles;
-pub(crate) use access_control::Guard;
+pub(crate) use access_control::{Guard, SharedGuard};
 pub(crate) use server::start;

@@ -34,7 +34,7 @@ impl Server {
         if let Some((media_type, content)) = dashboard::asset(path) {
             return respond(StatusCode::OK, media_type, Bytes::from_static(content.as_bytes()));
         }
-        if let Err(error) = self.guard.role(request.headers(), peer) {
+        if let Err(error) = self.guard.borrow().role(request.headers(), peer) {
             let mut refusal = text(StatusCode::UNAUTHORIZED, &error.to_string());
             refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
             return refusal;

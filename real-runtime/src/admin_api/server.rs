@@ -1,6 +1,6 @@
 //! The HTTP server of a node: startup, the accept loop and connection limits.
 
-use super::access_control::{Guard, Peer};
+use super::access_control::{Peer, SharedGuard};
 use super::cluster::Cluster;
 use super::socket::{self, SocketFile};
 use super::state::{ApiNet, ApiNode, Server};
@@ -44,7 +44,7 @@ pub(crate) fn start<L: Listener<Stream: Stream> + 'static>(
     config: &Config,
     extra: &ExtraOptions,
     secret: Secret,
-    guard: Guard,
+    guard: SharedGuard,
     listeners: Vec<L>,
 ) -> Option<SocketFile> {
     node.borrow_mut().set_data_dir(config.data.clone());

@@ -1,6 +1,6 @@
 //! The state that all HTTP handlers share.
 
-use super::access_control::Guard;
+use super::access_control::SharedGuard;
 use super::cluster::Cluster;
 use crate::config::{Config, ExtraOptions};
 use crate::node::SharedNode;
@@ -15,7 +15,7 @@ pub(crate) type ApiNode = SharedNode<<ApiNet as Net>::Stream>;
 /// The state shared by all HTTP connections of a node.
 pub(super) struct Server {
     pub(super) cluster: Cluster<ApiNet>,
-    pub(super) guard: Guard,
+    pub(super) guard: SharedGuard,
     /// The TLS certificates in use.
     pub(super) keys: Keys,
     /// The configuration with which the node started.

@@ -108,3 +108,18 @@ fn commands_and_top_work_over_tls() {
     nodes.succeed(&format!("publish light on --qos 1 {trusted} admin-token"));
     assert_eq!(client.message("light"), "on");
 }
+
+#[test]
+fn reload_replaces_the_admin_token_unless_the_new_file_is_invalid() {
+    let nodes = Nodes::start(1);
+    let url = format!("--url http://{}", nodes.nodes[0].http);
+    let is_accepted = |file| nodes.run(&format!("publish a b {url} --token-file {file}")).status.success();
+    nodes.write("old", "admin-0123456789abcdef");
+    nodes.write("admin-token", "");
+    assert!(nodes.run("config reload --config 1.toml").stdout.contains("is shorter than"));
+    assert!(is_accepted("old"));
+
+    nodes.write("admin-token", "admin-fedcba9876543210");
+    assert!(nodes.succeed("config reload --config 1.toml").contains("reloaded the tokens"));
+    assert_eq!(["old", "admin-token"].map(is_accepted), [false, true]);
+}

@@ -106,7 +106,7 @@ impl Router {
         if is_cross_origin(headers) {
             return forbidden("requests from pages of another origin are refused; use this node's dashboard");
         }
-        let guard = &self.server.guard;
+        let guard = self.server.guard.borrow();
         match (guard.role(headers, peer), required) {
             (Ok(role), _) if role >= required => Ok(role),
             (Err(error), Role::Monitor) => Err(ApiError::new(StatusCode::UNAUTHORIZED, error.to_string())),

@@ -267,7 +267,7 @@ pub(crate) struct NodeReload {
     pub(crate) node: u32,
     /// The options whose values in the file differ from those that the node had loaded.
     pub(crate) changes: Vec<OptionChange>,
-    /// The other files that were read again: `passwords` and `certificates`.
+    /// The other files that were read again: `passwords`, `certificates`, and changed `tokens`.
     pub(crate) reloaded: Vec<String>,
     /// The reasons why the node did not respond, or could not use a file.
     pub(crate) errors: Vec<String>,

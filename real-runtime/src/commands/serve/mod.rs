@@ -2,6 +2,7 @@
 //! arrives.
 
 mod args;
+mod config_reload;
 mod dry_run;
 mod join_bundle;
 mod listen;
@@ -10,7 +11,6 @@ pub mod memory_monitor;
 mod open;
 mod probe_net;
 pub mod reload;
-mod reloader;
 mod startup;
 mod writable;
 
@@ -44,11 +44,13 @@ use crate::transport::{Stream, TokioNet};
 use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use clap::ArgMatches;
+use config_reload::OptionValues;
 use listen::BoundListeners;
 use open::{Opened, open, random_u64};
-use reloader::OptionValues;
 use startup::{Mode, Prepared};
+use std::cell::RefCell;
 use std::net::SocketAddr;
+use std::rc::Rc;
 use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -232,15 +234,16 @@ async fn serve(
         dashboard_lines.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));
     }
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
+    let guard = Rc::new(RefCell::new(monitoring));
     let admin_socket =
-        admin_api::start(&node, net, config, extra, secret.clone(), monitoring, monitoring_listeners);
+        admin_api::start(&node, net, config, extra, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
         let audit = Audit::start(path).map_err(|error| writable::audit_failure(path, &error))?;
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
-    reload_on_sighup((args, config, options), &node, net.keys())?;
+    reload_on_sighup((args, config, options), &node, net.keys(), guard)?;
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
@@ -302,14 +305,15 @@ async fn serve(
     Ok(())
 }
 
-/// Reloads users, access rules, certificates, limits and logging options on SIGHUP, and on request.
+/// Reloads users, access rules, certificates, tokens, limits and logging options on SIGHUP, and on request.
 fn reload_on_sighup<S: Stream>(
     (args, config, options): (&ServeArgs, &Config, OptionValues),
     node: &SharedNode<S>,
     keys: &Keys,
+    guard: admin_api::SharedGuard,
 ) -> Result<(), Failure> {
     let signal = || ReloadSignal::install().map_err(|error| signals_failure(&error));
-    reloader::start(signal()?, (args, config, options), node, keys);
+    config_reload::start(signal()?, (args, config, options), node, keys, guard);
     if config.password_file.is_none() && args.config.is_none() {
         spawn_local(log_nothing_to_reload(signal()?));
     }

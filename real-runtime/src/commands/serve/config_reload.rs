@@ -4,7 +4,7 @@
 use super::reload::{AccessFiles, apply_access_files, apply_certificates, apply_log_options};
 use super::{ServeArgs, load_config};
 use crate::access::limits::Limit;
-use crate::admin_api::ReloadFiles;
+use crate::admin_api::{ReloadFiles, SharedGuard};
 use crate::admin_types::to_json;
 use crate::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
 use crate::config::{Config, ExtraOptions, LogOptions};
@@ -12,7 +12,7 @@ use crate::node::SharedNode;
 use crate::os::signals::ReloadSignal;
 use crate::transport::Stream;
 use crate::transport::tls::Keys;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -57,6 +57,7 @@ struct Reloader<S> {
     config: Arc<Config>,
     node: SharedNode<S>,
     keys: Keys,
+    guard: SharedGuard,
     /// The options in effect. The lock serializes reloads.
     loaded: Mutex<(OptionValues, LogOptions)>,
 }
@@ -67,12 +68,14 @@ pub(super) fn start<S: Stream>(
     (args, config, values): (&ServeArgs, &Config, OptionValues),
     node: &SharedNode<S>,
     keys: &Keys,
+    guard: SharedGuard,
 ) {
     let reloader = Rc::new(Reloader {
         args: args.clone(),
         config: Arc::new(config.clone()),
         node: node.clone(),
         keys: keys.clone(),
+        guard,
         loaded: Mutex::new((values, config.log.clone())),
     });
     let (calls, shared) = (node.borrow().member_calls(), reloader.clone());
@@ -101,11 +104,11 @@ impl<S: Stream> Reloader<S> {
                 Err(error) => report.errors.push(error.to_string()),
             }
         }
+        self.apply_tokens(&mut report).await;
         let Some(path) = self.args.config.clone() else { return report };
         report.errors.extend(apply_log_options(path, log).await.err().map(|error| error.to_string()));
         let args = self.args.clone();
-        let read = spawn_blocking(move || load_config(&args).map_err(|error| error.to_string())).await;
-        match read.unwrap_or_else(|error| Err(format!("the task that reads the file failed: {error}"))) {
+        match read_blocking(move || load_config(&args)).await {
             Ok((config, extra)) => report.changes = self.apply_options(&config, &extra, values, log),
             Err(error) if report.errors.contains(&error) => {}
             Err(error) => {
@@ -118,6 +121,27 @@ impl<S: Stream> Reloader<S> {
         }
         report.errors.dedup();
         report
+    }
+
+    /// Replaces the monitoring and admin tokens if their files have changed.
+    async fn apply_tokens(&self, report: &mut NodeReload) {
+        let current = self.guard.borrow().clone();
+        match read_blocking(move || current.reread()).await {
+            Ok(guard) if guard == *self.guard.borrow() => {}
+            Ok(guard) => {
+                self.guard.replace(guard);
+                self.node.borrow_mut().record_audit("changed", json!({ "what": "tokens" }));
+                tracing::info!(name: "tokens_reloaded", target: "monitoring", "reloaded the tokens");
+                report.reloaded.push("tokens".to_owned());
+            }
+            Err(error) => {
+                tracing::error!(
+                    name: "tokens_not_reloaded", target: "monitoring",
+                    "cannot reload the tokens; the previous tokens stay in effect: {error}"
+                );
+                report.errors.push(error);
+            }
+        }
     }
 
     /// Applies the run-time limits, and determines the effect of each option that differs from `values`.
@@ -156,4 +180,12 @@ impl<S: Stream> Reloader<S> {
         }
         changes
     }
+}
+
+/// Runs `read` on the blocking pool, because the disk may be slow.
+async fn read_blocking<T: Send + 'static, E: ToString>(
+    read: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, String> {
+    let result = spawn_blocking(move || read().map_err(|error| error.to_string())).await;
+    result.unwrap_or_else(|error| Err(format!("the task that reads the file failed: {error}")))
 }
