@@ -2,16 +2,13 @@
 
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
-use super::users::{self, User};
+use super::users::{self, User, name_list};
 use super::{Entry, FileAccess, bans, limits, revocations};
 use crate::config::AclRule;
 use broker_core::internal::admin::Settings;
 use bytes::Bytes;
 use serde::Serialize;
 use std::collections::BTreeMap;
-
-/// Maximum number of user names in a remark.
-const NAMES_SHOWN_MAX: usize = 10;
 
 /// The number of exported settings of each kind.
 #[derive(Debug, Serialize)]
@@ -124,12 +121,6 @@ pub(crate) fn import(
     notes.extend(name_list("the target keeps these users, which the backup does not have", &kept));
     changed.retain(|(key, value)| settings.get(key) != value.as_ref());
     (changed, notes)
-}
-
-fn name_list(text: &str, names: &[String]) -> Option<String> {
-    let (shown, rest) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    (!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", ")))
 }
 
 /// Puts the rules of `backup` before the other replicated rules.

@@ -14,6 +14,9 @@ pub(super) const PURGE_PREFIX: &str = "purge/";
 /// turn authentication off.
 pub(super) const PASSWORDS_REQUIRED: &str = "passwords-required";
 
+/// Maximum number of user names in a remark.
+const NAMES_SHOWN_MAX: usize = 10;
+
 /// The stored state of a user.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -74,6 +77,24 @@ pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<P
         User::Hash(hash) => (name, Some(hash)),
         User::Removed => (name, None),
     }))))
+}
+
+/// A warning if replicated users override entries that differ between `files` and the `new` password file.
+pub(crate) fn override_warning(files: &FileAccess, settings: &Settings, new: &Passwords) -> Option<String> {
+    let overridden = all(settings).filter(|(name, user)| {
+        let hash = new.hash_of(name);
+        hash != files.hash_of(name) && hash != user.hash()
+    });
+    let names: Vec<String> = overridden.map(|(name, _)| name.to_owned()).collect();
+    let text = "the replicated settings override these changed users of the password file (see `quorate users list`)";
+    name_list(text, &names)
+}
+
+/// `text` followed by the first `names`. `None` if there are no names.
+pub(super) fn name_list(text: &str, names: &[String]) -> Option<String> {
+    let (shown, rest) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    (!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", ")))
 }
 
 /// The entries that add a user or change a password.

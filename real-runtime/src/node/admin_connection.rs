@@ -3,6 +3,7 @@
 
 use super::member_calls::MemberCalls;
 use super::{Node, SharedNode};
+use crate::access::rules::RuleList;
 use crate::node::inspect::request::ApiRequest;
 use crate::peer::admin_protocol::{
     AdminRequest, AdminResponse, DIRECTORY_PATH, JoinBundle, decode, encode, is_valid_change, uses_host_name,
@@ -31,7 +32,8 @@ const IO_TIMEOUT: Duration = Duration::from_secs(30);
 const DECISION_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Loads the secrets that a joining node needs.
-pub(crate) type JoinBundleSource = Box<dyn Fn() -> Result<JoinBundle, Box<dyn std::error::Error>>>;
+/// The argument is true if the cluster has replicated access rules.
+pub(crate) type JoinBundleSource = Box<dyn Fn(bool) -> Result<JoinBundle, Box<dyn std::error::Error>>>;
 
 /// Pending membership changes, and the source of the secrets for invited nodes.
 #[derive(Default)]
@@ -90,7 +92,8 @@ impl<S: Stream> Node<S> {
 
     /// Answers a node that has authenticated with an invitation.
     fn serve_invited(&mut self, from: SocketAddr) -> AdminResponse {
-        let join_bundle = self.admin.join_bundle.as_ref().map(|read| read());
+        let has_replicated_rules = RuleList::read(&self.settings()).is_some();
+        let join_bundle = self.admin.join_bundle.as_ref().map(|read| read(has_replicated_rules));
         let (outcome, response) = match join_bundle {
             Some(Ok(join_bundle)) => {
                 ("sent the cluster secret".to_owned(), AdminResponse::Papers(join_bundle))

@@ -60,3 +60,24 @@ fn user_who_was_removed_during_a_restart_releases_a_contested_client_identifier(
     let (_node, address) = lab.serve(1);
     eventually(|| login(address, "logger", "new", "two") == ACCEPTED);
 }
+
+#[test]
+fn users_and_rules_can_move_from_the_files_to_the_replicated_settings() {
+    let lab = Lab::new();
+    lab.with_password("passwd --stdin passwords-1 alice", "one");
+    lab.configure(1, "[[acl]]\naccess = 'allow'\naction = 'all'\nfilter = 'old'\n");
+    let (_node, address) = lab.serve(1);
+    lab.with_password("users passwd alice --stdin --config 1.toml", "two");
+    lab.succeed("acl add allow all new --config 1.toml");
+    assert!(!lab.succeed("config reload --config 1.toml").contains("warning"));
+
+    lab.write("passwords-1", "");
+    lab.configure(1, "");
+    let report = lab.succeed("config reload --config 1.toml");
+    assert!(
+        report.contains("acl took effect") && report.contains("`quorate users list`): alice"),
+        "{report}"
+    );
+    let (mut alice, _) = connect(address, "a", true, ("alice", "two"));
+    assert_eq!(["old", "new"].map(|filter| alice.try_subscribe(filter)), [0x80, 1]);
+}

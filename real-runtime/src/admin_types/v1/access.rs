@@ -271,6 +271,8 @@ pub(crate) struct NodeReload {
     pub(crate) reloaded: Vec<String>,
     /// The reasons why the node did not respond, or could not use a file.
     pub(crate) errors: Vec<String>,
+    /// The changes in the password file that replicated users override.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A changed option. Its value is omitted, because it may be secret.

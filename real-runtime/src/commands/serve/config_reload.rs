@@ -98,6 +98,7 @@ impl<S: Stream> Reloader<S> {
         let access = apply_access_files(files, &self.node).await;
         report.reloaded.extend(access.has_new_passwords.then(|| "passwords".to_owned()));
         report.errors.extend(access.errors);
+        report.warnings.extend(access.warning);
         if self.config.tls.is_some() {
             match apply_certificates(self.config.clone(), &self.keys).await {
                 Ok(()) => report.reloaded.push("certificates".to_owned()),

@@ -24,7 +24,7 @@ pub(super) fn source(
     let secret_file = cluster.secret_file.clone()?;
     let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
     let admin_token_file = extra.admin.token_file.clone();
-    let load = move || -> Result<JoinBundle, BundleError> {
+    let load = move |has_replicated_rules: bool| -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
         };
@@ -34,7 +34,7 @@ pub(super) fn source(
                 Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?.acl;
             // Refuse if all access rules have disappeared since startup, as a reload on SIGHUP
             // does. An empty rule list would allow everything on the new node.
-            if config.acl.is_empty() && !started_with.acl.is_empty() {
+            if config.acl.is_empty() && !started_with.acl.is_empty() && !has_replicated_rules {
                 return Err(BundleError::RulesRemoved(path.clone()));
             }
         }
@@ -55,5 +55,5 @@ pub(super) fn source(
             monitoring_token: token_file.map(read).transpose()?,
         })
     };
-    Some(Box::new(move || Ok(load()?)))
+    Some(Box::new(move |has_replicated_rules| Ok(load(has_replicated_rules)?)))
 }

@@ -1,6 +1,8 @@
 //! Reloads users, access rules, certificates and logging options on SIGHUP, without interrupting
 //! service.
 
+use crate::access::rules::RuleList;
+use crate::access::users::override_warning;
 use crate::auth::Passwords;
 use crate::config::{AclRule, Config, LogOptions, Source};
 use crate::error::Failure;
@@ -9,6 +11,7 @@ use crate::observability::log;
 use crate::os::signals::ReloadSignal;
 use crate::transport::Stream;
 use crate::transport::tls::{KeyFiles, Keys};
+use crate::util::escape::plain;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -42,6 +45,7 @@ pub async fn reload_access<S: Stream>(mut signal: ReloadSignal, files: AccessFil
 pub(super) struct AccessReload {
     pub(super) has_new_passwords: bool,
     pub(super) errors: Vec<String>,
+    pub(super) warning: Option<String>,
 }
 
 /// One reload of [`reload_access`].
@@ -98,7 +102,7 @@ pub(super) async fn apply_access_files<S: Stream>(files: AccessFiles, node: &Sha
             );
         }
     }
-    AccessReload { has_new_passwords: false, errors }
+    AccessReload { errors, ..AccessReload::default() }
 }
 
 fn replace_access<S: Stream>(
@@ -107,10 +111,16 @@ fn replace_access<S: Stream>(
     users: Option<Passwords>,
 ) -> AccessReload {
     let mut node = node.borrow_mut();
-    let mut result = AccessReload { has_new_passwords: users.is_some(), errors: Vec::new() };
+    let settings = node.settings();
+    let warning = users.as_ref().and_then(|new| override_warning(node.file_access(), &settings, new));
+    if let Some(warning) = &warning {
+        tracing::warn!(name: "passwords_overridden", target: "auth", "{}", plain(warning));
+    }
+    let mut result = AccessReload { has_new_passwords: users.is_some(), errors: Vec::new(), warning };
+    let has_only_file_rules = !node.file_access().acl.is_empty() && RuleList::read(&settings).is_none();
     // The rules may be gone by accident, for example if an editor ran out of disk space and left an
     // empty file.
-    if rules.take_if(|rules| rules.is_empty() && !node.file_access().acl.is_empty()).is_some() {
+    if rules.take_if(|rules| rules.is_empty() && has_only_file_rules).is_some() {
         let why = "the configuration no longer has access rules, which would allow everything; the previous \
                    rules stay in effect. To remove all rules, restart the node";
         tracing::error!(

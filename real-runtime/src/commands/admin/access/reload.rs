@@ -42,6 +42,7 @@ fn lines(report: &NodeReload) -> Vec<String> {
         };
         format!("{} {effect}", change.option)
     }));
+    lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
     lines.extend(report.errors.iter().map(|error| format!("error: {error}")));
     if report.changes.is_empty() && report.errors.is_empty() {
         lines.push("no option has changed".to_owned());

@@ -62,7 +62,7 @@ const reload = () =>
     run: async () => (await send("POST", "config/reload")).nodes.map(reloadResult),
   });
 
-function reloadResult({ node, changes, reloaded, errors }) {
+function reloadResult({ node, changes, reloaded, errors, warnings }) {
   const changed = changes.map(({ option, effect }) => {
     const [style, text] = EFFECTS[effect];
     return make("p", make("code", option), " ", make("span", { class: style }, text));
@@ -72,7 +72,7 @@ function reloadResult({ node, changes, reloaded, errors }) {
     make("h3", `Node ${node}`),
     ...changed,
     !changes.length && !errors.length && make("p", "No option has changed."),
-    ...errors.map(error => make("p", { class: "error" }, sentence(error))),
+    ...[...errors, ...warnings].map(text => make("p", { class: "error" }, sentence(text))),
     reloaded.length > 0 && make("p", { class: "remark" }, `Reloaded: ${reloaded.join(", ")}.`),
   );
 }
