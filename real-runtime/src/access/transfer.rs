@@ -71,14 +71,15 @@ pub(crate) fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, By
 /// `settings`, and remarks for the operator. A second import of the same entries changes nothing.
 ///
 /// The target keeps its other users, rules, bans, revocations and limits. If both have a user of the
-/// same name, the backup's password wins, because the restored sessions belong to that user.
+/// same name, the backup's password wins, because the restored sessions belong to that user. A user
+/// who was removed at the target stays removed.
 pub(crate) fn import(
     files: &FileAccess,
     settings: &Settings,
     entries: Vec<(String, Bytes)>,
 ) -> (Vec<Entry>, Vec<String>) {
     let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
-    let mut overridden = Vec::new();
+    let (mut overridden, mut removed) = (Vec::new(), Vec::new());
     let restored: BTreeMap<&str, String> = users_in(&entries).into_iter().collect();
     let own = users::effective(files, settings).unwrap_or_default();
     let kept: Vec<String> = own
@@ -102,6 +103,10 @@ pub(crate) fn import(
                 overridden.push(name.to_owned());
             }
             changed.push(users::end_purge(name));
+            if user != User::Removed && users::get(settings, name) == Some(User::Removed) {
+                removed.push(name.to_owned());
+                continue;
+            }
             if user.hash().is_some() && user.hash() == files.hash_of(name) {
                 changed.push((key, None));
                 continue;
@@ -119,6 +124,10 @@ pub(crate) fn import(
     let kept: Vec<String> = kept.into_iter().filter(|name| !overridden.contains(name)).collect();
     notes.extend(name_list("the backup has replaced or removed these users of the target", &overridden));
     notes.extend(name_list("the target keeps these users, which the backup does not have", &kept));
+    notes.extend(name_list(
+        "these users stay removed at the target, but their sessions are restored",
+        &removed,
+    ));
     changed.retain(|(key, value)| settings.get(key) != value.as_ref());
     (changed, notes)
 }

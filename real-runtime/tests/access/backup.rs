@@ -53,3 +53,18 @@ fn online_and_offline_backups_restore_the_access_settings() {
         assert_eq!(lab.json(&format!("limits list --config {node}.toml"))["items"][3]["value"], 500);
     }
 }
+
+#[test]
+fn user_removed_at_the_target_stays_removed() {
+    let lab = Lab::new();
+    lab.with_password("passwd --stdin passwords-1 alice", "one");
+    lab.write("passwords-2", &lab.read("passwords-1"));
+    let [_source, (_target, address)] = [1, 2].map(|node| {
+        lab.configure(node, "");
+        lab.serve(node)
+    });
+    lab.succeed("backup --config 1.toml backup");
+    lab.succeed("users remove alice --yes --config 2.toml");
+    assert!(lab.succeed("restore --config 2.toml backup").contains("stay removed"));
+    assert_eq!(login(address, "c", "alice", "one"), BAD_LOGIN);
+}
