@@ -207,3 +207,29 @@ fn invalid_certificate_files_are_rejected_at_startup() {
         assert_eq!(refused.status.code(), Some(2), "{wrong:?}: {refused:?}");
     }
 }
+
+#[test]
+fn offline_user_who_has_moved_to_a_certificate_keeps_the_session() {
+    let folder = lab("password_file = 'passwords'");
+    let path = folder.path();
+    std::fs::write(path.join("input"), "secret").expect("writable");
+    let passwd = |action, user| {
+        let input = std::fs::File::open(path.join("input")).expect("readable");
+        let ended = run(quorate().args(["passwd", action, "passwords", user]).stdin(input).current_dir(path));
+        assert!(ended.status.success(), "{ended:?}");
+    };
+    ["admin", "lamp", "retired"].into_iter().for_each(|user| passwd("--stdin", user));
+    let mut broker = Running::start(&mut serve(path));
+    let address = broker.address_of("mqtts");
+    let connect_lamp = || Client::over(encrypt(path, address, Some("lamp")), "lamp", false, None).1;
+    assert_eq!(connect_lamp(), [0, 0]);
+    assert_eq!(
+        Client::over(encrypt(path, address, None), "old", false, Some(("retired", "secret"))).1,
+        [0, 0]
+    );
+
+    ["lamp", "retired"].into_iter().for_each(|user| passwd("--delete", user));
+    broker.hang_up();
+    broker.log_line("deleted the sessions of a removed user");
+    assert_eq!(connect_lamp(), [1, 0]);
+}

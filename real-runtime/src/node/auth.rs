@@ -288,6 +288,7 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
     if node.refuse_if_banned(conn, &credentials.client_id, credentials.user_name.as_deref()) {
         return;
     }
+    node.note_certificate_login(conn);
     let Node { authenticator, broker, .. } = &mut *node;
     let certified_user = broker.proven_user(conn);
     let answer = match authenticator.scram_verified.remove(&conn).is_some() {

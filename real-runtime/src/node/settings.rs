@@ -52,6 +52,8 @@ pub(super) struct AccessState {
     transport: Option<TransportHook>,
     /// Users who no longer exist at this node, and may still own sessions.
     missing_users: BTreeMap<String, MissingUser>,
+    /// The users of the password file who have logged in with a client certificate since startup.
+    certificate_logins: BTreeSet<String>,
     /// The digests of the password file and of the file's rules, computed on demand.
     file_digests: OnceCell<[Vec<u8>; 2]>,
     /// The files and security settings in which the members differ.
@@ -134,10 +136,20 @@ impl<S: Stream> Node<S> {
         self.access.member_differences = differences;
     }
 
-    /// The users who are connected to this node with a client certificate.
+    /// Records a login by certificate, so that removing the user's password keeps the sessions.
+    pub(super) fn note_certificate_login(&mut self, conn: ConnId) {
+        if let Some(user) = self.broker.proven_user(conn)
+            && self.authenticator.files.hash_of(user).is_some()
+        {
+            self.access.certificate_logins.insert(user.to_owned());
+        }
+    }
+
+    /// The users who are known to have a client certificate.
     pub(crate) fn certificate_users(&self) -> BTreeSet<String> {
         let clients = self.broker.connected().into_iter();
-        clients.filter_map(|client| self.broker.proven_user(client.conn).map(str::to_owned)).collect()
+        let connected = clients.filter_map(|client| self.broker.proven_user(client.conn).map(str::to_owned));
+        connected.chain(self.access.certificate_logins.iter().cloned()).collect()
     }
 
     /// Commits the entries that `plan` derives from the current files and settings, and returns the

@@ -28,7 +28,7 @@ pub(in crate::admin_api) struct FindUsers(pub(in crate::admin_api) BTreeSet<Stri
 pub(in crate::admin_api) struct FoundUsers {
     /// The users who can log in with a password.
     pub(in crate::admin_api) with_password: BTreeSet<String>,
-    /// The users who are connected with a client certificate.
+    /// The users who are known to have a client certificate.
     pub(super) with_certificate: BTreeSet<String>,
     pub(super) accepts_certificates: bool,
 }

@@ -119,6 +119,11 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
         _ => Err(no_such_user(&name)),
     })
     .await?;
+    if call.config().accepts_client_certificates() {
+        let warning = "a client certificate of this user stays valid; if there is one, use \
+                       `quorate revocations add` or `quorate bans add --user`";
+        changed.warnings.push(warning.to_owned());
+    }
     match session_cleanup::purge(call.node(), &name).await {
         Ok(sessions) => changed.deleted_sessions = Some(sessions),
         Err(error) => changed.warnings.push(format!("the user's sessions will be deleted later: {error}")),
