@@ -26,7 +26,7 @@ pub(crate) mod webhook_url;
 
 pub(crate) use acl::permissions;
 #[cfg(not(madsim))]
-pub(crate) use acl::{ANONYMOUS, InvalidFilter, shadow_warning, shadowed_rules};
+pub(crate) use acl::{ANONYMOUS, InvalidFilter, overridden_denial_warning, shadow_warning, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
 pub use discovery::{Discovery, ParseDiscoveryError};

@@ -84,6 +84,8 @@ fn rules_apply_to_connected_clients_and_precede_those_of_the_file() {
     assert!(lab.run("acl add allow all a/#/b --config 1.toml").sentence(2).contains("`filter` is invalid"));
     assert!(lab.run("acl add allow all a --position 9 --config 1.toml").sentence(2).contains("1 to 3"));
     assert_eq!(lab.json("acl list --config 1.toml")["total"], 3);
+    let wide = lab.succeed("acl add allow publish alice/# --position 1 --config 1.toml");
+    assert!(wide.contains("overrides the rule at position 2 (deny \"alice/secret\")"), "{wide}");
 }
 
 #[test]

@@ -5,7 +5,7 @@
 mod shadowing;
 
 #[cfg(not(madsim))]
-pub(crate) use shadowing::{shadow_warning, shadowed_rules};
+pub(crate) use shadowing::{overridden_denial_warning, shadow_warning, shadowed_rules};
 
 use crate::config::schema::section;
 use broker_core::TopicFilter;

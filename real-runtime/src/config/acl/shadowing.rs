@@ -36,6 +36,22 @@ pub(crate) fn shadow_warning(acl: &[AclRule], index: usize) -> Option<String> {
     Some(warning(acl, index, shadows?))
 }
 
+/// Returns a warning if the rule at `index` allows an action on all topics for which a later rule
+/// denies it. Rules are numbered from 1.
+pub(crate) fn overridden_denial_warning(acl: &[AclRule], index: usize) -> Option<String> {
+    let rule = Some(&acl[index]).filter(|rule| rule.access == AclAccess::Allow)?;
+    let (denial, position) = acl.iter().zip(1..).skip(index + 1).find(|(later, _)| {
+        later.access == AclAccess::Deny
+            && later.action.actions().iter().any(|action| covers(rule, later, *action))
+    })?;
+    Some(format!(
+        "this rule overrides the rule at position {position} (deny {:?}); to keep that denial, add it again \
+         at position {}",
+        denial.filter,
+        index + 1
+    ))
+}
+
 fn literal(pattern: Option<&str>) -> Option<&str> {
     pattern.filter(|pattern| !pattern.contains('*'))
 }

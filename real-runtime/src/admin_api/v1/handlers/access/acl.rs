@@ -57,6 +57,7 @@ pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Jso
         let after: Vec<AclRule> =
             list.rules.iter().map(|stored| &stored.rule).chain(&*files.acl).cloned().collect();
         changed.warnings.extend(config::shadow_warning(&after, position - 1));
+        changed.warnings.extend(config::overridden_denial_warning(&after, position - 1));
         Ok(vec![list.entry()])
     });
     changed.await.map(Json)
