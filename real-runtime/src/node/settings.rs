@@ -233,6 +233,7 @@ impl<S: Stream> Node<S> {
         let Some(file) = &self.access.protection else { return };
         let protection = limits::effective(file, settings);
         self.broker.set_rate_limits(protection.rates());
+        self.schedule_turn();
         if let Some(transport) = &self.access.transport {
             transport(
                 protection.admission(),

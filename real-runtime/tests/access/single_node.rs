@@ -126,3 +126,19 @@ fn connection_limit_changes_at_run_time() {
     assert!(Client::is_let_in(address, "b"));
     assert!(lab.run("limits set receive_max 1 --config 1.toml").sentence(2).contains("bytes_per_second_max"));
 }
+
+#[test]
+fn lifting_a_rate_limit_resumes_a_throttled_client() {
+    let lab = Lab::new();
+    lab.configure(1, "allow_anonymous = true");
+    let (mut node, address) = lab.serve(1);
+    let (mut sensor, _) = Client::connect(address, "a", true, None);
+    lab.succeed("limits set bytes_per_second_max 1 --config 1.toml");
+    node.log_line("an admin request succeeded");
+    // At this rate, the client would be paused for an hour.
+    sensor.publish_only("t", &"x".repeat(3_600), false);
+    node.log_line("bytes_per_second_max");
+    lab.succeed("limits unset bytes_per_second_max --config 1.toml");
+    assert!(sensor.is_acknowledged());
+    sensor.ping();
+}

@@ -91,9 +91,24 @@ impl Gateway {
         }
     }
 
-    /// Sets the per-client rate limits.
+    /// Sets the per-client rate limits. A change refills all token buckets and resumes throttled
+    /// clients, whose pauses were computed from the old rates.
     pub fn limit_rates(&mut self, rates: RateLimits) {
-        self.shared.rates = rates;
+        if std::mem::replace(&mut self.shared.rates, rates) == rates {
+            return;
+        }
+        let now = self.shared.now;
+        for (id, conn) in self.conns.iter_mut() {
+            let is_paused = conn.pauses.has(Pause::Rate);
+            let Some(connected) = conn.connected_mut() else { continue };
+            // A mutable access would allocate the cold state of every idle client.
+            if !connected.cold.rate_limiter.is_full(now) {
+                connected.cold.rate_limiter.refill();
+            }
+            if is_paused {
+                self.shared.timers.set(TimerKind::Rate(id), now);
+            }
+        }
     }
 
     /// Pauses reading from a client that exceeds its rate limits, and resumes once it is within

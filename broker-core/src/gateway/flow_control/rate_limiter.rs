@@ -32,6 +32,16 @@ impl RateLimiter {
         self.bytes = charge(self.bytes, count, rates.bytes_per_s, now);
     }
 
+    /// Whether both buckets are full.
+    pub(super) fn is_full(&self, now: Instant) -> bool {
+        self.full_at().0 <= now
+    }
+
+    /// Fills both buckets.
+    pub(super) fn refill(&mut self) {
+        (self.publishes, self.bytes) = (Instant::ZERO, Instant::ZERO);
+    }
+
     /// Whether the client has used up its burst allowance.
     pub(crate) fn is_exceeded(&self, now: Instant) -> bool {
         self.full_at().0.saturating_since(now) > BURST
