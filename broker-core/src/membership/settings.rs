@@ -76,13 +76,16 @@ impl Settings {
         from.map(|(key, value)| (key.as_str(), value)).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
-    /// Applies `change`, and returns the new revision.
+    /// Applies `change`, and returns the new revision. A change without entries only checks the revision.
     ///
     /// # Errors
     /// If the change is refused.
     pub fn apply(&mut self, change: &SettingsChange) -> Result<u64, SettingsRefusal> {
         if change.expected_revision.is_some_and(|expected| expected != self.revision) {
             return Err(SettingsRefusal::Conflict);
+        }
+        if change.entries.is_empty() {
+            return Ok(self.revision);
         }
         let mut entries = BTreeMap::clone(&self.entries);
         for (key, value) in &change.entries {
@@ -109,6 +112,9 @@ impl Settings {
             return Ok(self.revision);
         }
         let revision = self.apply(change)?;
+        if change.entries.is_empty() {
+            return Ok(revision);
+        }
         if self.recent.len() >= RECENT_CHANGES_MAX {
             self.recent.remove(0);
         }
@@ -170,6 +176,16 @@ mod tests {
         assert_eq!(settings.apply_once(id(2), &removal), Ok(2));
         assert_eq!(settings.apply_once(id(1), &set("user/a", "1")), Ok(2));
         assert_eq!(settings.get("user/a"), None);
+    }
+
+    #[test]
+    fn empty_change_only_checks_the_revision() {
+        let id = ChangeId { node: NodeId(1), boot_epoch: 1, request: 1 };
+        let empty = |revision| SettingsChange { expected_revision: Some(revision), entries: Vec::new() };
+        let mut settings = Settings::default();
+        assert_eq!(settings.apply_once(id, &empty(1)), Err(SettingsRefusal::Conflict));
+        assert_eq!(settings.apply_once(id, &empty(0)), Ok(0));
+        assert_eq!(settings, Settings::default());
     }
 
     #[test]
