@@ -83,6 +83,8 @@ pub trait Admin {
     fn peer_address(&self, conn: ConnId) -> Option<&str>;
     /// Sets whether clients without a user name may connect.
     fn allow_anonymous(&mut self, allowed: bool);
+    /// Sets whether all clients are refused with 0x88 (server unavailable) because a restore is expected.
+    fn set_awaiting_restore(&mut self, is_awaiting: bool);
     /// Takes the users whose sessions have caused another client's CONNECT to be refused.
     fn take_blocking_owners(&mut self) -> Vec<ByteString>;
 }

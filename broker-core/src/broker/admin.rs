@@ -86,6 +86,10 @@ impl Admin for Node {
         self.gateway.allow_anonymous(allowed);
     }
 
+    fn set_awaiting_restore(&mut self, is_awaiting: bool) {
+        self.gateway.set_awaiting_restore(is_awaiting);
+    }
+
     fn take_blocking_owners(&mut self) -> Vec<ByteString> {
         self.gateway.take_blocking_owners()
     }

@@ -39,7 +39,11 @@ impl View for Node {
     }
 
     fn health(&self) -> Option<Health> {
-        Some(self.gateway.health(self.routing.health(self.id)))
+        let mut health = self.gateway.health(self.routing.health(self.id));
+        let is_restoring = self.shard_states().into_iter().any(ShardState::is_restoring);
+        health.closed =
+            health.closed.or_else(|| self.gateway.restore_refusal(is_restoring).map(str::to_owned));
+        Some(health)
     }
 
     fn session_user(&self, shard: ShardId, client: &str) -> Option<ByteString> {

@@ -99,11 +99,14 @@ fn clients_are_refused_until_an_interrupted_restore_is_finished() {
         target.restore(&file).expect_err("interrupted");
         assert!(matches!(target.next(watcher), Some(Packet::Disconnect(_))));
         assert_eq!(target.connect_with(durable("logger")).1, ReasonCode::ServerUnavailable);
+        assert!(target.why_unready().is_some_and(|why| why.contains("quorate restore")));
         target.calls_left = usize::MAX;
         let other = with_id(&other);
         assert!(matches!(target.restore(&other), Err(BackupError::OtherRestore)));
         assert!(target.restore(&file).expect("finished").is_resumed);
         assert!(matches!(target.restore(&file), Err(BackupError::AlreadyRestored)));
+        target.advance(Duration::from_secs(1));
+        assert_eq!(target.why_unready(), None);
         assert_is_lab(&mut target);
     }
 }

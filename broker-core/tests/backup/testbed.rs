@@ -184,6 +184,11 @@ impl Testbed {
         &mut self.nodes.get_mut(&NodeId(node)).expect("the node is running").0
     }
 
+    /// The reason why node 1 is not ready.
+    pub(super) fn why_unready(&self) -> Option<String> {
+        self.nodes[&NodeId(1)].0.view().and_then(|view| view.health()).expect("a health report").why_unready()
+    }
+
     /// Runs a command at the running node with the lowest ID.
     pub(super) fn execute(&mut self, command: Command) -> Result<Outcome, AdminError> {
         let (node, now) = (*self.nodes.keys().next().expect("a node is running"), self.now);

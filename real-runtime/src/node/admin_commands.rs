@@ -59,6 +59,14 @@ impl<S: Stream> Node<S> {
         }
     }
 
+    /// Sets whether all clients are refused because a restore is expected.
+    #[cfg(not(madsim))]
+    pub(crate) fn set_awaiting_restore(&mut self, is_awaiting: bool) {
+        if let Some(admin) = admin::of_mut(&mut *self.broker) {
+            admin.set_awaiting_restore(is_awaiting);
+        }
+    }
+
     /// Runs `command`. A change of the settings returns once this node has applied it.
     ///
     /// # Errors

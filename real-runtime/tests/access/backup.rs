@@ -1,6 +1,7 @@
 //! Tests that a backup carries users, rules, bans, revocations and limits to another node.
 
-use super::{ACCEPTED, BAD_LOGIN, Lab, NOT_AUTHORIZED, connect, login};
+use super::{ACCEPTED, BAD_LOGIN, Lab, NOT_AUTHORIZED, UNAVAILABLE, connect, login};
+use crate::support::Client;
 
 #[test]
 fn online_and_offline_backups_restore_the_access_settings() {
@@ -67,4 +68,28 @@ fn user_removed_at_the_target_stays_removed() {
     lab.succeed("users remove alice --yes --config 2.toml");
     assert!(lab.succeed("restore --config 2.toml backup").contains("stay removed"));
     assert_eq!(login(address, "c", "alice", "one"), BAD_LOGIN);
+}
+
+#[test]
+fn cluster_that_awaits_a_restore_refuses_devices_until_it_has_their_users_and_sessions() {
+    let (lab, bob) = (Lab::new(), ("bob", "two"));
+    lab.configure(9, "");
+    let (_source, address) = lab.serve(9);
+    lab.with_password("users add bob --stdin --config 9.toml", "two");
+    connect(address, "logger", false, bob).0.subscribe("lab/#");
+    lab.succeed("publish lab/a 21.5 --qos 1 --config 9.toml");
+    lab.succeed("backup --config 9.toml backup");
+
+    let [(_first, one), (_second, two), (third, three)] =
+        lab.start_cluster_with("[admin]\nawait_restore = true");
+    for (address, user) in [(one, bob), (two, ("alice", "one")), (three, bob)] {
+        assert_eq!(Client::connect(address, "logger", false, Some(user)).1, [0, UNAVAILABLE]);
+    }
+    lab.succeed("restore --config 1.toml backup");
+    assert_eq!([one, two, three].map(|address| login(address, "c", "bob", "two")), [ACCEPTED; 3]);
+
+    third.kill();
+    let (_third, three) = lab.serve(3);
+    let (mut logger, connack) = connect(three, "logger", false, bob);
+    assert_eq!((connack, logger.message("lab/a").as_str()), ([1, ACCEPTED], "21.5"));
 }

@@ -41,6 +41,11 @@ impl Lab {
 
     /// Starts three members whose password files have the user `alice` with the password `one`.
     fn start_cluster(&self) -> [(Running, SocketAddr); 3] {
+        self.start_cluster_with("")
+    }
+
+    /// Like [`Lab::start_cluster`], with `more` sections in each configuration.
+    fn start_cluster_with(&self, more: &str) -> [(Running, SocketAddr); 3] {
         self.with_password("passwd --stdin passwords-1 alice", "one");
         let peers = [(); 3].map(|()| free_address());
         let members = [1, 2, 3].map(|node| format!("{{ node = {node}, address = '{}' }}", peers[node - 1]));
@@ -49,7 +54,7 @@ impl Lab {
             let (peer, members) = (peers[node - 1], members.join(", "));
             let cluster =
                 format!("name = 'lab'\nnode = {node}\nshards = 2\nlisten = '{peer}'\nmembers = [{members}]");
-            self.configure(node, &format!("[cluster]\n{cluster}\n"));
+            self.configure(node, &format!("[cluster]\n{cluster}\n{more}"));
             self.serve(node)
         });
         for (node, _) in &mut nodes {

@@ -38,6 +38,8 @@ pub(crate) struct Admission {
     rng: Rng,
     /// Whether the node is draining, and redirects clients to other nodes.
     is_draining: bool,
+    /// Whether the node refuses clients to keep the cluster empty for a restore.
+    pub(super) awaits_restore: bool,
     /// Whether sessions are owned by users. If so, a user cannot take over another user's
     /// connection.
     sessions_have_owners: bool,
@@ -54,6 +56,7 @@ impl Admission {
             auth_methods: Vec::new(),
             rng,
             is_draining: false,
+            awaits_restore: false,
             sessions_have_owners: false,
             allows_anonymous: true,
             blocking_owners: Vec::new(),

@@ -12,6 +12,7 @@ mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
 pub(super) mod refusal;
+mod restore_fence;
 mod restored;
 pub mod session_takeover;
 pub(super) mod successors;
@@ -132,6 +133,7 @@ impl Gateway {
             self.shared.load_shedder.check_new_session()?;
         }
         check_connect(&connect, dialect)?;
+        self.check_not_awaiting_restore()?;
         match connect.properties.auth_method.clone() {
             Some(method) => self.begin_exchange(id, Box::new(connect), method),
             None => self.request_authentication(id, Box::new(connect)),

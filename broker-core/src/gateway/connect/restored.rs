@@ -11,7 +11,6 @@ use crate::codec::packet::{Ack, Packet, Publish, QoS};
 use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::gateway::intent::Intent;
-use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::Attachment;
 use crate::shard::admin::record::Exchanges;
 
@@ -24,21 +23,6 @@ impl Gateway {
     /// Whether the node has no memory for the messages of a backup.
     pub(crate) fn is_memory_exhausted(&self) -> bool {
         self.shared.load_shedder.is_exhausted()
-    }
-
-    /// Refuses a CONNECT because a backup is being loaded.
-    pub(crate) fn refuse_during_restore(&mut self, receipt: Receipt, committed: Committed) {
-        let id = receipt.conn();
-        assert_eq!(
-            receipt.spend(committed),
-            ResponseKind::ConnAck,
-            "the response to an attach must be CONNACK"
-        );
-        self.set_will_in_doubt(id, false);
-        self.close_unavailable(
-            id,
-            "a backup is being restored; if `quorate restore` was interrupted, run it again",
-        );
     }
 
     /// Takes over the exchanges of a connection that was just sent CONNACK. Its PUBRELs precede

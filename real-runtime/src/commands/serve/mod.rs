@@ -2,6 +2,7 @@
 //! arrives.
 
 mod args;
+mod await_restore;
 mod config_reload;
 mod dry_run;
 mod join_bundle;
@@ -229,6 +230,9 @@ async fn serve(
         keys.set_revoked_keys(revoked_keys);
     };
     node.borrow_mut().configure_access(config, Box::new(apply_to_listeners));
+    if extra.admin.await_restore {
+        await_restore::start(node.clone());
+    }
     let mut dashboard_lines = Vec::new();
     for (protocol, listener) in &monitoring_listeners {
         dashboard_lines.push(format!("dashboard {protocol}://{}/", listen::local_address(listener)?));

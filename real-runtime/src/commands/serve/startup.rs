@@ -63,6 +63,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     handshakes: usize,
     mut mode: Mode<'_>,
 ) -> Result<Prepared<N>, Failure> {
+    super::await_restore::check(config, extra)?;
     let passwords = passwords(config)?;
     let secret = secret(config)?;
     let keys = Keys::load(config)?;

@@ -18,5 +18,8 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"./admin-token\""]
         pub(crate) token_file: Option<PathBuf> = None,
+        /// Refuse clients until `quorate restore` has loaded a backup, so that reconnecting devices
+        /// cannot create sessions first. Set it on every node of the empty target.
+        pub(crate) await_restore: bool = false,
     }
 }

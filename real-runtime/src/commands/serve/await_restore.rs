@@ -1,0 +1,58 @@
+//! The option `admin.await_restore`: refuses clients until a backup has been restored.
+//!
+//! Devices reconnect as soon as an empty cluster starts, and a restore refuses a target that has
+//! their new sessions.
+
+use crate::config::{Config, ExtraOptions};
+use crate::error::Failure;
+use crate::node::{Node, SharedNode};
+use crate::transport::Stream;
+use broker_core::ids::ShardId;
+use broker_core::internal::admin::{AdminError, Command, Outcome};
+use broker_core::internal::backup::{BackupRequest, BackupResponse};
+use broker_core::internal::shard::admin::restore::RestoreOp;
+use std::time::Duration;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+/// The node polls a shard's leader, because it may have no replica of its own.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Refuses the option on a node that cannot be the target of a restore.
+pub(super) fn check(config: &Config, extra: &ExtraOptions) -> Result<(), Failure> {
+    let is_federated = config.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some());
+    if extra.admin.await_restore && is_federated {
+        return Err(Failure::usage(
+            "a backup cannot be restored into a federated node; unset `admin.await_restore`",
+        ));
+    }
+    Ok(())
+}
+
+/// Makes `node` refuse clients until its cluster has completed a restore, now or before this start.
+pub(super) fn start<S: Stream>(node: SharedNode<S>) {
+    node.borrow_mut().set_awaiting_restore(true);
+    tracing::warn!(
+        name: "awaiting_restore", target: "node",
+        "refusing clients until a backup has been restored, because `admin.await_restore` is set"
+    );
+    spawn_local(async move {
+        // Queries fail until the cluster has formed. `quorate restore` reports the same errors.
+        while is_restored(&node).await != Ok(true) {
+            sleep(POLL_INTERVAL).await;
+        }
+        node.borrow_mut().set_awaiting_restore(false);
+        tracing::info!(name: "restore_complete", target: "node", "a backup has been restored; accepting clients");
+    });
+}
+
+/// Queries one shard. No shard finishes before all have loaded, and each refuses clients until it finishes.
+async fn is_restored<S: Stream>(node: &SharedNode<S>) -> Result<bool, AdminError> {
+    let query = Command::Backup(BackupRequest::Restore(ShardId(0), RestoreOp::Query));
+    match Node::execute_command(node, query).await? {
+        Outcome::Backup(BackupResponse::Restore(status)) => {
+            Ok(status.progress.is_some_and(|progress| progress.is_finished))
+        }
+        _ => Err(AdminError::Undecided),
+    }
+}
