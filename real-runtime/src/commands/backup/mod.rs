@@ -2,6 +2,7 @@
 
 mod access_files;
 mod connection;
+mod partial_file;
 mod progress;
 mod report;
 pub(super) mod restore;
@@ -120,7 +121,7 @@ fn write_atomically(
         }
     }
     let writing = || -> Result<Summary, BackupError> {
-        let temporary = tempfile::Builder::new().prefix(".quorate-partial-").tempfile_in(parent(path))?;
+        let temporary = partial_file::create(parent(path))?;
         let summary = write(BufWriter::new(temporary.as_file()))?;
         temporary.as_file().set_len(summary.bytes)?;
         temporary.as_file().sync_all()?;
