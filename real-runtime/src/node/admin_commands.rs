@@ -102,8 +102,12 @@ impl<S: Stream> Node<S> {
             node.commands.level_wakers.push(context.waker().clone());
             Poll::Pending
         });
-        // After a timeout the node serves at the lower level, and commands report that level.
-        timeout(LEVEL_RAISE_TIMEOUT, raised).await.unwrap_or_default();
+        if timeout(LEVEL_RAISE_TIMEOUT, raised).await.is_err() {
+            tracing::warn!(
+                name: "level_not_raised", target: "peers",
+                "the cluster has not raised its feature level, although all members support a higher level"
+            );
+        }
     }
 
     fn submit(&mut self, command: Command) -> Result<RequestId, AdminError> {
