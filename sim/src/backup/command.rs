@@ -48,6 +48,8 @@ pub(crate) struct BackupCommand {
     step: u64,
     /// The steps at which a restore is killed and repeated.
     interruptions: Vec<u64>,
+    /// The number of further responses that can be lost after their requests have taken effect.
+    losses_left: u64,
 }
 
 /// The values that a task exchanges with its [`BackupCommand`].
@@ -73,6 +75,7 @@ impl BackupCommand {
             node: rng.index(nodes),
             step: 0,
             interruptions: (0..interruptions).map(|_| 2 + rng.below(50)).collect(),
+            losses_left: rng.below(6),
             rng,
         }
     }
@@ -83,7 +86,11 @@ impl BackupCommand {
     }
 
     /// Stores the response to the latest request, and returns the delay until the next poll.
-    pub(crate) fn on_response(&mut self, response: Response) -> Duration {
+    pub(crate) fn on_response(&mut self, mut response: Response) -> Duration {
+        if self.losses_left > 0 && self.rng.below(5) == 0 {
+            self.losses_left -= 1;
+            response = Err(CallError::Connection("the response was lost".to_owned()));
+        }
         self.mailbox.borrow_mut().response = Some(response);
         self.rng.micros(self.latency_us)
     }
