@@ -1,8 +1,11 @@
 //! Tests the delivery of alerts to an SMTP server and to webhooks, both on loopback.
 
 use crate::support::{Client, Ended, LONG, Running, quorate, run, serve};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::mpsc::{Receiver, channel};
@@ -19,27 +22,61 @@ fn smtp_server(replies: &'static [&'static str]) -> (SocketAddr, Receiver<String
     thread::spawn(move || {
         for reply in replies {
             let stream = listener.accept().expect("a client").0;
-            let (mut session, mut in_message) = (String::new(), false);
-            let answer =
-                |text: &str| (&stream).write_all(format!("{text}\r\n").as_bytes()).expect("the client waits");
-            answer("220 test");
-            for line in BufReader::new(&stream).lines().map_while(Result::ok) {
-                session += &format!("{line}\n");
-                match line.split(' ').next() {
-                    _ if in_message && line != "." => continue,
-                    Some("EHLO") => answer("250-test\r\n250 AUTH PLAIN"),
-                    Some("AUTH") => answer("235 OK"),
-                    Some("RCPT") => answer(reply),
-                    Some("DATA") => answer("354 continue"),
-                    Some("QUIT") => break,
-                    _ => answer("250 OK"),
-                }
-                in_message = line == "DATA";
-            }
+            let mut session = String::new();
+            greet(&stream);
+            converse(&stream, "AUTH PLAIN", reply, &mut session);
             sender.send(session).expect("the test still runs");
         }
     });
     (address, sessions)
+}
+
+fn greet(mut stream: impl Write) {
+    stream.write_all(b"220 test\r\n").expect("the client waits");
+}
+
+/// Answers SMTP commands until QUIT, STARTTLS or the end of the stream, and appends them to `session`.
+fn converse(stream: impl Read + Write, extension: &str, rcpt_reply: &str, session: &mut String) {
+    let (mut stream, mut in_message) = (BufReader::new(stream), false);
+    while let Some(Ok(line)) = (&mut stream).lines().next() {
+        *session += &format!("{line}\n");
+        let reply = match line.split(' ').next() {
+            _ if in_message && line != "." => continue,
+            Some("EHLO") => &format!("250-test\r\n250 {extension}"),
+            Some("AUTH") => "235 OK",
+            Some("RCPT") => rcpt_reply,
+            Some("DATA") => "354 continue",
+            Some("STARTTLS") => return greet(stream.get_mut()),
+            Some("QUIT") => return,
+            _ => "250 OK",
+        };
+        stream.get_mut().write_all(format!("{reply}\r\n").as_bytes()).expect("the client waits");
+        in_message = line == "DATA";
+    }
+}
+
+/// Serves one SMTP session with the certificate `mail` in `certs`. Returns the client's encrypted
+/// lines, or `None` if the handshake fails.
+fn serve_over_tls(listener: &TcpListener, certs: &Path, uses_starttls: bool) -> Option<String> {
+    let chain = vec![CertificateDer::from_pem_file(certs.join("mail.crt")).expect("a certificate")];
+    let key = PrivateKeyDer::from_pem_file(certs.join("mail.key")).expect("a key");
+    #[expect(deprecated, reason = "the broker uses the same provider")]
+    let builder = ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_protocol_versions(rustls::DEFAULT_VERSIONS).expect("supported versions");
+    let config = builder.with_no_client_auth().with_single_cert(chain, key).expect("a pair");
+    let mut connection = ServerConnection::new(config.into()).expect("a valid configuration");
+    let (mut socket, mut session) = (listener.accept().expect("a client").0, String::new());
+    if uses_starttls {
+        greet(&socket);
+        converse(&socket, "STARTTLS", "530 use STARTTLS", &mut String::new());
+    }
+    connection.complete_io(&mut socket).ok()?;
+    let mut stream = StreamOwned::new(connection, socket);
+    if !uses_starttls {
+        greet(&mut stream);
+    }
+    converse(stream, "AUTH PLAIN", "250 OK", &mut session);
+    Some(session)
 }
 
 fn email(server: impl std::fmt::Display, options: &str) -> String {
@@ -87,6 +124,31 @@ fn password_is_not_sent_to_a_server_without_starttls() {
     let ended = alerts_test(&email(server, &format!("{LOGIN}\nca = {:?}", certs.path().join("ca.crt"))));
     assert!(ended.stdout.starts_with("email: failed") && ended.stdout.contains("STARTTLS"), "{ended:?}");
     assert!(!sessions.recv_timeout(LONG).expect("a session").contains("AUTH"));
+}
+
+#[test]
+fn mail_is_sent_over_tls_only_to_a_trusted_server() {
+    let [trusted, untrusted] = [(); 2].map(|()| {
+        let certs = tempdir().expect("a temporary folder");
+        assert!(run(quorate().arg("certs").arg(certs.path()).arg("mail,127.0.0.1")).status.success());
+        certs
+    });
+    for encryption in ["starttls", "tls"] {
+        let send = |certs: &Path| {
+            let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+            let options =
+                format!("encryption = '{encryption}'\n{LOGIN}\nca = {:?}", trusted.path().join("ca.crt"));
+            let config = email(listener.local_addr().expect("bound"), &options);
+            let (certs, (sender, session)) = (certs.to_owned(), channel());
+            thread::spawn(move || sender.send(serve_over_tls(&listener, &certs, encryption == "starttls")));
+            (alerts_test(&config), session.recv_timeout(LONG).expect("a connection"))
+        };
+        let (ended, session) = send(trusted.path());
+        assert_eq!(ended.stdout, "email: delivered\n", "{ended:?}");
+        assert!(session.is_some_and(|lines| lines.contains("AUTH PLAIN") && lines.contains("Subject: ")));
+        let (ended, session) = send(untrusted.path());
+        assert!(ended.stdout.contains("certificate") && session.is_none(), "{ended:?} {session:?}");
+    }
 }
 
 #[test]
