@@ -111,7 +111,7 @@ pub(crate) fn remove(settings: &Settings, name: &str) -> Vec<Entry> {
     vec![(key(name), Some(encode(&User::Removed))), claim_purge(settings, name)]
 }
 
-/// The entries that make the password files decide about `name` again.
+/// The entries that remove the override of `name`, so that the password files apply.
 pub(crate) fn unset(name: &str) -> Vec<Entry> {
     vec![(key(name), None), end_purge(name)]
 }

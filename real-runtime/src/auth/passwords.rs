@@ -116,7 +116,7 @@ impl Passwords {
                 None => hashes.remove(user),
             };
         }
-        // Without a password file there is no dummy hash. A real one is as secret.
+        // Without a password file there is no dummy hash. A user's hash is equally unpredictable.
         let dummy_hash = Some(&self.dummy_hash).filter(|hash| !hash.is_empty()).or(hashes.values().next());
         let dummy_hash = dummy_hash.cloned().unwrap_or_default();
         Self::from_hashes(hashes, dummy_hash)

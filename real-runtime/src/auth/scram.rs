@@ -38,7 +38,7 @@ pub enum ScramError {
     /// The client requested channel binding or an authorization identity.
     UnsupportedHeader,
     /// The first message has no user name.
-    MissingUser,
+    RemovalEvidence,
     /// The first message has no nonce.
     MissingNonce,
     /// The final message has no proof.
@@ -63,7 +63,7 @@ impl ScramError {
             ScramError::UnsupportedHeader => {
                 "SCRAM channel binding and authorization identities are not supported; disable them in the client"
             }
-            ScramError::MissingUser => "the first SCRAM message has no user name",
+            ScramError::RemovalEvidence => "the first SCRAM message has no user name",
             ScramError::MissingNonce => "the first SCRAM message has no nonce",
             ScramError::MissingProof => "the final SCRAM message has no proof",
             ScramError::NonceMismatch => "the final SCRAM message belongs to another exchange",
@@ -172,7 +172,8 @@ impl Exchange {
         let header = is_plain.ok_or(ScramError::UnsupportedHeader)?;
         let bare = &text[header.len()..];
         let mut parts = bare.split(',');
-        let name = parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(ScramError::MissingUser)?;
+        let name =
+            parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(ScramError::RemovalEvidence)?;
         let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).ok_or(ScramError::MissingNonce)?;
         let user = name.replace("=2C", ",").replace("=3D", "=");
         let verifier = find(&user);

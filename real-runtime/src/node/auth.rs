@@ -18,7 +18,7 @@ use std::sync::Arc;
 pub struct Authenticator {
     /// The users and rules of the node's own files.
     pub(super) files: FileAccess,
-    /// Decides with the files and the replicated settings combined.
+    /// Authenticates against the merged files and replicated settings.
     gate: Gate,
     limits: AuthLimits,
     policy: LoginPolicy,

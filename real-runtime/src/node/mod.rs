@@ -39,7 +39,7 @@ pub use auth::{AuthLimits, Authenticator};
 pub use idle_socket_parking::ParkingTask;
 pub use parts::{EventLoopLimits, NodeParts};
 pub use peers::Membership;
-pub(crate) use settings::MissingUser;
+pub(crate) use settings::RemovalEvidence;
 pub use turn::TurnTask;
 
 use crate::observability::audit::Audit;

@@ -36,7 +36,7 @@ enum Origin {
 
 /// The evidence that a user has been removed from the password file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum MissingUser {
+pub(crate) enum RemovalEvidence {
     /// A reload has removed the user's entry.
     LeftPasswordFile,
     /// The user has no entry, and owns a session for which another client was refused.
@@ -51,7 +51,7 @@ pub(super) struct AccessState {
     protection: Option<ProtectionOptions>,
     transport: Option<TransportHook>,
     /// Users who no longer exist at this node, and may still own sessions.
-    missing_users: BTreeMap<String, MissingUser>,
+    missing_users: BTreeMap<String, RemovalEvidence>,
     /// The users of the password file who have logged in with a client certificate since startup.
     certificate_logins: BTreeSet<String>,
     /// The digests of the password file and of the file's rules, computed on demand.
@@ -97,7 +97,7 @@ impl<S: Stream> Node<S> {
                 let removed = old.entries().filter(|(name, _)| new.users() > 0 && !new.contains_user(name));
                 self.access
                     .missing_users
-                    .extend(removed.map(|(name, _)| (name.to_owned(), MissingUser::LeftPasswordFile)));
+                    .extend(removed.map(|(name, _)| (name.to_owned(), RemovalEvidence::LeftPasswordFile)));
             }
         }
         self.access.file_digests.take();
@@ -183,7 +183,7 @@ impl<S: Stream> Node<S> {
     pub(crate) fn poll_missing_users(
         &mut self,
         context: &Context<'_>,
-    ) -> Poll<BTreeMap<String, MissingUser>> {
+    ) -> Poll<BTreeMap<String, RemovalEvidence>> {
         if self.access.missing_users.is_empty() {
             self.access.cleanup_waker = Some(context.waker().clone());
             return Poll::Pending;
@@ -191,9 +191,9 @@ impl<S: Stream> Node<S> {
         Poll::Ready(std::mem::take(&mut self.access.missing_users))
     }
 
-    /// Whether this node is sure that `user` cannot log in to it. It never is if it accepts client
+    /// Whether `user` certainly cannot log in to this node. False if the node accepts client
     /// certificates, whose users it cannot list, or if its password file is empty.
-    fn rules_out_user(&self, user: &str) -> bool {
+    fn is_user_known_absent(&self, user: &str) -> bool {
         let (files, settings) = (self.file_access(), self.settings());
         users::are_required(files, &settings)
             && !self.authenticator.accepts_certificates()
@@ -285,8 +285,8 @@ impl<S: Stream> Node<S> {
     pub(super) fn note_blocking_owners(&mut self) {
         let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
         for owner in admin.take_blocking_owners() {
-            if self.rules_out_user(&owner) {
-                self.access.missing_users.insert(owner.to_string(), MissingUser::BlocksClientId);
+            if self.is_user_known_absent(&owner) {
+                self.access.missing_users.insert(owner.to_string(), RemovalEvidence::BlocksClientId);
                 self.request_cleanup();
             }
         }

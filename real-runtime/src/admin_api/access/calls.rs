@@ -35,7 +35,7 @@ pub(in crate::admin_api) struct FoundUsers {
 
 /// Asks for the fingerprint of the key of a member's own certificate.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::admin_api) struct OwnKey;
+pub(in crate::admin_api) struct GetKeyFingerprint;
 
 /// Asks for the values or digests of a member's security settings, by their names.
 #[derive(Debug, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ impl MemberCall for FindUsers {
     type Response = FoundUsers;
 }
 
-impl MemberCall for OwnKey {
+impl MemberCall for GetKeyFingerprint {
     const NAME: &'static str = "own_key";
     type Response = Option<String>;
 }
@@ -84,7 +84,7 @@ pub(super) fn register(server: &Rc<Server>) {
     let shared = server.clone();
     calls.register(async move |FindUsers(names)| Ok(find_users(&shared, names)));
     let keys = server.keys.clone();
-    calls.register(async move |OwnKey| Ok(keys.own_fingerprint()));
+    calls.register(async move |GetKeyFingerprint| Ok(keys.own_fingerprint()));
     let shared = server.clone();
     calls.register(async move |SecurityDigests| Ok(security_digests(&shared)));
 }

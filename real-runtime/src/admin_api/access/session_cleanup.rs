@@ -8,7 +8,7 @@
 use super::calls::{FindUsers, FoundUsers};
 use crate::access::users;
 use crate::admin_api::state::{ApiNode, Server};
-use crate::node::{MissingUser, Node};
+use crate::node::{Node, RemovalEvidence};
 use crate::util::escape::plain;
 use broker_core::internal::admin::{AdminError, Command, Outcome, Settings};
 use serde_json::json;
@@ -107,10 +107,10 @@ pub(super) async fn follow_password_file(server: Rc<Server>) {
     }
 }
 
-fn may_use_certificate(member: &FoundUsers, name: &str, evidence: MissingUser) -> bool {
+fn may_use_certificate(member: &FoundUsers, name: &str, evidence: RemovalEvidence) -> bool {
     match evidence {
-        MissingUser::LeftPasswordFile => member.with_certificate.contains(name),
-        MissingUser::BlocksClientId => member.accepts_certificates,
+        RemovalEvidence::LeftPasswordFile => member.with_certificate.contains(name),
+        RemovalEvidence::BlocksClientId => member.accepts_certificates,
     }
 }
 

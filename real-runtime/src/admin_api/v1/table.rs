@@ -39,7 +39,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::POST, "/users", "Add a user", handlers::access::users::add),
         Route::new(Method::PUT, "/user/password", "Change a password, and end the user's connections", handlers::access::users::set_password),
         Route::new(Method::DELETE, "/user", "Remove a user, and delete the user's sessions", handlers::access::users::remove),
-        Route::new(Method::DELETE, "/user/override", "Let the password files decide about a user again", handlers::access::users::unset),
+        Route::new(Method::DELETE, "/user/override", "Remove a user's override, so that the password files apply", handlers::access::users::unset),
         Route::new(Method::GET, "/acl", "List the access rules", handlers::access::acl::list),
         Route::new(Method::POST, "/acl", "Add an access rule", handlers::access::acl::add),
         Route::new(Method::DELETE, "/acl", "Remove a replicated access rule", handlers::access::acl::remove),

@@ -17,7 +17,9 @@ pub(in crate::commands) fn command() -> Command {
             name(),
             positional("value", "VALUE", "The new value; 0 means no limit").value_parser(value_parser!(u32)),
         ]),
-        Command::new("unset").about("Let each node's configuration file decide again").arg(name()),
+        Command::new("unset")
+            .about("Remove a limit's override, so that the configuration files apply")
+            .arg(name()),
     ])
 }
 
@@ -37,7 +39,7 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
     };
     let summary = match change.value {
         Some(value) => format!("set {} to {value}", change.name),
-        None => format!("the configuration files decide about {}", change.name),
+        None => format!("removed the override of {}", change.name),
     };
     print_change(matches, &api.put("/limits", &change)?, &summary)
 }

@@ -26,7 +26,7 @@ pub(in crate::commands) fn command() -> Command {
         with_name("add", "Add a user").args(password_args()).arg(yes_arg()),
         with_name("passwd", "Change a password, and end the user's connections").args(password_args()),
         with_name("remove", "Remove a user, and delete the user's sessions").arg(yes_arg()),
-        with_name("unset", "Let the nodes' password files decide about a user again").arg(yes_arg()),
+        with_name("unset", "Remove a user's override, so that the password files apply").arg(yes_arg()),
     ])
 }
 
@@ -66,7 +66,7 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         "unset" => {
             confirm(matches, &format!("make the entry of {name:?} in the password files valid again"))?;
             let changed = api.delete(&with_query("/user/override", &query))?;
-            print_change(matches, &changed, &format!("the password files decide about {name}"))
+            print_change(matches, &changed, &format!("removed the override of {name}"))
         }
         _ => unreachable!("`users {action}` is defined but not dispatched"),
     }

@@ -2,7 +2,7 @@
 
 use super::commit::commit;
 use crate::access::revocations;
-use crate::admin_api::access::calls::OwnKey;
+use crate::admin_api::access::calls::GetKeyFingerprint;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -72,7 +72,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, query: RevocationQuery,
 
 /// The fingerprints of the reachable members' own keys.
 pub(super) async fn member_keys(call: &Call) -> BTreeMap<String, NodeId> {
-    let responses = call.cluster().call_all(&OwnKey).await;
+    let responses = call.cluster().call_all(&GetKeyFingerprint).await;
     responses.into_iter().filter_map(|(node, key)| Some((key.ok()??, node))).collect()
 }
 

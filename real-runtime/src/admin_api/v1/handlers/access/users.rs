@@ -131,12 +131,12 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
     Ok(Json(changed))
 }
 
-/// Removes the replicated password or tombstone, so that the password files decide again.
+/// Removes the replicated password or tombstone, so that the password files apply.
 pub(in crate::admin_api::v1) async fn unset(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
     check_user(&call, &name)?;
     let changed = commit(&call, |files, settings, _| match users::get(settings, &name) {
         None => Err(ApiError::not_found(format!(
-            "the replicated settings have no entry for {name:?}, so the password file already decides"
+            "the replicated settings have no entry for {name:?}, so the password file already applies"
         ))),
         Some(Stored::Hash(_)) if files.hash_of(&name).is_none() => Err(ApiError::new(
             StatusCode::CONFLICT,
