@@ -72,3 +72,23 @@ impl Exports {
         self.0.retain(|_, export| now.saturating_since(export.used_at) < IDLE_TIMEOUT);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{AdminError, ExportRequest, Exports, Instant, NodeId, ShardId, ShardState, WallTime};
+    use crate::shard::admin::Barrier;
+    use crate::shard::admin::tests::BARRIER;
+    use crate::shard::state::export::ExportPart;
+
+    #[test]
+    fn replica_that_has_not_applied_the_barrier_is_not_exported() {
+        let (state, wall) = (ShardState::standalone(), WallTime::default());
+        let open = |barrier| {
+            let request =
+                ExportRequest::Open { id: 1, shard: ShardId(0), part: ExportPart::Messages, barrier, wall };
+            Exports::default().read(request, NodeId(1), |_| Some((&state, wall)), Instant::ZERO).map(drop)
+        };
+        assert_eq!(open(Barrier::default()), Ok(()));
+        assert_eq!(open(BARRIER), Err(AdminError::Unavailable));
+    }
+}
