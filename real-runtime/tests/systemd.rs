@@ -31,9 +31,12 @@ fn systemd_is_notified_of_start_reload_and_stop() {
     wait_for(&socket, &["READY=1", "STATUS=serving clients"]);
     wait_for(&socket, &["WATCHDOG=1"]);
     wait_for(&socket, &["WATCHDOG=1"]);
-    broker.hang_up();
-    wait_for(&socket, &["RELOADING=1", "MONOTONIC_USEC="]);
-    wait_for(&socket, &["READY=1"]);
+    // Tasks wake in random order, so a duplicate notification would not appear in every round.
+    for _ in 0..20 {
+        broker.hang_up();
+        wait_for(&socket, &["RELOADING=1", "MONOTONIC_USEC="]);
+        wait_for(&socket, &["READY=1"]);
+    }
     broker.terminate();
     wait_for(&socket, &["STOPPING=1"]);
     assert!(broker.end().status.success());

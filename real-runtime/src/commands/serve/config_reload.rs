@@ -1,7 +1,9 @@
 //! Reloads all of a node's files, on SIGHUP or for `quorate config reload`, and reports the effect
 //! of each changed option.
 
-use super::reload::{AccessFiles, apply_access_files, apply_certificates, apply_log_options};
+use super::reload::{
+    AccessFiles, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
+};
 use super::{ServeArgs, load_config};
 use crate::access::limits::Limit;
 use crate::admin_api::{ReloadFiles, SharedGuard};
@@ -80,6 +82,11 @@ pub(super) fn start<S: Stream>(
     });
     let (calls, shared) = (node.borrow().member_calls(), reloader.clone());
     calls.register(async move |ReloadFiles| Ok(shared.reload().await));
+    // Only one task may listen for the signal, because each listener reports a reload to systemd.
+    if config.password_file.is_none() && args.config.is_none() {
+        spawn_local(log_nothing_to_reload(signal));
+        return;
+    }
     spawn_local(async move {
         // A signal that arrives during a reload triggers one more reload.
         while signal.next().await.is_some() {

@@ -23,7 +23,6 @@ use crate::access::users;
 use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
-use crate::commands::serve::reload::log_nothing_to_reload;
 use crate::config::{ClusterOptions, Config, DurabilityOption, ExtraOptions, Source};
 use crate::discovery::{Announcement, discover};
 use crate::error::Failure;
@@ -316,11 +315,8 @@ fn reload_on_sighup<S: Stream>(
     keys: &Keys,
     guard: admin_api::SharedGuard,
 ) -> Result<(), Failure> {
-    let signal = || ReloadSignal::install().map_err(|error| signals_failure(&error));
-    config_reload::start(signal()?, (args, config, options), node, keys, guard);
-    if config.password_file.is_none() && args.config.is_none() {
-        spawn_local(log_nothing_to_reload(signal()?));
-    }
+    let signal = ReloadSignal::install().map_err(|error| signals_failure(&error))?;
+    config_reload::start(signal, (args, config, options), node, keys, guard);
     Ok(())
 }
 
