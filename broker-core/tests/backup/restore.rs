@@ -90,6 +90,19 @@ fn lost_responses_neither_drop_nor_repeat_records() {
 }
 
 #[test]
+fn retried_batch_of_messages_is_loaded_once() {
+    let mut source = Testbed::new(SINGLE);
+    source.add_absent_subscriber("logger", "camera");
+    let camera = source.connect("camera", false);
+    // These messages span several batches, of which only the first begins with a session.
+    (0..8).for_each(|_| source.publish(camera, message("camera", &"x".repeat(100_000))));
+    let mut target = Testbed::new(SINGLE);
+    target.loses_every = 2;
+    target.restore(&source.backup()).expect("restored");
+    assert_eq!(target.payloads_of("logger").len(), 8);
+}
+
+#[test]
 fn clients_are_refused_until_an_interrupted_restore_is_finished() {
     let (file, other) = (lab(SINGLE).backup(), lab(THREE).backup());
     for (shape, calls) in [(SINGLE, 4), (THREE, 13)] {
