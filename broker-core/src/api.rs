@@ -12,6 +12,7 @@ use crate::event::Event;
 pub use crate::limits::GroupLimits;
 use crate::membership::{Change, Directory, Member, Refusal};
 use crate::view::{TraceBatch, TraceFilter, View};
+use crate::wal::message_files::SegmentPort;
 pub use crate::wal::{DiskSpace, Record, Recovered, Snapshot};
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -466,6 +467,12 @@ pub trait Broker {
     /// Like [`Broker::inspect`], for administrative commands.
     #[doc(hidden)]
     fn inspect_mut(&mut self) -> Option<&mut dyn Any> {
+        None
+    }
+
+    /// The queues for the I/O of message segments.
+    #[doc(hidden)]
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
         None
     }
 }

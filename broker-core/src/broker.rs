@@ -34,6 +34,7 @@ use crate::replication::local;
 use crate::shard::{Effect, QueueLimits, ShardState, SnapshotError};
 use crate::topic::TopicName;
 use crate::view::{TraceBatch, TraceFilter, View};
+use crate::wal::message_files::SegmentPort;
 use bytestring::ByteString;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -214,6 +215,9 @@ fn open_standalone_parts(
 fn replay_event(effect: Effect) -> Option<Event> {
     match effect {
         Effect::Dropped { client_id, message, reason } => Some(drop_event(client_id, &message, reason)),
+        Effect::BacklogDropped { client_id, count, reason } => {
+            Some(Event::BacklogDropped { client_id, count, reason })
+        }
         _ => None,
     }
 }
@@ -357,7 +361,7 @@ impl Broker for Node {
         loop {
             self.settle();
             self.routing.advance_turn(&mut self.gateway);
-            if !self.gateway.has_intents() {
+            if !self.gateway.has_intents() && !self.routing.advance_backlog(&mut self.gateway) {
                 break;
             }
         }
@@ -442,6 +446,10 @@ impl Broker for Node {
 
     fn inspect_mut(&mut self) -> Option<&mut dyn Any> {
         Some(self)
+    }
+
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+        self.routing.segment_port()
     }
 
     fn announce(&mut self, now: Instant, topic: &str, text: String) {

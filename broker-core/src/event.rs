@@ -248,6 +248,27 @@ pub enum Event {
         /// The two logs differ at or before this entry.
         index: u64,
     },
+    /// Messages that were queued on disk were dropped without being read.
+    BacklogDropped {
+        /// The subscriber that misses the messages.
+        client_id: ByteString,
+        /// The number of messages.
+        count: u64,
+        /// The reason.
+        reason: DropReason,
+    },
+    /// A file of queued messages is missing or corrupt. Queues that reach the damage wait for a repair.
+    SegmentDamaged {
+        /// The name of the file in the data directory.
+        file: String,
+        /// The error.
+        reason: String,
+    },
+    /// A missing or corrupt file of queued messages is intact again.
+    SegmentRepaired {
+        /// The name of the file in the data directory.
+        file: String,
+    },
 }
 
 /// The identity of a client, as far as it is known.

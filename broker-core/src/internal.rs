@@ -52,3 +52,9 @@ pub mod probe {
 pub mod raft {
     pub use crate::raft::*;
 }
+
+/// The driver's interface to message segments.
+pub mod backlog {
+    pub use crate::base::backlog_policy::{BacklogOptions, BacklogPolicy, Overflow};
+    pub use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
+}

@@ -139,7 +139,7 @@ impl Broker for ObservedBroker {
 
     sim::forward_broker!(
         core: set_wall, deadline, set_room, snapshot_given_up, prove_user, proven_user, take_auth_requests,
-        answer_auth, connected, set_permissions, set_memory
+        answer_auth, connected, set_permissions, set_memory, segment_port
     );
 }
 

@@ -35,6 +35,8 @@ pub(crate) enum NodeEvent {
     /// A node that is short of disk space checks the space again.
     SpaceCheck,
     SnapshotDone,
+    /// The queued requests for message segments have been executed.
+    SegmentsDone,
     /// The credentials of this connection have been verified.
     Authenticated(ConnId),
 }

@@ -183,6 +183,11 @@ macro_rules! forward_broker {
             self.$field.directory()
         }
     };
+    (@segment_port $field:ident) => {
+        fn segment_port(&mut self) -> Option<&mut broker_core::internal::backlog::SegmentPort> {
+            self.$field.segment_port()
+        }
+    };
     (@inspect $field:ident) => {
         fn inspect(&self) -> Option<&dyn std::any::Any> {
             self.$field.inspect()

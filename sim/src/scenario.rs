@@ -6,6 +6,7 @@
 //! waits for a removed step never runs.
 
 mod client;
+mod derived;
 mod fault;
 mod step;
 

@@ -31,6 +31,9 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
             | Effect::Forward { .. } => {}
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
+            Effect::BacklogDropped { client_id, count, reason } => {
+                gateway.event(Event::BacklogDropped { client_id, count, reason });
+            }
             Effect::Dropped { client_id, message, reason } => {
                 if let Some(limit) = limit_for_drop(reason) {
                     let client_id = client_id.clone().or(Some(message.publisher.clone()));
@@ -55,7 +58,7 @@ pub(super) fn confirm_publish(
     let reason = match verdict {
         Verdict::Accepted { matched } => accepted(*matched || live),
         Verdict::Duplicate => ReasonCode::Success,
-        Verdict::RetainedFull => ReasonCode::QuotaExceeded,
+        Verdict::RetainedFull | Verdict::QueueFull => ReasonCode::QuotaExceeded,
         // The client's session has ended or been taken over, and its connection is already closed.
         _ => return,
     };

@@ -2,16 +2,17 @@
 
 use crate::admin::AdminError;
 use crate::admin::backup::{Chunk, ExportRequest};
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{NodeId, Offset, ShardId};
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::shard::ShardState;
+use crate::shard::backlog::Lookup;
 use crate::shard::state::export::Exporter;
 use std::collections::BTreeMap;
 
 /// The maximum number of exports. Each keeps alive the messages that its shard has since deleted.
 const EXPORTS_MAX: usize = 4;
 
-/// An export whose client has been silent for this long is dropped.
+/// An export whose client has been silent, or whose disk has failed, for this long is dropped.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The open exports, by ID.
@@ -20,6 +21,11 @@ pub(super) struct Exports(BTreeMap<u64, Export>);
 
 struct Export {
     exporter: Exporter,
+    shard: ShardId,
+    /// Detects a replica that has been removed and has not caught up again.
+    next_offset: Offset,
+    /// Since when the export has been waiting for a message on disk.
+    blocked_since: Option<Instant>,
     next_chunk: u64,
     used_at: Instant,
 }
@@ -35,7 +41,7 @@ impl Exports {
         &mut self,
         request: ExportRequest,
         holder: NodeId,
-        replica: impl FnOnce(ShardId) -> Option<(&'s ShardState, WallTime)>,
+        replica: impl Fn(ShardId) -> Option<(&'s ShardState, WallTime)>,
         now: Instant,
     ) -> Result<Chunk, AdminError> {
         let (id, mut export) = match request {
@@ -48,14 +54,45 @@ impl Exports {
                             .to_owned(),
                     ));
                 }
-                (id, Export { exporter: state.export(part, time, wall), next_chunk: 0, used_at: now })
+                (
+                    id,
+                    Export {
+                        exporter: state.export(part, time, wall),
+                        shard,
+                        next_offset: state.next_offset(),
+                        blocked_since: None,
+                        next_chunk: 0,
+                        used_at: now,
+                    },
+                )
             }
             ExportRequest::Next { id, chunk, .. } => {
                 let export = self.0.remove(&id).filter(|export| export.next_chunk == chunk);
                 (id, export.ok_or(AdminError::Unavailable)?)
             }
         };
-        let (records, is_last) = export.exporter.next_chunk();
+        // Sealed messages are read through the live state, because their files may have been compacted.
+        let (state, _) = replica(export.shard)
+            .filter(|(state, _)| state.next_offset() >= export.next_offset)
+            .ok_or(AdminError::Unavailable)?;
+        let mut loading = None;
+        let (records, is_last) = export.exporter.next_chunk(|offset| {
+            let lookup = state.segments().lookup(offset);
+            if matches!(lookup, Lookup::Loading) {
+                loading = state.segments().page_of(offset);
+            }
+            lookup
+        });
+        export.blocked_since =
+            loading.filter(|_| records.is_empty()).map(|_| export.blocked_since.unwrap_or(now));
+        if let Some(page) =
+            loading.filter(|_| export.blocked_since.is_some_and(|since| now >= since + IDLE_TIMEOUT))
+        {
+            return Err(AdminError::Invalid(format!(
+                "the file {} cannot be read; stop the node and salvage the rest with `quorate backup --data`",
+                page.extent.segment.file_name()
+            )));
+        }
         if !is_last {
             (export.next_chunk, export.used_at) = (export.next_chunk + 1, now);
             let oldest = self.0.iter().min_by_key(|(_, export)| export.used_at).map(|(id, _)| *id);

@@ -14,6 +14,7 @@ mod exports;
 pub mod federated;
 pub(crate) mod inspect;
 pub mod ownership;
+mod segment_files;
 mod snapshot_encoder;
 mod snapshot_policy;
 mod ticket;
@@ -29,6 +30,7 @@ use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
 use crate::view::{ShardStats, ShardView};
+use crate::wal::message_files::SegmentPort;
 use bytes::Bytes;
 
 /// The only shard of a standalone node.
@@ -67,6 +69,19 @@ pub trait Architecture {
     #[doc(hidden)]
     fn admin_mut(&mut self) -> Option<&mut dyn admin::AdminBackend> {
         None
+    }
+
+    /// The queues for the I/O of message segments.
+    #[doc(hidden)]
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+        None
+    }
+
+    /// Handles completed segment I/O and requests more. Returns true if the turn has more work.
+    #[doc(hidden)]
+    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
+        let _ = gateway;
+        false
     }
 
     /// Handles a client's request.

@@ -1,6 +1,7 @@
 //! Foundation types: identifiers, time, deterministic randomness, limits, format versions and
 //! collections. Independent of MQTT packets.
 
+pub mod backlog_policy;
 pub mod boxed_map;
 pub mod feature_level;
 pub mod format;

@@ -192,6 +192,16 @@ named_enum! {
         MigrationCatchingUp = "migration-catching-up",
         /// A federated node ends a session that has migrated.
         MigrationFinished = "migration-finished",
+        /// A node begins to write a message segment.
+        MessageSegmentWriting = "message-segment-writing",
+        /// A node has read a page of a message segment.
+        MessagePageLoaded = "message-page-loaded",
+        /// A node begins to delete message segments.
+        MessageSegmentDeleting = "message-segment-deleting",
+        /// A leader proposes the compaction of a message segment.
+        MessageSegmentCompacting = "message-segment-compacting",
+        /// A replica has received a message segment from a peer.
+        MessageSegmentFetched = "message-segment-fetched",
     }
 }
 

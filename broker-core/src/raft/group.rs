@@ -13,7 +13,8 @@ use super::convert::{hard_state_of, node_of, raft_id};
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
-use super::snapshot_transfer::{SnapshotReceiver, SnapshotSender, TransferProgress};
+use super::snapshot_install::IncomingSnapshot;
+use super::snapshot_transfer::{SnapshotSender, TransferProgress};
 use super::validate::{self, StepError};
 use super::wire::{Wire, commits_configuration, entry_of_raft};
 use crate::base::ids::{Index, Lsn, NodeId, Term};
@@ -63,7 +64,7 @@ pub struct RaftGroup {
     appended: Vec<(Index, Index)>,
     applied: Index,
     pub(super) sending: SnapshotSender,
-    pub(super) receiving: Option<SnapshotReceiver>,
+    pub(super) receiving: IncomingSnapshot,
     /// A fully received snapshot, to be installed with the next `Ready`.
     pub(super) received: Option<(SnapshotMeta, Vec<Bytes>)>,
     /// The node that sent the most recent snapshot.
@@ -148,7 +149,7 @@ impl RaftGroup {
             appended: Vec::new(),
             applied,
             sending: SnapshotSender::default(),
-            receiving: None,
+            receiving: IncomingSnapshot::default(),
             received: None,
             sender: None,
             outbox: Vec::new(),
@@ -314,9 +315,7 @@ impl RaftGroup {
             self.sending.clear();
             self.raw.mut_store().set_prepared_snapshot(None);
         }
-        // Discard a partially received snapshot if the log has caught up through entries instead.
-        let committed = Index(self.raw.raft.raft_log.committed);
-        self.receiving.take_if(|receiving| receiving.index() <= committed);
+        self.discard_stale_snapshot();
     }
 
     /// Whether there is nothing to advance or apply until the next input or fsync.

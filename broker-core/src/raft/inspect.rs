@@ -56,7 +56,7 @@ impl<'a> RaftView<'a> {
 
     /// The number of pieces that have arrived of the snapshot in transfer; 0 without a transfer.
     pub fn snapshot_pieces(self) -> u32 {
-        self.0.receiving.as_ref().map_or(0, SnapshotReceiver::taken)
+        self.0.receiving.partial.as_ref().map_or(0, SnapshotReceiver::taken)
     }
 
     /// The membership that the replica writes into snapshots.

@@ -9,6 +9,7 @@ use crate::base::limits::GroupLimits;
 use crate::base::time::Duration;
 use crate::replication::configuration::Reconfigure;
 use crate::replication::replica::{EntryKind, LogEntry, Replica};
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use raft::{Config, ReadOnlyOption};
 
@@ -76,8 +77,8 @@ impl Reader {
     }
 }
 
-/// Decides whether the chunks of a snapshot can be restored.
-pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> bool>;
+/// Returns the message segments of a snapshot, or `None` if its chunks cannot be restored.
+pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> Option<Vec<SegmentId>>>;
 
 /// The reason why a proposal was rejected. The proposal had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,12 +7,38 @@ use super::wire::{Wire, snapshot_to_raft};
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::SnapshotMeta;
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
+
+/// The snapshot that a follower is receiving.
+#[derive(Default)]
+pub(super) struct IncomingSnapshot {
+    pub(super) partial: Option<SnapshotReceiver>,
+    deferred: Option<DeferredSnapshot>,
+    /// The index and the segments of the last complete snapshot.
+    segments: (Index, Vec<SegmentId>),
+}
+
+/// A complete snapshot whose message segments may not be on this node's disk yet.
+///
+/// Installing it would tell the leader that this replica holds those messages. So the last piece stays
+/// unacknowledged until the segments are durable.
+struct DeferredSnapshot {
+    from: NodeId,
+    term: Term,
+    base: SnapshotMeta,
+    count: u32,
+    chunks: Vec<Bytes>,
+}
 
 impl RaftGroup {
     /// Rejects received snapshots that fail `is_valid`, before they replace the replica's state.
-    pub(crate) fn validate_snapshots(&mut self, is_valid: impl Fn(&[Bytes]) -> bool + 'static) {
-        self.validate_snapshot = Some(Box::new(is_valid));
+    /// For a valid snapshot, the check returns its segments in ascending order.
+    pub(crate) fn validate_snapshots(
+        &mut self,
+        validate: impl Fn(&[Bytes]) -> Option<Vec<SegmentId>> + 'static,
+    ) {
+        self.validate_snapshot = Some(Box::new(validate));
     }
 
     /// Handles one piece of a snapshot.
@@ -34,33 +60,99 @@ impl RaftGroup {
             self.raw.step(message).expect("raft-rs accepts a stale snapshot");
             return Ok(());
         }
-        let same = self.receiving.take().filter(|receiving| receiving.is_of(&base, count));
+        if let Some(deferred) =
+            self.receiving.deferred.take().filter(|known| known.base == base && known.count == count)
+        {
+            self.receiving.deferred = Some(DeferredSnapshot { from, term, ..deferred });
+            self.extend_snapshot_transfer();
+            return Ok(());
+        }
+        let same = self.receiving.partial.take().filter(|receiving| receiving.is_of(&base, count));
         let mut receiving = same.unwrap_or_else(|| SnapshotReceiver::new(base, count));
         let taken = receiving.take(number, piece);
-        self.outbox.push((from, Wire::PieceAck { term, index, taken }.encode()));
         match receiving.into_complete() {
             Err(partly) => {
                 marker!(SnapshotPartlyReceived);
-                self.receiving = Some(*partly);
+                self.outbox.push((from, Wire::PieceAck { term, index, taken }.encode()));
+                self.receiving.partial = Some(*partly);
             }
             Ok((base, chunks)) => {
                 if let Some(reader) = self.reader.filter(|_| !chunks.is_empty()) {
                     (reader.machine)(reader.program, &chunks)?;
                 }
-                if self.validate_snapshot.as_ref().is_some_and(|is_valid| !is_valid(&chunks)) {
-                    return Err(StepError::Malformed);
-                }
-                let message = snapshot_to_raft(&base, term, from, self.setup.node);
-                self.raw.step(message).expect("raft-rs accepts a validated snapshot");
-                let accepted =
-                    self.raw.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0);
-                if accepted {
-                    self.received = Some((base, chunks));
-                    self.sender = Some(from);
+                let segments = match &self.validate_snapshot {
+                    Some(validate) => validate(&chunks).ok_or(StepError::Malformed)?,
+                    None => Vec::new(),
+                };
+                self.receiving.deferred = Some(DeferredSnapshot { from, term, base, count, chunks });
+                self.receiving.segments = (index, segments);
+                if self.receiving.segments.1.is_empty() {
+                    self.install_deferred_snapshot();
                 }
             }
         }
         Ok(())
+    }
+
+    /// The index and the segments of the snapshot that waits for its segments.
+    pub(crate) fn deferred_snapshot(&self) -> Option<(Index, &[SegmentId])> {
+        self.receiving.deferred.as_ref().map(|deferred| (deferred.base.index, &self.receiving.segments.1[..]))
+    }
+
+    pub(crate) fn deferred_snapshot_bytes(&self) -> u64 {
+        self.receiving
+            .deferred
+            .iter()
+            .flat_map(|deferred| &deferred.chunks)
+            .map(|chunk| chunk.len() as u64)
+            .sum()
+    }
+
+    /// Whether the last received snapshot refers to a segment, and has not been applied or overtaken.
+    pub(crate) fn expects_segment(&self, id: SegmentId) -> bool {
+        let (index, segments) = &self.receiving.segments;
+        self.applied() < *index && segments.binary_search(&id).is_ok()
+    }
+
+    /// Whether this replica has applied the group's history up to `index`.
+    pub(crate) fn has_reached(&self, index: Index) -> bool {
+        !self.is_quarantined && self.applied() >= index
+    }
+
+    /// Keeps the leader's transfer of the deferred snapshot from timing out.
+    pub(crate) fn extend_snapshot_transfer(&mut self) {
+        self.discard_stale_snapshot();
+        if let Some(DeferredSnapshot { from, term, base, count, .. }) = &self.receiving.deferred {
+            self.outbox
+                .push((*from, Wire::PieceAck { term: *term, index: base.index, taken: count - 1 }.encode()));
+        }
+    }
+
+    /// Passes the deferred snapshot to raft-rs. Its segments must be durable or obsolete.
+    pub(crate) fn install_deferred_snapshot(&mut self) {
+        self.discard_stale_snapshot();
+        let Some(DeferredSnapshot { from, term, base, count, chunks }) = self.receiving.deferred.take()
+        else {
+            return;
+        };
+        let index = base.index;
+        self.outbox.push((from, Wire::PieceAck { term, index, taken: count }.encode()));
+        let message = snapshot_to_raft(&base, term, from, self.setup.node);
+        self.raw.step(message).expect("raft-rs accepts a validated snapshot");
+        let accepted = self.raw.snap().is_some_and(|snapshot| snapshot.get_metadata().index == index.0);
+        if accepted {
+            self.received = Some((base, chunks));
+            self.sender = Some(from);
+        }
+    }
+
+    /// Discards a snapshot if the log has caught up through entries instead, or its leader was deposed.
+    pub(super) fn discard_stale_snapshot(&mut self) {
+        let (committed, term) = (Index(self.raw.raft.raft_log.committed), self.term());
+        self.receiving.partial.take_if(|partial| partial.index() <= committed);
+        self.receiving.deferred.take_if(|deferred| {
+            deferred.base.index <= committed || deferred.term < term || self.is_quarantined
+        });
     }
 
     /// Starts installing the received snapshot: appends it to the WAL and resets the in-memory log.

@@ -228,6 +228,11 @@ impl<T> LocalGroup<T> {
         self.waited_for > self.last_urgent.max(self.durable)
     }
 
+    /// The LSN of the last synced record.
+    pub(crate) fn durable(&self) -> Lsn {
+        self.durable
+    }
+
     /// The LSN of the last proposed entry.
     pub fn proposed(&self) -> Lsn {
         self.last

@@ -1,6 +1,7 @@
 //! The entries of a shard's log.
 
 use super::admin::AdminOp;
+use super::backlog::BacklogOp;
 use super::peer::PeerOp;
 use super::queue::Queued;
 use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
@@ -198,6 +199,8 @@ pub enum Op {
     },
     /// An administrator's operation.
     Admin(Box<AdminOp>),
+    /// Maintains the message segments.
+    Backlog(Box<BacklogOp>),
 }
 
 impl Op {
@@ -217,7 +220,7 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }
-            Op::SetReadRules { .. } | Op::Admin(_) => FeatureLevel::THIRD,
+            Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) => FeatureLevel::THIRD,
             Op::AttachAs { .. }
             | Op::Own { .. }
             | Op::Clock(_)

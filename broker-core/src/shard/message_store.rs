@@ -1,52 +1,100 @@
-//! The shard's message store. Each message is stored once, with a reference count.
+//! The shard's message store. Messages are reference-counted, and shared by all queues.
+//!
+//! A message is in one of three places:
+//! - *pinned* in memory, if a later entry may need its content: retained messages, and those for shared
+//!   subscriptions and hub queues;
+//! - *unsealed*, in memory, if it is among the newest for other subscriptions;
+//! - *sealed* in a [segment](super::backlog).
 
-use crate::base::ids::Offset;
+use super::backlog::segment::Segment;
+use super::backlog::segments::Segments;
+use super::backlog::weight;
+use super::snapshot::encoder::ShardSnapshotEncoder;
+use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::format;
+use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::message::Message;
+use crate::wal::message_files::SegmentId;
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::iter;
 use std::rc::Rc;
 
+/// Bounds the pause while a backlog from an older version is sealed.
+const SEALS_PER_ENTRY_MAX: usize = 8;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct StoredMessage {
-    message: Rc<Message>,
-    references: u32,
+    pub(super) message: Rc<Message>,
+    pub(super) references: u32,
 }
 
 /// Reference-counted messages by offset. Offsets are never reused.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct MessageStore {
     next: Offset,
+    /// The pinned messages, which are all messages until segments are enabled.
     by_offset: SharedMap<Offset, StoredMessage>,
-    /// The total size of the stored messages. Not serialized; recomputed by
-    /// [`MessageStore::counted`].
+    /// The total size of the messages in memory. Recomputed by [`MessageStore::counted`].
     #[serde(skip)]
     bytes: u64,
+    /// The offsets of these messages are above those of all segments.
+    #[serde(skip)]
+    unsealed: SharedMap<Offset, StoredMessage>,
+    #[serde(skip)]
+    unsealed_weight: u64,
+    #[serde(skip)]
+    pub(super) segments: Segments,
+}
+
+/// The section of a snapshot that [`MessageStore::freeze_backlog`] writes.
+#[derive(Deserialize)]
+pub(super) struct BacklogSnapshot {
+    policy: BacklogPolicy,
+    unsealed: SharedMap<Offset, StoredMessage>,
+    segments: Vec<Segment>,
+    unwritten: SharedMap<SegmentId, Bytes>,
 }
 
 impl MessageStore {
-    /// Recomputes the total size after decoding a snapshot.
+    /// Recomputes the total sizes after decoding a snapshot.
     pub(super) fn counted(mut self) -> Self {
-        self.bytes = self.by_offset.values().map(|stored| stored.message.size()).sum();
+        self.bytes =
+            self.by_offset.values().chain(self.unsealed.values()).map(|stored| stored.message.size()).sum();
+        self.unsealed_weight = self.unsealed.values().map(|stored| weight(stored.message.size())).sum();
         self
     }
 
-    /// Adds a message with one reference.
+    /// Adds a pinned message with one reference.
     pub(super) fn append(&mut self, message: Rc<Message>) -> Offset {
-        let offset = self.next;
+        self.append_as(message, true)
+    }
+
+    /// Adds a message with one reference. Unless it `is_pinned`, only the current entry may add more.
+    pub(super) fn append_as(&mut self, message: Rc<Message>, is_pinned: bool) -> Offset {
+        let (offset, size) = (self.next, message.size());
         self.next = offset.next();
-        self.bytes += message.size();
-        self.by_offset.insert(offset, StoredMessage { message, references: 1 });
+        self.bytes += size;
+        let stored = StoredMessage { message, references: 1 };
+        if is_pinned || !self.seals() {
+            self.by_offset.insert(offset, stored);
+        } else {
+            self.unsealed_weight += weight(size);
+            self.unsealed.insert(offset, stored);
+        }
         offset
     }
 
     /// Adds a reference to a message.
     ///
     /// # Panics
-    /// If no message is stored at `offset`.
+    /// If no message is in memory at `offset`.
     pub(super) fn retain(&mut self, offset: Offset) {
-        self.by_offset.get_mut(&offset).expect("a referenced message is in the store").references += 1;
+        let stored = self.unsealed.get_mut(&offset).or_else(|| self.by_offset.get_mut(&offset));
+        stored.expect("a referenced message is in the store").references += 1;
     }
 
     /// Releases a reference, and removes the message if it was the last.
@@ -54,47 +102,148 @@ impl MessageStore {
     /// # Panics
     /// If no message is stored at `offset`.
     pub(super) fn release(&mut self, offset: Offset) {
-        let stored = self.by_offset.get_mut(&offset).expect("a referenced message is in the store");
+        let Some(stored) = self.unsealed.get_mut(&offset).or_else(|| self.by_offset.get_mut(&offset)) else {
+            return self.segments.release(offset);
+        };
         stored.references -= 1;
         if stored.references == 0 {
-            self.bytes -= stored.message.size();
-            self.by_offset.remove(&offset);
+            self.remove(offset);
         }
     }
 
     /// The message at `offset`.
     ///
     /// # Panics
-    /// If no message is stored at `offset`.
+    /// If no message is in memory at `offset`.
     pub(super) fn get(&self, offset: Offset) -> &Rc<Message> {
-        &self.by_offset.get(&offset).expect("a referenced message is in the store").message
+        self.resident(offset).expect("a referenced message is in the store")
+    }
+
+    /// The message at `offset`, unless it is sealed. The result is the same on all replicas.
+    pub(super) fn resident(&self, offset: Offset) -> Option<&Rc<Message>> {
+        self.unsealed.get(&offset).or_else(|| self.by_offset.get(&offset)).map(|stored| &stored.message)
+    }
+
+    /// The message at `offset`, unless it is sealed and not in this node's cache.
+    pub(super) fn loaded(&self, offset: Offset) -> Option<&Rc<Message>> {
+        self.resident(offset).or_else(|| self.segments.cached(offset))
+    }
+
+    pub(super) fn is_pinned(&self, offset: Offset) -> bool {
+        self.by_offset.contains_key(&offset)
+    }
+
+    /// The size of the message at `offset`, wherever it is stored.
+    pub(super) fn size_of(&self, offset: Offset) -> u64 {
+        let size =
+            self.resident(offset).map(|message| message.size()).or_else(|| self.segments.size_of(offset));
+        size.expect("a referenced message is in the store")
     }
 
     /// The offsets of all messages in order, each repeated once per reference.
     pub(super) fn references(&self) -> impl Iterator<Item = Offset> {
-        self.by_offset.iter().flat_map(|(offset, stored)| iter::repeat_n(*offset, stored.references as usize))
+        let count = |(offset, stored): (&Offset, &StoredMessage)| (*offset, stored.references);
+        let mut pinned = self.by_offset.iter().map(count).peekable();
+        let mut others = self.segments.references().chain(self.unsealed.iter().map(count)).peekable();
+        let merged = iter::from_fn(move || {
+            pinned.next_if(|one| others.peek().is_none_or(|other| one < other)).or_else(|| others.next())
+        });
+        merged.flat_map(|(offset, references)| iter::repeat_n(offset, references as usize))
     }
 
-    /// The next offset and the stored messages, in snapshot order.
+    /// The next offset and the pinned messages, in snapshot order.
     pub(super) fn parts(&self) -> (Offset, &SharedMap<Offset, StoredMessage>) {
         (self.next, &self.by_offset)
     }
 
     /// The number of stored messages.
     pub(super) fn len(&self) -> usize {
-        self.by_offset.len()
+        self.by_offset.len() + self.unsealed.len() + self.segments.messages()
     }
 
-    /// The total size of the stored messages, in bytes.
+    /// The total size of the messages in memory, in bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
+
+    /// The approximate size of the messages in a snapshot, with one queue slot each.
+    pub(super) fn snapshot_bytes(&self) -> u64 {
+        const SEALED_MESSAGE_BYTES: u64 = 8;
+        let unwritten: u64 = self.segments.unwritten().map(|(id, _)| u64::from(id.len)).sum();
+        let resident = (self.by_offset.len() + self.unsealed.len()) as u64;
+        self.bytes + weight(0) * resident + SEALED_MESSAGE_BYTES * self.segments.messages() as u64 + unwritten
+    }
+
+    /// Whether segments are enabled.
+    pub(super) fn seals(&self) -> bool {
+        self.segments.policy.is_some()
+    }
+
+    /// Makes the messages from before segments were enabled sealable, except for `pinned`.
+    pub(super) fn unpin_except(&mut self, pinned: &BTreeSet<Offset>) {
+        for (offset, stored) in self.by_offset.clone().iter().filter(|(offset, _)| !pinned.contains(offset)) {
+            self.by_offset.remove(offset);
+            self.unsealed_weight += weight(stored.message.size());
+            self.unsealed.insert(*offset, stored.clone());
+        }
+    }
+
+    /// Seals the oldest messages while more than the policy allows are unsealed.
+    pub(super) fn seal_excess(&mut self, shard: ShardId) {
+        let Some(policy) = self.segments.policy else { return };
+        for _ in 0..SEALS_PER_ENTRY_MAX {
+            if self.unsealed_weight <= policy.memory_bytes.into() {
+                return;
+            }
+            let target = self.unsealed_weight.saturating_sub(policy.segment_bytes.max(1).into());
+            let mut messages: Vec<(Offset, StoredMessage)> = Vec::new();
+            while self.unsealed_weight > target
+                && let Some((&offset, _)) = self.unsealed.first()
+                && messages.first().is_none_or(|(first, _)| offset.0 - first.0 <= u32::MAX.into())
+            {
+                messages.push((offset, self.remove(offset)));
+            }
+            self.segments.seal(shard, &messages);
+        }
+    }
+
+    /// Appends the [`BacklogSnapshot`], if segments are enabled.
+    pub(super) fn freeze_backlog(&self, encoder: &mut ShardSnapshotEncoder, includes_unwritten: bool) {
+        let Segments { policy: Some(policy), by_last, unwritten, .. } = &self.segments else { return };
+        encoder.value(*policy);
+        encoder.map(&self.unsealed);
+        encoder.each(by_last.len(), by_last.walk(), |_, segment, out| format::append(segment, out));
+        if includes_unwritten { encoder.map(unwritten) } else { encoder.value(0_usize) }
+    }
+
+    /// Adds the messages of a [`BacklogSnapshot`]. `None` if it is inconsistent.
+    pub(super) fn with_backlog(self, shard: ShardId, backlog: BacklogSnapshot) -> Option<Self> {
+        let BacklogSnapshot { policy, unsealed, segments, unwritten } = backlog;
+        let segments = Segments::restore(shard, policy, segments, unwritten)?;
+        let offsets =
+            segments.by_last.iter().map(|(last, _)| last).chain(unsealed.iter().map(|(offset, _)| offset));
+        let is_ordered = offsets.chain([&self.next]).is_sorted_by(|one, next| one < next);
+        is_ordered.then_some(MessageStore { unsealed, segments, ..self })
+    }
+
+    fn remove(&mut self, offset: Offset) -> StoredMessage {
+        let unsealed = self.unsealed.remove(&offset);
+        self.unsealed_weight -= unsealed.as_ref().map_or(0, |stored| weight(stored.message.size()));
+        let stored = unsealed.or_else(|| self.by_offset.remove(&offset)).expect("the message is in memory");
+        self.bytes -= stored.message.size();
+        stored
+    }
 }
 
-/// Shows only the serialized fields.
+/// Shows only the fields that snapshots hold.
 impl fmt::Debug for MessageStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MessageStore { next, by_offset, bytes: _ } = self;
-        f.debug_struct("MessageStore").field("next", next).field("by_offset", by_offset).finish()
+        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _ } = self;
+        let mut fields = f.debug_struct("MessageStore");
+        fields.field("next", next).field("by_offset", by_offset);
+        if self.seals() {
+            fields.field("unsealed", unsealed).field("segments", segments);
+        }
+        fields.finish()
     }
 }

@@ -9,6 +9,7 @@
 //! session's queue for those topics.
 
 pub mod admin;
+pub mod backlog;
 mod by_session;
 pub(crate) mod deadlines;
 mod deduplication;

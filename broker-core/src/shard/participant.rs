@@ -1,6 +1,7 @@
 //! The state that a topic's shard holds for a session that subscribes to its topics or publishes
 //! QoS 2 messages to them.
 
+use super::backlog::overflow;
 use super::by_session::BySession;
 use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
 use super::entry::{Attachment, QueueLimits};
@@ -78,7 +79,7 @@ impl Participant {
     /// The fields that a snapshot encodes before the session's queued messages.
     pub(super) fn before_slots(&self) -> impl Serialize + '_ {
         let Participant { client_id, epoch, bound, span, routes, inbound, queue } = self;
-        (client_id, epoch, bound, span, routes, inbound, queue.before_slots())
+        (client_id, epoch, bound, span, routes, inbound, queue.base())
     }
 
     /// The end (exclusive) of the queue positions that the gateway may send to the client. It
@@ -369,8 +370,11 @@ impl Participants {
     ) -> bool {
         let message = messages.get(offset).clone();
         let Some(participant) = self.get_mut(recipient.session) else { return false };
+        // The messages of shared subscriptions stay in memory, so their limits always apply.
+        let limits = if recipient.group.is_some() { *limits } else { overflow::limits(messages, limits) };
         let (count, bytes) = participant.queue.backlog();
-        if count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max {
+        let is_full = count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max;
+        if is_full && !overflow::drop_oldest(participant, message.size(), messages, &limits, effects) {
             let client_id = Some(participant.client_id.clone());
             effects.push(Effect::Dropped { client_id, message, reason: DropReason::QueueFull });
             return true;
@@ -400,7 +404,7 @@ impl Participants {
                 Slot::Waiting(queued) => {
                     let index = usize::try_from(queued.offset.0).unwrap_or(usize::MAX);
                     let Some(message) = chunk.messages.get(index) else { continue };
-                    let offset = messages.append(message.clone());
+                    let offset = messages.append_as(message.clone(), queued.group.is_some());
                     queue.push(Queued { offset, ..queued.clone() }, message.size());
                 }
                 Slot::Received | Slot::Done if is_contiguous => {
@@ -421,10 +425,10 @@ impl Participants {
         for (session, participant) in &self.by_session {
             let (client, queue) = (&participant.client_id, &participant.queue);
             let (mut count, mut bytes) = (0, 0);
-            for (_, slot) in queue.iter() {
+            for (_, slot) in queue.scan(queue.base()) {
                 if let Slot::Waiting(queued) = slot {
                     count += 1;
-                    bytes += messages.get(queued.offset).size();
+                    bytes += messages.size_of(queued.offset);
                 }
             }
             assert_eq!(queue.backlog(), (count, bytes), "{client}: queue backlog");

@@ -8,8 +8,8 @@
 //!       │ may have been sent (DUP=1)  │ never sent (DUP=0)
 //! ```
 
+use super::backlog::slots::Slots;
 use crate::base::ids::{Offset, Position};
-use crate::base::shared_queue::SharedQueue;
 use crate::codec::packet::QoS;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
@@ -47,7 +47,7 @@ pub enum Slot {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Queue {
     base: Position,
-    slots: SharedQueue<Slot>,
+    slots: Slots,
     sent: Position,
     waiting: u32,
     bytes: u64,
@@ -86,13 +86,14 @@ impl Queue {
     }
 
     /// The slots, starting at the base.
-    pub(super) fn slots(&self) -> &SharedQueue<Slot> {
+    pub(super) fn slots(&self) -> &Slots {
         &self.slots
     }
 
-    /// The fields that precede the slots in a snapshot, including the slot count.
-    pub(super) fn before_slots(&self) -> impl Serialize + use<> {
-        (self.base, self.slots.len())
+    /// Copies the slots from `from` on. Unlike [`Queue::iter`], this keeps a long queue packed.
+    pub(crate) fn scan(&self, from: Position) -> impl Iterator<Item = (Position, Slot)> {
+        let from = from.clamp(self.base, self.tail());
+        (from.0..).map(Position).zip(self.slots.scan((from.0 - self.base.0) as usize))
     }
 
     /// The fields that follow the slots in a snapshot.
@@ -170,16 +171,15 @@ impl Queue {
     }
 
     /// Removes all waiting messages, in order, each with whether it may have been sent.
-    pub(super) fn drain(&mut self) -> Vec<(Queued, bool)> {
+    pub(super) fn drain(&mut self) -> impl Iterator<Item = (Queued, bool)> + use<> {
         let (base, sent) = (self.base, self.sent);
         let mut slots = std::mem::take(&mut self.slots);
         (self.waiting, self.bytes) = (0, 0);
-        let slots = std::iter::from_fn(|| slots.pop_front());
-        let waiting = slots.enumerate().filter_map(|(index, slot)| match slot {
+        let slots = std::iter::from_fn(move || slots.pop_front());
+        slots.enumerate().filter_map(move |(index, slot)| match slot {
             Slot::Waiting(queued) => Some((queued, Position(base.0 + index as u64) < sent)),
             Slot::Received | Slot::Done => None,
-        });
-        waiting.collect()
+        })
     }
 }
 
@@ -226,7 +226,7 @@ mod tests {
         queue.push(queued(0), 1);
         queue.mark_sent(Position(5));
         queue.push(queued(1), 1);
-        let sent: Vec<bool> = queue.drain().into_iter().map(|(_, sent)| sent).collect();
+        let sent: Vec<bool> = queue.drain().map(|(_, sent)| sent).collect();
         assert_eq!(sent, [true, false]);
     }
 }

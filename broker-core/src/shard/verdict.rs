@@ -94,6 +94,8 @@ pub enum Verdict {
     },
     /// The result of an administrator's operation.
     Admin(AdminVerdict),
+    /// A subscriber's queue is full, and the policy is to refuse the message.
+    QueueFull,
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.
@@ -177,5 +179,14 @@ pub enum Effect {
     Forward {
         /// The receiving shard.
         to: ShardId,
+    },
+    /// Messages that were queued on disk were dropped without being read.
+    BacklogDropped {
+        /// The subscriber that misses the messages.
+        client_id: ByteString,
+        /// The number of messages.
+        count: u64,
+        /// The reason.
+        reason: DropReason,
     },
 }

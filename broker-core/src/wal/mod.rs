@@ -8,6 +8,7 @@
 //! `error`, `header` (file headers), `frame` (record framing), `segment` (WAL files), `snapshot`,
 //! `estimate` (size of the next snapshot), `space` (file allocation), `capacity` (space left),
 //! `recovery` (read-only validation of the directory), `engine` (the log), `backlog` (queued writes).
+//! `message_files` stores the segments of long queues beside the log.
 //! The on-disk format is specified in `docs/reference/wal-format.md`.
 
 mod backlog;
@@ -20,6 +21,7 @@ mod error;
 mod estimate;
 mod frame;
 mod header;
+pub(crate) mod message_files;
 mod recovery;
 mod repair;
 pub(crate) mod salvage;

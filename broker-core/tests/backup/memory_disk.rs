@@ -1,6 +1,6 @@
 //! A disk in memory, on which every write is durable at once.
 
-use broker_core::wal::disk::{Disk, DiskError};
+use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,13 @@ impl Disk for MemoryDisk {
     }
 
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
-        let rest = self.0[name].get(offset as usize..).unwrap_or_default();
+        let missing = || DiskError {
+            call: "read_at",
+            file: name.to_owned(),
+            kind: DiskErrorKind::NotFound,
+            reason: "no such file".to_owned(),
+        };
+        let rest = self.0.get(name).ok_or_else(missing)?.get(offset as usize..).unwrap_or_default();
         Ok(rest[..len.min(rest.len())].to_vec())
     }
 

@@ -1,5 +1,6 @@
-//! Backup, restore and salvage, on nodes in memory and without faults of the network.
+//! Backup, restore, salvage and message segments, on nodes in memory and without faults of the network.
 
+mod backlog;
 mod file;
 mod memory_disk;
 mod qos2;

@@ -8,7 +8,7 @@ use broker_core::time::Duration;
 use std::io::Cursor;
 
 /// Salvages `disks`, and restores the result. Returns the target and the warnings.
-fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
+pub(super) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
     let mut salvage = Salvage::default();
     for original in disks {
         let mut disk = original.clone();
@@ -17,7 +17,8 @@ fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
     }
     let settings = salvage.settings().iter().map(|(key, value)| (key.to_owned(), value.clone())).collect();
     let mut file = Cursor::new(Vec::new());
-    let summary = salvage.write(&mut file, (1, START, "test".to_owned()), settings, drop)?;
+    let summary =
+        salvage.write(&mut disks.to_vec(), &mut file, (1, START, "test".to_owned()), settings, drop)?;
     let mut target = Testbed::new(THREE);
     target.restore(file.get_ref())?;
     Ok((target, summary.warnings.join("\n")))

@@ -7,13 +7,16 @@ use broker_core::codec::packet::{
     Ack, Connect, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
 };
 use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
+use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, PacketId};
 use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
+use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
 use broker_core::internal::backup::{self, BackupError, BackupRequest, BackupResponse, CallError, Cluster};
 use broker_core::internal::backup::{Restored, SettingsEntries};
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
+use broker_core::wal::DiskSpace;
 use broker_core::wal::{DataId, Wal, WalOptions};
 use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup};
 use bytes::{Bytes, BytesMut};
@@ -41,6 +44,10 @@ pub(super) struct Testbed {
     now: Instant,
     pub(super) start: WallTime,
     pub(super) limits: Limits,
+    pub(super) groups: GroupLimits,
+    /// By default, a few messages fill a segment.
+    pub(super) backlog: BacklogPolicy,
+    pub(super) events: Vec<Event>,
     pub(super) snapshot_log_bytes: u64,
     received: BTreeMap<ConnId, (NodeId, Framer)>,
     /// The number of calls after which the connection of a backup or a restore fails for good.
@@ -63,6 +70,14 @@ impl Testbed {
             now: Instant::ZERO,
             start: START,
             limits: Limits::default(),
+            groups: GroupLimits::default(),
+            backlog: BacklogPolicy {
+                segment_bytes: 600,
+                memory_bytes: 1_200,
+                is_unlimited: true,
+                overflow: Overflow::DropNewest,
+            },
+            events: Vec::new(),
             snapshot_log_bytes: 1 << 20,
             received: BTreeMap::new(),
             calls_left: usize::MAX,
@@ -88,17 +103,18 @@ impl Testbed {
             snapshot_log_bytes: self.snapshot_log_bytes,
             report_every: None,
             wall: self.wall(),
-            cluster: (members > 0).then(|| ClusterSetup {
-                founders,
-                shards,
-                replicas,
-                groups: GroupLimits::default(),
-            }),
+            cluster: (members > 0).then(|| ClusterSetup { founders, shards, replicas, groups: self.groups }),
         };
         let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
-        let (wal, recovered) = Wal::open(disk, options).expect("the log opens");
+        let (mut wal, recovered) = Wal::open(disk, options).expect("the log opens");
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
-        self.nodes.insert(node, (broker::open(setup, recovered, self.now).expect("the node opens"), wal));
+        let mut broker = broker::open(setup, recovered, self.now).expect("the node opens");
+        let options = BacklogOptions { policy: self.backlog, margin_bytes: 1 << 30 };
+        broker
+            .segment_port()
+            .expect("a port")
+            .connect(options, wal.recover_message_segments().expect("the disk works"));
+        self.nodes.insert(node, (broker, wal));
         for other in others {
             self.input(node, Input::PeerUp { peer: other });
             self.input(other, Input::PeerUp { peer: node });
@@ -150,6 +166,11 @@ impl Testbed {
         while let Some(input) = inputs.pop_front() {
             node.handle(self.now, input);
             node.drain(&mut outputs);
+            let port = node.segment_port().expect("a port");
+            port.completions.extend(
+                port.requests.drain(..).filter_map(|request| wal.execute(request).expect("the disk works")),
+            );
+            inputs.extend((!port.completions.is_empty()).then_some(Input::Wake));
             for output in outputs.drain(..) {
                 match output {
                     Output::Persist { write, records, .. } => {
@@ -169,6 +190,7 @@ impl Testbed {
                         inputs.push_back(Input::ClientSent { conn, bytes: bytes.len() });
                         self.received.get_mut(&conn).expect("the connection was opened").1.push(bytes);
                     }
+                    Output::Event(event) => self.events.push(event),
                     _ => {}
                 }
             }
@@ -309,6 +331,18 @@ impl Testbed {
         let mut payloads: Vec<String> = self.drain(conn).iter().map(payload).collect();
         payloads.sort();
         payloads
+    }
+
+    pub(super) fn disk(&mut self, node: u32) -> &mut MemoryDisk {
+        self.nodes.get_mut(&NodeId(node)).expect("the node is running").1.disk_mut()
+    }
+
+    /// Reports `bytes` of free disk space to all nodes.
+    pub(super) fn set_free_space(&mut self, bytes: u64) {
+        self.nodes
+            .values_mut()
+            .for_each(|(node, _)| node.set_room(self.now, DiskSpace { bytes, reserve: 0 }));
+        self.advance(Duration::from_secs(1));
     }
 }
 

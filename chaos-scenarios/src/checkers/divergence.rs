@@ -20,6 +20,13 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
     let mut faults = model.scenario.faults.iter();
     let loses_data =
         faults.any(|fault| matches!(fault.kind, FaultKind::Wipe { .. } | FaultKind::BitRot { .. }));
+    let has_rot = |node| {
+        model
+            .scenario
+            .faults
+            .iter()
+            .any(|fault| matches!(fault.kind, FaultKind::BitRot { node: rotten, .. } if rotten == node))
+    };
     model.history.records.iter().enumerate().find_map(|(place, record)| {
         let What::Broker { node, event } = &record.what else { return None };
         let what = match event {
@@ -33,6 +40,9 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
             }
             Event::EmptyMemberFenced { by } if !loses_data => {
                 format!("node {node} fenced itself after a report of node {by}, although no disk lost data")
+            }
+            Event::SegmentDamaged { file, reason } if !has_rot(*node) => {
+                format!("node {node} cannot read {file}, although its disk is intact: {reason}")
             }
             _ => return None,
         };

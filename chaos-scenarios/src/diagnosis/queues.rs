@@ -20,7 +20,8 @@ pub(super) fn session_slot(
         participant.queue.iter().find_map(|(position, slot)| {
             let Slot::Waiting(queued) = slot else { return None };
             let is_wanted = owner.map_or(queued.group.is_some(), |owner| participant.client_id == owner);
-            (is_wanted && is(state.message(queued.offset), tag)).then_some((session, position))
+            (is_wanted && state.message_in_memory(queued.offset).is_some_and(|message| is(&message, tag)))
+                .then_some((session, position))
         })
     })
 }

@@ -65,7 +65,7 @@ impl Broker for TamperingBroker {
     sim::forward_broker!(
         core: set_wall, deadline, set_room, snapshot_given_up, may_stop, states, directory, prove_user,
         proven_user, take_auth_requests, answer_auth, connected, set_permissions, set_rate_limits,
-        set_auth_methods, set_memory
+        set_auth_methods, set_memory, segment_port
     );
 }
 

@@ -139,9 +139,12 @@ impl SimNode {
         let records = recovered.records.len() as u64;
         let clock = Clock::start();
         let seed = self.host.borrow_mut().rng.next_u64();
-        let broker = broker_core::broker::open(self.setup(run_context, seed), recovered, clock.now())
+        let mut broker = broker_core::broker::open(self.setup(run_context, seed), recovered, clock.now())
             .map_err(|error| NodeExit::Refused(error.to_string()))?;
-        let wal = found.repair().map_err(NodeExit::from)?;
+        let mut wal = found.repair().map_err(NodeExit::from)?;
+        if let Some(port) = broker.segment_port() {
+            port.connect(run_context.scenario.backlog_options(&self.spec), wal.recover_message_segments()?);
+        }
         self.record_recovery(run_context, records, wal.report());
         let life = broker.boot_epoch();
         let bounds = DiskQueueLimits {
@@ -296,6 +299,6 @@ impl Broker for RecordingBroker {
 
     sim::forward_broker!(
         broker: deadline, set_room, snapshot_given_up, may_stop, directory, prove_user, proven_user,
-        take_auth_requests, answer_auth, connected, set_permissions, set_memory
+        take_auth_requests, answer_auth, connected, set_permissions, set_memory, segment_port
     );
 }

@@ -21,7 +21,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 62] = [
+const OWN: [ScenarioFamily; 63] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -84,6 +84,7 @@ const OWN: [ScenarioFamily; 62] = [
     members::TWO_OF_FIVE,
     super::storage::backlog_fills_disk::IN_CLUSTER,
     super::delivery::unseen_refusal::IN_CLUSTER,
+    super::storage::long_backlog::LAGGING,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

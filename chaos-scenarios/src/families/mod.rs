@@ -123,6 +123,7 @@ pub const ALL: &[ScenarioFamily] = &[
     storage::backlog_fills_disk::FAMILY,
     delivery::unseen_refusal::FAMILY,
     shared_permissions::FAMILY,
+    storage::long_backlog::FAMILY,
 ];
 
 impl ScenarioFamily {

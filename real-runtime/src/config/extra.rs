@@ -6,6 +6,7 @@
 
 use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
+use super::sections::backlog::BacklogSection;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use toml::de::DeTable;
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ExtraOptions {
     pub(crate) admin: AdminOptions,
+    pub(crate) backlog: BacklogSection,
     pub(crate) webhooks: WebhookOptions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) email: Option<EmailOptions>,
@@ -23,7 +25,7 @@ pub(crate) struct ExtraOptions {
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] = &["admin", "webhooks", "email"];
+    const SECTIONS: &[&str] = &["admin", "backlog", "webhooks", "email"];
 
     /// Rejects contradictory or unsafe values.
     pub(crate) fn check(&self) -> Result<(), InvalidOption> {

@@ -326,7 +326,7 @@ impl<S: Stream> Node<S> {
             self.peers.resume();
         }
         let now = self.clock.now();
-        let has_reported = self.report_disk_space(now);
+        let has_reported = self.exchange_segments() | self.report_disk_space(now);
         let due = self.deadline().is_some_and(|deadline| deadline <= now);
         if !self.is_turn_scheduled && !due && !has_reported && completions.is_empty() {
             return Ok(());
@@ -357,6 +357,9 @@ impl<S: Stream> Node<S> {
             self.execute(now, output);
         }
         self.outputs = outputs;
+        if self.exchange_segments() {
+            self.schedule_turn();
+        }
         let mut requests = self.broker.take_auth_requests();
         requests.retain(|request| self.client(request.conn).is_some());
         for request in requests {
@@ -375,6 +378,13 @@ impl<S: Stream> Node<S> {
             self.schedule_turn();
         }
         Ok(())
+    }
+
+    /// Passes segment I/O between the core and the storage. Returns true if the core has outcomes to handle.
+    fn exchange_segments(&mut self) -> bool {
+        let Some(port) = self.broker.segment_port() else { return false };
+        self.storage.exchange_segments(port);
+        !port.completions.is_empty()
     }
 
     /// Reports changes in available disk space, and any snapshot abandoned for lack of space, to

@@ -12,6 +12,7 @@ pub use thread::{DiskQueue, DiskQueueLimits, DiskThread};
 pub use timed::TimedStorage;
 
 use broker_core::ids::{Lsn, WriteId};
+use broker_core::internal::backlog::SegmentPort;
 use broker_core::view::Latency;
 use broker_core::wal::{DiskSpace, Record, Snapshot, WalError};
 use std::fmt;
@@ -55,6 +56,13 @@ pub trait Storage {
     /// happened since the last call.
     fn take_given_up(&mut self) -> Option<Lsn> {
         None
+    }
+
+    /// Takes the requests for message segments from `port`, and adds the outcomes of earlier ones. A new
+    /// outcome wakes the task that has called [`Storage::poll`].
+    #[doc(hidden)]
+    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+        let _ = port;
     }
 }
 

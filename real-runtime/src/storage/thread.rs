@@ -14,6 +14,7 @@
 
 use super::{Completions, Storage, StorageError};
 use broker_core::ids::{Lsn, WriteId};
+use broker_core::internal::backlog::{SegmentCompletion, SegmentPort, SegmentRequest};
 use broker_core::view::Latency;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal};
@@ -64,6 +65,10 @@ struct Shared {
 struct ThreadState {
     writes: Backlog,
     snapshots: VecDeque<Snapshot>,
+    segment_requests: Vec<SegmentRequest>,
+    segment_completions: Vec<SegmentCompletion>,
+    /// Whether the last work was for segments. WAL writes and segments alternate, so neither starves.
+    has_served_segments: bool,
     /// Whether `writes` must be written immediately.
     urgent: bool,
     /// The deadline for syncing the oldest of `writes`.
@@ -87,6 +92,7 @@ struct ThreadState {
 /// The disk thread's next task.
 enum Work {
     Write(Backlog),
+    Segments(Vec<SegmentRequest>),
     /// Check whether disk space has become available.
     CheckDiskSpace,
     Snapshot(Snapshot),
@@ -107,6 +113,9 @@ impl DiskThread {
         let state = ThreadState {
             writes: Backlog::default(),
             snapshots: VecDeque::new(),
+            segment_requests: Vec::new(),
+            segment_completions: Vec::new(),
+            has_served_segments: false,
             urgent: false,
             due: None,
             bytes: 0,
@@ -196,6 +205,16 @@ impl Storage for DiskQueue {
         }
     }
 
+    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+        let mut state = self.shared.lock();
+        port.completions.append(&mut state.segment_completions);
+        if !port.requests.is_empty() {
+            state.segment_requests.append(&mut port.requests);
+            state.is_waiting = false;
+            self.shared.work.notify_one();
+        }
+    }
+
     fn is_full(&self) -> bool {
         self.shared.lock().full
     }
@@ -229,6 +248,10 @@ impl Shared {
         let mut state = self.lock();
         loop {
             let now = Instant::now();
+            if !std::mem::take(&mut state.has_served_segments) && !state.segment_requests.is_empty() {
+                state.has_served_segments = true;
+                return Work::Segments(std::mem::take(&mut state.segment_requests));
+            }
             if state.urgent
                 || state.due.is_some_and(|due| due <= now)
                 || (state.closing && !state.writes.is_empty())
@@ -254,6 +277,9 @@ impl Shared {
                     continue;
                 }
                 return Work::Snapshot(state.snapshots.pop_front().expect("the queue is not empty"));
+            }
+            if !state.segment_requests.is_empty() {
+                continue;
             }
             let maintenance_at = (!is_maintained && state.due.is_none()).then_some(idle_from + IDLE_AFTER);
             if maintenance_at.is_some_and(|at| at <= now) {
@@ -342,6 +368,7 @@ impl<D: Disk> Writer<'_, D> {
                     self.is_maintained = false;
                     self.begin_snapshot(snapshot)?;
                 }
+                Work::Segments(requests) => self.serve_segments(requests)?,
                 Work::ContinueSnapshot => self.continue_snapshot()?,
                 Work::IdleMaintenance => {
                     self.wal.attest()?;
@@ -419,6 +446,21 @@ impl<D: Disk> Writer<'_, D> {
         let mut state = self.shared.lock();
         state.abandoned_snapshot = Some(upto);
         wake(state);
+    }
+
+    fn serve_segments(&mut self, requests: Vec<SegmentRequest>) -> Result<(), StorageError> {
+        let mut completions = Vec::new();
+        for request in requests {
+            completions.extend(self.wal.execute(request)?);
+        }
+        let mut state = self.shared.lock();
+        state.segment_completions.append(&mut completions);
+        state.disk_space = self.wal.disk_space();
+        wake(state);
+        if self.wal.is_low_on_space() {
+            self.space_check_at.get_or_insert_with(|| Instant::now() + DISK_SPACE_CHECK_INTERVAL);
+        }
+        Ok(())
     }
 }
 

@@ -9,6 +9,7 @@ use super::thread::{DISK_SPACE_CHECK_INTERVAL, IDLE_AFTER, LAZY_SHARE};
 use super::{Completions, DiskQueueLimits, Storage, StorageError};
 use crate::util::deadline_timer::DeadlineTimer;
 use broker_core::ids::{Lsn, WriteId};
+use broker_core::internal::backlog::SegmentPort;
 use broker_core::wal::disk::Disk;
 use broker_core::wal::{Backlog, DiskSpace, Record, Snapshot, SnapshotJob, Wal, WalError};
 use std::collections::VecDeque;
@@ -227,6 +228,17 @@ impl<D: Disk> Storage for TimedStorage<D> {
         match &self.failed {
             Some(error) => Err(error.clone().into()),
             None => Ok(std::mem::take(&mut self.completions)),
+        }
+    }
+
+    /// Takes no simulated time.
+    fn exchange_segments(&mut self, port: &mut SegmentPort) {
+        for request in port.requests.drain(..) {
+            match self.wal.execute(request) {
+                Ok(completion) => port.completions.extend(completion),
+                Err(error) => self.failed = Some(error),
+            }
+            self.waker.wake_by_ref();
         }
     }
 

@@ -17,6 +17,7 @@ use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::internal::backlog::SegmentRequest;
 use broker_core::internal::backup::BackupRequest;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
@@ -41,6 +42,8 @@ pub(crate) struct Process {
     commit: GroupCommit,
     /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
+    /// The requests for message segments that the disk is working on.
+    segment_requests: Vec<SegmentRequest>,
     /// The credentials that are being verified.
     authenticating: BTreeMap<ConnId, Credentials>,
     enhanced_auth: EnhancedAuth,
@@ -93,7 +96,13 @@ impl Process {
         });
         let mut broker = broker?.map_err(Exit::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);
-        let wal = found.repair().map_err(recovery_error)?;
+        let mut wal = found.repair().map_err(recovery_error)?;
+        if let Some(port) = broker.segment_port() {
+            port.connect(
+                cx.scenario.backlog_options(spec),
+                wal.recover_message_segments().map_err(wal_error)?,
+            );
+        }
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
         cx.monitor.on_synced(cx.context, spec, &cx.host.disk, wal.durable_lsn(), None);
@@ -114,6 +123,7 @@ impl Process {
             space_check_scheduled: false,
             commit: GroupCommit::default(),
             snapshot: None,
+            segment_requests: Vec::new(),
             authenticating: BTreeMap::new(),
             enhanced_auth: EnhancedAuth::default(),
             permissions: Permissions::default(),
@@ -181,6 +191,7 @@ impl Process {
                 self.append(cx, true)?;
             }
             NodeEvent::SnapshotDone => self.snapshot_done(cx)?,
+            NodeEvent::SegmentsDone => self.segments_done(cx)?,
             NodeEvent::Authenticated(conn) => {
                 if let Some(answer) = self.enhanced_auth.finish_step(conn) {
                     guarded(|| self.broker.answer_auth(cx.local_now(), conn, answer))?;
@@ -256,6 +267,7 @@ impl Process {
             cx.schedule_in(duration, NodeEvent::Authenticated(request.conn));
             self.enhanced_auth.begin_step(request);
         }
+        self.queue_segment_requests(cx);
         self.record_directory(cx);
         guarded(|| self.health.sample(&*self.broker, cx.context))?;
         self.report_disk_space(now)?;
@@ -400,6 +412,28 @@ impl Process {
                 self.inbox.push_back(Input::SnapshotStored { upto });
             }
             _ => guarded(|| self.broker.snapshot_given_up(now, upto))?,
+        }
+        Ok(())
+    }
+
+    fn queue_segment_requests(&mut self, cx: &mut NodeContext<'_>) {
+        let Some(port) = self.broker.segment_port().filter(|port| !port.requests.is_empty()) else {
+            return;
+        };
+        if self.segment_requests.is_empty() {
+            // A simulated page is far smaller than a real one, so its read is given a fraction of the time.
+            let only_reads = port.requests.iter().all(|request| matches!(request, SegmentRequest::Read(_)));
+            let duration = cx.sync_time() / if only_reads { 16 } else { 1 };
+            cx.schedule_in(duration, NodeEvent::SegmentsDone);
+        }
+        self.segment_requests.append(&mut port.requests);
+    }
+
+    fn segments_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
+        cx.context.trace("segments", &[cx.index(), self.segment_requests.len() as u64], b"");
+        let port = self.broker.segment_port().expect("the requests came from this port");
+        for request in self.segment_requests.drain(..) {
+            port.completions.extend(self.wal.execute(request).map_err(wal_error)?);
         }
         Ok(())
     }

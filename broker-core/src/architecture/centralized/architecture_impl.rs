@@ -10,10 +10,19 @@ use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
+use crate::wal::message_files::SegmentPort;
 
 impl Architecture for Centralized {
     fn machines(&self) -> Vec<&ShardState> {
         vec![self.shard_state()]
+    }
+
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+        Some(&mut self.segment_files.port)
+    }
+
+    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
+        self.advance_segments(gateway)
     }
 
     fn admin(&self) -> Option<&dyn AdminBackend> {

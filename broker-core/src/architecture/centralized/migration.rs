@@ -35,12 +35,14 @@ impl Centralized {
     /// `is_initial` is true during the initial transfer and false during catch-up. In the initial
     /// transfer, every chunk carries the unreleased inbound QoS 2 packet identifiers, and the last
     /// chunk also carries the subscriptions.
+    ///
+    /// Returns `None` while the first message is being read from disk.
     pub(in crate::architecture) fn next_migration_chunk(
         &self,
         session: &SessionRecord,
         is_initial: bool,
         has: impl Fn(Position, &Message) -> bool,
-    ) -> (MigrationChunk, bool) {
+    ) -> Option<(MigrationChunk, bool)> {
         let mut chunk = MigrationChunk::default();
         let mut is_last = true;
         if let Some(participant) = self.state.participant(session.incarnation) {
@@ -55,10 +57,14 @@ impl Centralized {
                     is_last = false;
                     break;
                 }
+                if self.state.load_if_sealed(session.incarnation, position) {
+                    return (!chunk.slots.is_empty()).then_some((chunk, false));
+                }
+                let message_of = |queued: &Queued| self.state.message_in_memory(queued.offset);
                 chunk.slots.push(match slot {
-                    Slot::Waiting(queued) if has(position, self.state.message(queued.offset)) => Slot::Done,
+                    Slot::Waiting(queued) if has(position, &*message_of(queued)?) => Slot::Done,
                     Slot::Waiting(queued) => {
-                        let message = self.state.message(queued.offset).clone();
+                        let message = message_of(queued)?;
                         bytes += message.size();
                         chunk.messages.push(message);
                         Slot::Waiting(Queued {
@@ -85,7 +91,7 @@ impl Centralized {
                 .map(|(filter, subscription)| (filter.clone(), without_retained(subscription)))
                 .collect();
         }
-        (chunk, is_last)
+        Some((chunk, is_last))
     }
 
     /// Deletes a session's queue below `upto` and its unreleased QoS 2 identifiers, after another

@@ -8,22 +8,25 @@ mod admin;
 pub(super) mod admission;
 mod architecture_impl;
 mod attach;
+mod backlog;
 mod lazy_commit;
 mod migration;
 mod snapshot;
+mod subscribe;
 
 use super::SHARD;
 use super::disk_quota::DiskQuota;
 use super::effects;
+use super::segment_files::SegmentFiles;
 use super::snapshot_encoder::SnapshotEncoder;
 use super::snapshot_policy::SnapshotPolicy;
-use super::ticket::{SubscribeTarget, Ticket, UnsubscribeTarget};
+use super::ticket::{SubscribeTarget, Ticket};
 use crate::api::{Durability, Output, TimerKind};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{ConnId, Lsn, PacketId, WriteId};
 use crate::base::time::{ClockOffset, Duration, Instant, WallTime};
 use crate::codec::ReasonCode;
-use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::codec::packet::QoS;
 use crate::gateway::inbound::acknowledge::Answer;
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
@@ -33,7 +36,6 @@ use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
 };
-use crate::topic::TopicFilter;
 use admission::DISK_FULL;
 use attach::PendingWills;
 use std::rc::Rc;
@@ -81,6 +83,7 @@ pub struct Centralized {
     /// The snapshot that is being encoded, if any.
     encoding: Option<SnapshotEncoder>,
     disk_quota: DiskQuota,
+    segment_files: SegmentFiles,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -123,6 +126,7 @@ impl Centralized {
             snapshot_upto: Lsn(0),
             encoding: None,
             disk_quota: DiskQuota::default(),
+            segment_files: SegmentFiles::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
             admin: admin::AdminRequests::default(),
@@ -293,7 +297,8 @@ impl Centralized {
         self.continue_snapshot(now, gateway);
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
-        let next = [Some(alive), due, stall_ends, next_check, piece].into_iter().flatten().min();
+        let sweep = self.segment_files.deadline();
+        let next = [Some(alive), due, stall_ends, next_check, piece, sweep].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }
 
@@ -360,66 +365,6 @@ impl Centralized {
         });
         if let Some(receipt) = receipt {
             gateway.confirm(receipt, committed, Answer::Reason(effects::accepted(live || matched)));
-        }
-    }
-
-    fn on_subscribe(
-        &mut self,
-        session: Attachment,
-        durable: bool,
-        receipt: Receipt,
-        subscription_id: Option<u32>,
-        filters: Vec<Result<(TopicFilter, SubscriptionOptions), ReasonCode>>,
-        gateway: &mut Gateway,
-    ) {
-        let mut for_shard = Vec::new();
-        let targets = filters.into_iter().map(|filter| match filter {
-            Err(reason) => SubscribeTarget::Refused(reason),
-            Ok((filter, options)) if durable || filter.share().is_some() => {
-                for_shard.push((filter, options));
-                SubscribeTarget::Shard
-            }
-            Ok((filter, options)) => SubscribeTarget::Hub(filter, options),
-        });
-        let mut targets: Vec<SubscribeTarget> = targets.collect();
-        self.refuse_filters(session, &mut for_shard, &mut targets, gateway);
-        if for_shard.is_empty() {
-            let committed = self.group.at_once();
-            let targets = effects::SubscribeRequest { subscription_id, filters: targets };
-            effects::confirm_subscribe(&self.state, receipt, committed, targets, Vec::new(), gateway);
-        } else {
-            let op = Op::Subscribe { session, subscription_id, filters: for_shard };
-            gateway.add_uncommitted(receipt.conn());
-            self.pending_subscribes += 1;
-            let ticket = Ticket::Subscribe { receipt, subscription_id, filters: targets };
-            self.propose(gateway, op, ticket, true);
-        }
-    }
-
-    fn on_unsubscribe(
-        &mut self,
-        session: Attachment,
-        durable: bool,
-        receipt: Receipt,
-        filters: Vec<Result<TopicFilter, ReasonCode>>,
-        gateway: &mut Gateway,
-    ) {
-        let mut for_shard = Vec::new();
-        let targets = filters.into_iter().map(|filter| match filter {
-            Err(reason) => UnsubscribeTarget::Refused(reason),
-            Ok(filter) if durable || filter.share().is_some() => {
-                for_shard.push(filter);
-                UnsubscribeTarget::Shard
-            }
-            Ok(filter) => UnsubscribeTarget::Hub(filter),
-        });
-        let targets: Vec<UnsubscribeTarget> = targets.collect();
-        if for_shard.is_empty() {
-            effects::confirm_unsubscribe(receipt, self.group.at_once(), targets, Vec::new(), gateway);
-        } else {
-            let op = Op::Unsubscribe { session, filters: for_shard };
-            gateway.add_uncommitted(receipt.conn());
-            self.propose(gateway, op, Ticket::Unsubscribe { receipt, filters: targets }, true);
         }
     }
 

@@ -13,6 +13,7 @@ use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
+use crate::wal::message_files::SegmentPort;
 use bytes::Bytes;
 
 impl Architecture for Federated {
@@ -22,6 +23,14 @@ impl Architecture for Federated {
 
     fn life(&self) -> u64 {
         self.boot_epoch
+    }
+
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+        self.local.segment_port()
+    }
+
+    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
+        self.local.advance_backlog(gateway)
     }
 
     fn admin(&self) -> Option<&dyn AdminBackend> {

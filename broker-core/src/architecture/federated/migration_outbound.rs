@@ -197,8 +197,11 @@ impl Federated {
                     over.push((peer, number));
                 }
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
-                    let (mut moved, is_transferred) =
-                        self.local.next_migration_chunk(session, true, |_, _| false);
+                    let Some((mut moved, is_transferred)) =
+                        self.local.next_migration_chunk(session, true, |_, _| false)
+                    else {
+                        continue;
+                    };
                     moved.set_origin(&origin);
                     if !outbound.was_last {
                         moved.inbound.clear();
@@ -220,7 +223,9 @@ impl Federated {
                         let from = node_of(&message.publisher).unwrap_or(self.own);
                         settled.get(&from).is_some_and(|end| *end <= position)
                     };
-                    let (mut moved, _) = self.local.next_migration_chunk(session, false, has);
+                    let Some((mut moved, _)) = self.local.next_migration_chunk(session, false, has) else {
+                        continue;
+                    };
                     moved.set_origin(&origin);
                     if !moved.slots.is_empty() {
                         let upto = Position(moved.base.0 + moved.slots.len() as u64);

@@ -13,6 +13,7 @@ use crate::message::Message;
 use crate::shard::ShardState;
 use crate::view::health::Health;
 use crate::view::{ShardStats, ShardView};
+use crate::wal::message_files::SegmentPort;
 use bytes::Bytes;
 
 impl Architecture for Ownership {
@@ -26,6 +27,14 @@ impl Architecture for Ownership {
 
     fn directory(&self) -> Option<&Directory> {
         Some(Ownership::directory(self))
+    }
+
+    fn segment_port(&mut self) -> Option<&mut SegmentPort> {
+        Some(&mut self.segment_files.port)
+    }
+
+    fn advance_backlog(&mut self, gateway: &mut Gateway) -> bool {
+        self.advance_segments(gateway)
     }
 
     fn admin(&self) -> Option<&dyn AdminBackend> {

@@ -136,4 +136,9 @@ impl Replicas {
         }
         next.and_then(|shard| Some((shard, self.get_mut(shard)?)))
     }
+
+    /// A replica, without marking it dirty.
+    pub(super) fn get_mut_untracked(&mut self, shard: ShardId) -> Option<&mut ShardReplica> {
+        self.all.get_mut(&shard)
+    }
 }

@@ -14,6 +14,7 @@
 mod advance;
 mod architecture_impl;
 mod arrivals;
+mod backlog;
 mod clock;
 mod cluster;
 mod dirty;
@@ -33,6 +34,7 @@ mod ticks;
 mod unlogged_publish;
 mod validate;
 
+use super::segment_files::SegmentFiles;
 use crate::architecture::disk_quota::DiskQuota;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
@@ -136,6 +138,8 @@ pub struct Ownership {
     encoders: SnapshotEncoders,
     disk_quota: DiskQuota,
     disks: disk_space::Disks,
+    segment_files: SegmentFiles,
+    segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
     recovery: Option<(u64, Lsn)>,

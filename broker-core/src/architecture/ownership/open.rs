@@ -1,5 +1,6 @@
 //! Opens a cluster member from the data recovered from its disk.
 
+use super::backlog::SegmentTransfers;
 use super::cluster::cluster_id::FoundingGrace;
 use super::cluster::{feature_levels, members};
 use super::health::Statuses;
@@ -12,6 +13,7 @@ use super::ticks::Ticks;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
 use crate::api::{ClusterSetup, Recovered};
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::FormatError;
@@ -183,6 +185,8 @@ impl Ownership {
             encoders: SnapshotEncoders::default(),
             disk_quota: DiskQuota::default(),
             disks: super::disk_space::Disks::default(),
+            segment_files: SegmentFiles::default(),
+            segment_transfers: SegmentTransfers::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };
         ownership.open_replicas(found);

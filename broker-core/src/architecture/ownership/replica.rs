@@ -62,7 +62,10 @@ impl ShardReplica {
         limits: QueueLimits,
     ) -> Self {
         group.validate_snapshots(move |chunks| {
-            chunks.is_empty() || validate::restore_shard(shard, placement, chunks).is_some()
+            if chunks.is_empty() {
+                return Some(Vec::new());
+            }
+            validate::restore_shard(shard, placement, chunks).map(|state| state.segments().ids().collect())
         });
         let state = ShardState::new(shard, placement);
         let arrivals = Arrivals::new(group.last());
@@ -157,7 +160,7 @@ impl ShardReplica {
     /// Starts a snapshot for a follower. Returns its log position, the frozen shard state, and its
     /// approximate size in bytes.
     pub(super) fn begin_snapshot(&mut self) -> (SnapshotMeta, ShardSnapshotEncoder, u64) {
-        (self.group.begin_snapshot(), self.state.freeze(), self.state.size())
+        (self.group.begin_snapshot(), self.state.freeze_for_transfer(), self.state.size())
     }
 
     /// Handles a Raft message from another replica.
@@ -377,10 +380,16 @@ impl ShardReplica {
         // one node. Only the replica that proposed the entry counts it in the metrics.
         let counts = self.led_term == Some(term);
         for effect in &effects {
-            if let Effect::Dropped { client_id, message, reason } = effect {
-                let dropped = drop_event(client_id.clone(), message, *reason);
-                if counts { gateway.event(dropped) } else { gateway.record(dropped) }
-            }
+            let dropped = match effect {
+                Effect::Dropped { client_id, message, reason } => {
+                    drop_event(client_id.clone(), message, *reason)
+                }
+                Effect::BacklogDropped { client_id, count, reason } => {
+                    Event::BacklogDropped { client_id: client_id.clone(), count: *count, reason: *reason }
+                }
+                _ => continue,
+            };
+            if counts { gateway.event(dropped) } else { gateway.record(dropped) }
         }
         if let Some(leader) = &mut self.leader {
             leader.on_applied(term, &entry, verdict, &mut effects, &self.state, gateway, context, out);

@@ -1,6 +1,7 @@
 //! Takes a backup from the data directories of stopped nodes, which may be damaged or incomplete.
 
 mod member;
+mod segments;
 mod standalone;
 
 use super::error::BackupError;
@@ -18,6 +19,7 @@ use crate::wal::disk::Disk;
 use crate::wal::salvage::salvage;
 use bytestring::ByteString;
 use member::Members;
+use segments::SegmentReader;
 use std::collections::BTreeMap;
 use std::io::{Seek, Write};
 
@@ -78,6 +80,7 @@ impl Salvage {
     /// If `out` cannot be written, or no directory was added.
     pub fn write(
         mut self,
+        disks: &mut [impl Disk],
         out: impl Write + Seek,
         (id, wall, source): (u64, WallTime, String),
         settings: SettingsEntries,
@@ -105,6 +108,7 @@ impl Salvage {
             ));
         }
         let mut writer = Writer::new(out, Header { id, created_at: wall, shards: count, source }, settings)?;
+        let mut sealed = SegmentReader::new(disks);
         for part in [ExportPart::Sessions, ExportPart::Messages] {
             for (state, clock) in shards.values() {
                 // Sessions must not expire because their nodes were down. Messages do.
@@ -115,7 +119,8 @@ impl Salvage {
                 let (mut exporter, mut is_last) = (state.export(part, time, wall), false);
                 while !is_last {
                     let mut records;
-                    (records, is_last) = exporter.next_chunk();
+                    (records, is_last) =
+                        exporter.next_chunk(|offset| sealed.lookup(state.segments(), offset));
                     // A rebuilt session is newer than a session with the same client identifier.
                     records.retain(|record| !matches!(record, Record::Session(old) if rebuilt.contains_key(&old.client_id)));
                     writer.write_records(records)?;
@@ -126,6 +131,7 @@ impl Salvage {
                 writer.write_records(vec![Record::Session(Box::new(session))])?;
             }
         }
+        self.warnings.extend(sealed.warning());
         Ok(writer.finish(self.warnings)?)
     }
 }

@@ -42,7 +42,7 @@ pub(crate) fn hold<T: Debug>(
         );
         checked += 1;
     }
-    assert!(checked > 0, "there is no {kind} in broker-core/tests/formats");
+    assert!(checked > 0 || !new.is_empty(), "there is no {kind} in broker-core/tests/formats");
     let line = |(name, value): &(&str, T)| {
         format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), debug_with_original_names(value))
     };

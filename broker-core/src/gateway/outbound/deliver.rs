@@ -183,6 +183,10 @@ impl Client<'_> {
         let Some(participant) = state.participant(connected.session.incarnation) else { return Ok(()) };
         self.pump_shard_queue(ShardId(0), &LocalSlice { state, participant })?;
         self.propose_progress_if_needed(ShardId(0), participant);
+        let connected = self.connected();
+        if let Some(cursor) = connected.cursors.get_mut(ShardId(0)) {
+            state.load_if_sealed(connected.session.incarnation, cursor.window.next());
+        }
         Ok(())
     }
 

@@ -125,6 +125,10 @@ impl TrafficCounters {
                 self.publishes_dropped += 1;
                 *self.dropped.entry(*reason).or_default() += 1;
             }
+            Event::BacklogDropped { count, reason, .. } => {
+                self.publishes_dropped += count;
+                *self.dropped.entry(*reason).or_default() += count;
+            }
             Event::Connected { .. } => self.connects += 1,
             Event::Refused { code, .. } => *self.refused.entry(*code).or_default() += 1,
             _ => {}

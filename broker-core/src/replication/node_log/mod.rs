@@ -162,6 +162,11 @@ impl NodeLog {
         groups
     }
 
+    /// The LSN of the last appended record.
+    pub(crate) fn last(&self) -> Lsn {
+        self.last
+    }
+
     /// The LSN up to which all records are synced.
     pub fn durable(&self) -> Lsn {
         self.durable

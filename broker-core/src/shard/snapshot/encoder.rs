@@ -151,20 +151,26 @@ impl ShardSnapshotEncoder {
     }
 
     /// Adds the per-session state of the shard's topics as the next section to encode. A session's
-    /// message queue can be long, so it is encoded block by block.
-    pub(in crate::shard) fn participants(&mut self, len: usize, mut all: Walk<Incarnation, Rc<Participant>>) {
+    /// message queue can be long, so it is encoded element by element.
+    pub(in crate::shard) fn participants(
+        &mut self,
+        len: usize,
+        mut all: Walk<Incarnation, Rc<Participant>>,
+        is_packed: bool,
+    ) {
         self.value(len);
         let mut current = None;
         self.sections.push_back(Box::new(move |out| {
-            let Some((participant, blocks)) = &mut current else {
+            let Some((participant, elements)) = &mut current else {
                 current = all.next(|session, participant| {
-                    format::append(&(session, participant.before_slots()), out);
-                    (participant.clone(), participant.queue.slots().blocks())
+                    let (count, elements) = participant.queue.slots().elements(is_packed);
+                    format::append(&(session, participant.before_slots(), count), out);
+                    (participant.clone(), elements)
                 });
                 return current.is_some();
             };
-            match blocks.next() {
-                Some(block) => block.iter().for_each(|slot| format::append(slot, out)),
+            match elements.next() {
+                Some(element) => format::append(&element, out),
                 None => {
                     format::append(&participant.queue.after_slots(), out);
                     current = None;

@@ -40,6 +40,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (WITH_UNLOGGED_IDS, FeatureLevel::OWNED_SESSIONS),
     (WITH_READ_RULES, FeatureLevel::THIRD),
     (WITH_ADMIN, FeatureLevel::THIRD),
+    (WITH_BACKLOG, FeatureLevel::THIRD),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].
@@ -50,6 +51,9 @@ pub(super) const WITH_READ_RULES: u8 = 17;
 
 /// The format version of a snapshot that also includes [`SnapshotExtension::admin`].
 pub(super) const WITH_ADMIN: u8 = 20;
+
+/// The format version of a snapshot that ends with message segments, and whose queues are packed.
+pub(super) const WITH_BACKLOG: u8 = 21;
 
 /// The part of a snapshot that is present at every feature level.
 #[derive(Deserialize)]
@@ -153,6 +157,15 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtensio
                 (Some(state), SnapshotExtension { unlogged_ids, read_rules, admin, ..extension })
             },
         ),
+        Some((&WITH_BACKLOG, state)) => {
+            let (state, extension, unlogged_ids, read_rules, admin, backlog): (BaseSnapshot, _, _, _, _, _) =
+                format::exactly(state).ok_or(SnapshotError::Malformed)?;
+            let log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
+            (
+                Some(BaseSnapshot { log, ..state }),
+                SnapshotExtension { unlogged_ids, read_rules, admin, ..extension },
+            )
+        }
         Some((_, state)) => format::exactly(state)
             .map_or((None, SnapshotExtension::default()), |(state, extension)| (Some(state), extension)),
         None => return Err(SnapshotError::Malformed),

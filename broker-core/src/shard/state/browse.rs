@@ -35,11 +35,16 @@ impl ShardState {
         })
     }
 
+    ///
+    /// The list ends before the first message that is only on disk, and requests it for the next call.
     pub(crate) fn queued_for<'s>(&'s self, client: &str) -> impl Iterator<Item = (&'s Message, QoS)> {
-        let participants = self.topics.participants.by_session().values();
-        let own = participants.filter(move |participant| *participant.client_id == *client);
-        own.flat_map(|participant| participant.queue.iter()).filter_map(|(_, slot)| match slot {
-            Slot::Waiting(queued) => Some((&**self.topics.messages.get(queued.offset), queued.qos)),
+        let own = self.participants().filter(move |(_, participant)| *participant.client_id == *client);
+        let slots = own.flat_map(move |(session, participant)| {
+            let slots = participant.queue.scan(participant.queue.base());
+            slots.take_while(move |(position, _)| !self.load_if_sealed(session, *position))
+        });
+        slots.filter_map(|(_, slot)| match slot {
+            Slot::Waiting(queued) => Some((&**self.topics.messages.loaded(queued.offset)?, queued.qos)),
             Slot::Received | Slot::Done => None,
         })
     }

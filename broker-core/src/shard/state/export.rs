@@ -10,6 +10,7 @@ use crate::base::shared_map::{SharedMap, Walk};
 use crate::base::time::WallTime;
 use crate::message::{Message, is_node};
 use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, SessionBackup, WillBackup};
+use crate::shard::backlog::Lookup;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
 use crate::shard::peer::PeerOp;
@@ -19,7 +20,7 @@ use crate::shard::session::owner::Owner;
 use crate::shard::session::read_rules::ReadRules;
 use crate::topic::retained_topics::ByLevels;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
 /// The approximate size of a chunk. It bounds the pause that a chunk causes for clients.
@@ -27,6 +28,9 @@ const CHUNK_BYTES: u64 = 128 << 10;
 
 /// The maximum number of deliveries in one record.
 const DELIVERIES_MAX: usize = 2_048;
+
+/// The number of slots that are unpacked at a time for each queue.
+const CURSOR_SLOTS: usize = 32;
 
 /// The prefix of the statistics that nodes publish about themselves, which describe only the source.
 const NODE_STATISTICS: &str = "$SYS/brokers/";
@@ -43,13 +47,15 @@ pub enum ExportPart {
 /// The export of one part of a shard.
 pub(crate) enum Exporter {
     Sessions(SessionExporter),
-    Messages(MessageExporter),
+    Messages(Box<MessageExporter>),
 }
 
 /// The result of one unit of work.
 enum Step {
     Record(Record),
     Skipped,
+    /// A sealed message is being read.
+    Blocked,
     End,
 }
 
@@ -67,7 +73,7 @@ impl ShardState {
                 read_rules: self.topics.shared.read_rules().clone(),
                 exchanges: self.admin.exchanges.clone(),
             }),
-            ExportPart::Messages => Exporter::Messages(MessageExporter {
+            ExportPart::Messages => Exporter::Messages(Box::new(MessageExporter {
                 shard: self.context.shard,
                 time,
                 wall,
@@ -75,7 +81,7 @@ impl ShardState {
                 participants: self.topics.participants.by_session().walk(),
                 heads: BTreeMap::new(),
                 retained: self.topics.retained.by_topic().walk(),
-            }),
+            })),
         }
     }
 
@@ -94,12 +100,13 @@ impl ShardState {
 
 impl Exporter {
     /// Returns the next records, and whether they are the last.
-    pub(crate) fn next_chunk(&mut self) -> (Vec<Record>, bool) {
+    /// `sealed` supplies sealed messages. A chunk ends early, and may be empty, while one is loading.
+    pub(crate) fn next_chunk(&mut self, mut sealed: impl FnMut(Offset) -> Lookup) -> (Vec<Record>, bool) {
         let (mut records, mut bytes) = (Vec::new(), 0);
         while bytes < CHUNK_BYTES {
             let step = match self {
                 Exporter::Sessions(exporter) => exporter.step(),
-                Exporter::Messages(exporter) => exporter.step(),
+                Exporter::Messages(exporter) => exporter.step(&mut sealed),
             };
             match step {
                 Step::Record(record) => {
@@ -107,6 +114,7 @@ impl Exporter {
                     records.push(record);
                 }
                 Step::Skipped => bytes += ITEM_BYTES,
+                Step::Blocked => break,
                 Step::End => return (records, true),
             }
             if buggify!(SmallMigrationChunks) {
@@ -177,19 +185,42 @@ pub(crate) struct MessageExporter {
     participants: Walk<Incarnation, Rc<Participant>>,
     /// The next position of each unfinished queue, keyed by its message. `None` is a position that
     /// awaits PUBREL.
-    heads: BTreeMap<(Option<Offset>, Incarnation), (Rc<Participant>, Position)>,
+    heads: BTreeMap<(Option<Offset>, Incarnation), QueueCursor>,
     retained: Walk<ByLevels, Offset>,
 }
 
+/// A position in a queue, with a copy of the slots from there on.
+struct QueueCursor {
+    participant: Rc<Participant>,
+    position: Position,
+    slots: VecDeque<Slot>,
+}
+
+impl QueueCursor {
+    fn slot(&mut self) -> Option<&Slot> {
+        if self.slots.is_empty() {
+            self.slots
+                .extend(self.participant.queue.scan(self.position).take(CURSOR_SLOTS).map(|(_, slot)| slot));
+        }
+        self.slots.front()
+    }
+
+    fn advanced(mut self) -> Self {
+        self.slots.pop_front();
+        self.position = self.position.next();
+        self
+    }
+}
+
 impl MessageExporter {
-    fn step(&mut self) -> Step {
+    fn step(&mut self, sealed: impl FnOnce(Offset) -> Lookup) -> Step {
         if let Some((session, participant)) = self.participants.next(|session, one| (*session, one.clone())) {
             if is_node(&participant.client_id) {
                 return Step::Skipped;
             }
             let ids: Vec<_> = participant.inbound.iter().copied().collect();
             let base = participant.queue.base();
-            self.seek(session, participant, base);
+            self.seek(session, QueueCursor { participant, position: base, slots: VecDeque::new() });
             return if ids.is_empty() {
                 Step::Skipped
             } else {
@@ -197,11 +228,26 @@ impl MessageExporter {
             };
         }
         match self.heads.first_key_value() {
-            Some(((Some(offset), _), _)) => return Step::Record(self.take_deliveries(*offset)),
+            Some((&(Some(offset), _), _)) => {
+                let message = match self
+                    .messages
+                    .resident(offset)
+                    .cloned()
+                    .map_or_else(|| sealed(offset), Lookup::Found)
+                {
+                    Lookup::Found(message) => Some(self.with_unix_expiry(message)),
+                    Lookup::Loading => return Step::Blocked,
+                    // The message has left all queues since the view was captured.
+                    Lookup::Gone => None,
+                };
+                let deliveries = self.take_deliveries(offset);
+                return message
+                    .map_or(Step::Skipped, |message| Step::Record(Record::Queued { message, deliveries }));
+            }
             Some(((None, _), _)) => {
-                let ((_, session), (participant, position)) =
-                    self.heads.pop_first().expect("a head was found");
-                self.seek(session, participant, position.next());
+                let ((_, session), cursor) = self.heads.pop_first().expect("a head was found");
+                let position = cursor.position;
+                self.seek(session, cursor.advanced());
                 return Step::Record(Record::Release { session, shard: self.shard, position });
             }
             None => {}
@@ -214,13 +260,14 @@ impl MessageExporter {
     }
 
     /// Takes the message at `offset` from the heads of the queues.
-    fn take_deliveries(&mut self, offset: Offset) -> Record {
+    fn take_deliveries(&mut self, offset: Offset) -> Vec<Delivery> {
         let mut deliveries = Vec::new();
         while deliveries.len() < DELIVERIES_MAX
             && let Some(head) = self.heads.first_entry().filter(|head| head.key().0 == Some(offset))
         {
-            let ((_, session), (participant, position)) = head.remove_entry();
-            if let Some(Slot::Waiting(queued)) = participant.queue.get(position) {
+            let ((_, session), cursor) = head.remove_entry();
+            let (participant, position) = (&cursor.participant, cursor.position);
+            if let Some(Slot::Waiting(queued)) = cursor.slots.front() {
                 let is_in_span = participant.bound.is_some() && position < participant.send_end();
                 deliveries.push(Delivery {
                     session,
@@ -232,22 +279,22 @@ impl MessageExporter {
                     group: queued.group.clone(),
                 });
             }
-            self.seek(session, participant, position.next());
+            self.seek(session, cursor.advanced());
         }
-        Record::Queued { message: self.with_unix_expiry(self.messages.get(offset).clone()), deliveries }
+        deliveries
     }
 
-    /// Makes the first incomplete position from `position` on the head of the session's queue.
-    fn seek(&mut self, session: Incarnation, participant: Rc<Participant>, mut position: Position) {
+    /// Makes the first incomplete position from `cursor` on the head of the session's queue.
+    fn seek(&mut self, session: Incarnation, mut cursor: QueueCursor) {
         let offset = loop {
-            match participant.queue.get(position) {
+            match cursor.slot() {
                 Some(Slot::Waiting(queued)) => break Some(queued.offset),
                 Some(Slot::Received) => break None,
-                Some(Slot::Done) => position = position.next(),
+                Some(Slot::Done) => cursor = cursor.advanced(),
                 None => return,
             }
         };
-        self.heads.insert((offset, session), (participant, position));
+        self.heads.insert((offset, session), cursor);
     }
 
     fn with_unix_expiry(&self, message: Rc<Message>) -> Rc<Message> {

@@ -48,8 +48,12 @@ fn check_references(topics: &Topics) {
     let mut expected = references(topics.participants.by_session(), topics.hubs.by_gateway(), retained);
     assert_eq!(topics.messages.references().collect::<Vec<_>>(), expected, "message reference counts");
     expected.dedup();
-    let bytes = expected.iter().map(|offset| topics.messages.get(*offset).size()).sum::<u64>();
+    let bytes =
+        expected.iter().filter_map(|offset| Some(topics.messages.resident(*offset)?.size())).sum::<u64>();
     assert_eq!(topics.messages.bytes(), bytes, "total size of stored messages");
+    assert_eq!(topics.messages.len(), expected.len(), "number of stored messages");
+    let sealable = topics.pinned_offsets().find(|offset| !topics.messages.is_pinned(*offset));
+    assert_eq!(sealable, None, "a message that later entries may need can be sealed");
 }
 
 /// The deadline index contains exactly the pending timeouts.

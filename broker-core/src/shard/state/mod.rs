@@ -11,6 +11,7 @@
 //! other shards go into an outbox, and those for this shard are applied within the same entry.
 
 mod admin;
+mod backlog;
 mod browse;
 mod context;
 pub mod export;
@@ -112,6 +113,7 @@ impl ShardState {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
             Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
         };
+        self.topics.messages.seal_excess(self.context.shard);
         if !self.dirty_outboxes.is_empty() {
             let dirty = std::mem::take(&mut self.dirty_outboxes);
             effects.extend(dirty.iter().map(|to| Effect::Forward { to }));
@@ -232,6 +234,10 @@ impl ShardState {
                 Verdict::Applied
             }
             Op::Admin(op) => Verdict::Admin(self.apply_admin(producer, op, effects)),
+            Op::Backlog(op) => {
+                self.topics.apply_backlog_op(op);
+                Verdict::Applied
+            }
             Op::Clock(offset) => {
                 self.clock = *offset;
                 Verdict::Applied
@@ -353,7 +359,7 @@ fn standalone_placement() -> Placement {
 fn may_request(producer: Option<Producer>, op: &Op) -> bool {
     match op {
         Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::StreamConfirmed { .. } => producer.is_none(),
-        Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } => producer.is_none(),
+        Op::Tick | Op::Level(_) | Op::Clock(_) | Op::Adopt { .. } | Op::Backlog(_) => producer.is_none(),
         Op::Hear { .. } | Op::Unhear { .. } | Op::Heard { .. } | Op::PublishAgain { .. } => {
             matches!(producer, Some(Producer::Gateway(_)))
         }

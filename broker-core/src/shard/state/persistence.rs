@@ -18,7 +18,7 @@ use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
-use crate::shard::snapshot::{self, SnapshotError, WITH_ADMIN, WITH_UNLOGGED_IDS};
+use crate::shard::snapshot::{self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_UNLOGGED_IDS};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -31,12 +31,24 @@ impl ShardState {
     /// Captures the current state for incremental encoding. Large collections are shared
     /// copy-on-write, so this is cheap even for a large state.
     pub fn freeze(&self) -> ShardSnapshotEncoder {
+        self.freeze_with(true)
+    }
+
+    /// Like [`ShardState::freeze`], for another replica, which fetches the segments separately. All
+    /// replicas produce the same bytes, so a new leader can continue a transfer.
+    pub(crate) fn freeze_for_transfer(&self) -> ShardSnapshotEncoder {
+        self.freeze_with(false)
+    }
+
+    fn freeze_with(&self, includes_unwritten: bool) -> ShardSnapshotEncoder {
         let level = self.context.level;
         let ShardState { context, sessions, .. } = self;
         let Topics { messages, participants, publishers, shared, hubs, retained } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::THIRD;
-        let version = if !self.admin.is_empty() {
+        let version = if messages.seals() {
+            WITH_BACKLOG
+        } else if !self.admin.is_empty() {
             WITH_ADMIN
         } else if has_unlogged_ids && !has_read_rules {
             WITH_UNLOGGED_IDS
@@ -51,7 +63,11 @@ impl ShardState {
         let (next_offset, stored) = messages.parts();
         encoder.value(next_offset);
         encoder.map(stored);
-        encoder.participants(participants.by_session().len(), participants.by_session().walk());
+        encoder.participants(
+            participants.by_session().len(),
+            participants.by_session().walk(),
+            messages.seals(),
+        );
         encoder.map(participants.tombstones());
         let (latest, expiry_queue) = publishers.parts();
         encoder.map(latest);
@@ -77,9 +93,10 @@ impl ShardState {
         if has_read_rules {
             encoder.map(shared.read_rules());
         }
-        if version == WITH_ADMIN {
+        if version >= WITH_ADMIN {
             encoder.value(self.admin.clone());
         }
+        messages.freeze_backlog(&mut encoder, includes_unwritten);
         encoder
     }
 
@@ -107,6 +124,9 @@ impl ShardState {
         let has_valid_counters =
             base.next_incarnation.shard() == base.shard && base.log.parts().0.0 <= COUNTER_MAX;
         if !has_valid_counters || !base.log.references().eq(referenced) {
+            return Err(SnapshotError::Malformed);
+        }
+        if !base.retained.iter().all(|(_, offset)| base.log.is_pinned(*offset)) {
             return Err(SnapshotError::Malformed);
         }
         let mut deadlines = Deadlines::default();
@@ -147,14 +167,13 @@ impl ShardState {
         ShardState::restore(chunks, standalone_placement())
     }
 
-    /// Estimates the size of a snapshot in bytes, in constant time.
+    /// Estimates the size of a snapshot in bytes.
     pub fn size(&self) -> u64 {
-        // Approximate overhead per item, excluding strings and payloads.
-        const MESSAGE_BYTES: u64 = 64;
+        // Approximate overhead per session, excluding strings.
         const SESSION_BYTES: u64 = 256;
         let Topics { messages, participants, .. } = &self.topics;
         let sessions = (self.sessions.records().len() + participants.by_session().len()) as u64;
-        messages.bytes() + MESSAGE_BYTES * messages.len() as u64 + SESSION_BYTES * sessions
+        messages.snapshot_bytes() + SESSION_BYTES * sessions
     }
 }
 
@@ -164,7 +183,8 @@ pub(super) fn references(
     hubs: &BTreeMap<GatewayId, HubQueue>,
     retained: impl Iterator<Item = Offset>,
 ) -> Vec<Offset> {
-    let slots = participants.values().flat_map(|participant| participant.queue.iter());
+    let slots =
+        participants.values().flat_map(|participant| participant.queue.scan(participant.queue.base()));
     let in_sessions = slots.filter_map(|(_, slot)| match slot {
         Slot::Waiting(queued) => Some(queued.offset),
         _ => None,

@@ -85,7 +85,7 @@ impl ShardState {
     /// The stored message at `offset`.
     ///
     /// # Panics
-    /// If the message is no longer queued or retained.
+    /// If the message is no longer queued or retained, or has been moved to disk.
     pub fn message(&self, offset: Offset) -> &Rc<Message> {
         self.topics.messages.get(offset)
     }
@@ -117,7 +117,8 @@ impl ShardState {
         self.session_of(client_id).map(SessionRecord::attachment)
     }
 
-    /// The packet to send for a position of a session's queue; `None` at or beyond the tail.
+    /// The packet to send for a position of a session's queue; `None` at or beyond the tail, and for
+    /// a message that has yet to be read from disk.
     pub fn pending<'m>(&'m self, participant: &'m Participant, position: Position) -> Option<Pending<'m>> {
         let queue = &participant.queue;
         if position < queue.base() {
@@ -129,7 +130,7 @@ impl ShardState {
         Some(match queue.get(position)? {
             Slot::Waiting(queued) => Pending::Message {
                 queued,
-                message: self.topics.messages.get(queued.offset),
+                message: self.topics.messages.loaded(queued.offset)?,
                 maybe_sent: position < queue.sent(),
             },
             Slot::Received => Pending::Release,

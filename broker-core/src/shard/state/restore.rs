@@ -202,7 +202,8 @@ impl ShardState {
         if !deliveries.iter().all(is_valid) {
             return false;
         }
-        let offset = self.topics.messages.append(self.with_shard_expiry(message));
+        let is_shared = deliveries.iter().any(|delivery| delivery.group.is_some());
+        let offset = self.topics.messages.append_as(self.with_shard_expiry(message), is_shared);
         for Delivery { session, position, maybe_sent, qos, retain, subscription_ids, group } in deliveries {
             let queue =
                 &mut self.topics.participants.get_mut(*session).expect("the delivery was validated").queue;

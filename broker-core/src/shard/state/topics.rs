@@ -8,6 +8,7 @@ use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
 use crate::message::{self, Message};
+use crate::shard::backlog::overflow;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
 use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
@@ -72,6 +73,9 @@ impl Topics {
         }
         if self.drop_if_retained_full(message, &context.limits, effects) {
             return Verdict::RetainedFull;
+        }
+        if overflow::refuses(message, &self.participants, &self.messages, &context.limits) {
+            return Verdict::QueueFull;
         }
         if let Some(id) = inbound {
             self.participants.add_inbound(*session, &message.publisher, *id);
@@ -166,7 +170,7 @@ impl Topics {
         let Some(participant) = self.participants.get_mut(session) else { return };
         let mut declined = Vec::new();
         for &(position, step) in steps {
-            let size = |queued: &Queued| self.messages.get(queued.offset).size();
+            let size = |queued: &Queued| self.messages.size_of(queued.offset);
             let Some(queued) = participant.queue.finish(position, step == DeliveryStep::Received, size)
             else {
                 continue;
@@ -298,11 +302,13 @@ impl Topics {
             if !group
                 .is_some_and(|group| self.reassign(&group, queued.offset, None, &context.limits, effects))
             {
-                effects.push(Effect::Dropped {
-                    client_id: Some(participant.client_id.clone()),
-                    message: self.messages.get(queued.offset).clone(),
-                    reason: DropReason::SessionEnded,
-                });
+                overflow::record_drop(
+                    &participant.client_id,
+                    &queued,
+                    DropReason::SessionEnded,
+                    &self.messages,
+                    effects,
+                );
             }
             self.messages.release(queued.offset);
         }
@@ -390,13 +396,16 @@ impl Topics {
         effects.push(Effect::Live { message: message.clone(), hearers: qos0_gateways });
         let recipients = self.recipients(message);
         let matched = !recipients.is_empty() || !queueing_gateways.is_empty();
-        let mut stored = None;
+        // Separate offsets let a message be sealed for absent sessions while others need it in memory.
+        let (mut stored, mut sealable) = (None, None);
         for recipient in recipients {
             if recipient.qos == QoS::AtMostOnce {
                 effects.push(recipient.volatile(message));
                 continue;
             }
-            let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
+            let is_pinned = recipient.group.is_some() || !self.messages.seals();
+            let copy = if is_pinned { &mut stored } else { &mut sealable };
+            let offset = *copy.get_or_insert_with(|| self.messages.append_as(message.clone(), is_pinned));
             self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
         }
         for gateway in queueing_gateways {
@@ -404,7 +413,7 @@ impl Topics {
             let entry = HubEntry { offset, tag: None };
             self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, &context.limits, effects);
         }
-        if let Some(offset) = stored {
+        for offset in stored.into_iter().chain(sealable) {
             self.messages.release(offset);
         }
         matched

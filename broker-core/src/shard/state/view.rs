@@ -3,6 +3,7 @@
 use super::ShardState;
 use crate::message::is_node;
 use crate::shard::Owner;
+use crate::shard::backlog::overflow;
 use crate::shard::session::SessionRecord;
 use crate::topic::TopicFilter;
 use crate::view::{
@@ -67,13 +68,11 @@ impl ShardState {
             .by_session()
             .values()
             .filter(|participant| participant.queue.backlog().0 > 0);
+        let limits = overflow::limits(&self.topics.messages, &self.context.limits);
         let used = waiting.map(|participant| {
             let (messages, bytes) = participant.queue.backlog();
-            let of_messages = percent(messages.into(), self.context.limits.queue_messages_max.into());
-            (
-                of_messages.max(percent(bytes, self.context.limits.queue_bytes_max)) as u8,
-                &participant.client_id,
-            )
+            let of_messages = percent(messages.into(), limits.queue_messages_max.into());
+            (of_messages.max(percent(bytes, limits.queue_bytes_max)) as u8, &participant.client_id)
         });
         used.max().map(|(percent, client)| FullestQueue { client: client.clone(), percent })
     }

@@ -96,6 +96,13 @@ impl HealthLog {
                     QueueDrops { count: self.queue_drops.count + 1, last_client: client_id.clone() };
                 return;
             }
+            Event::BacklogDropped { client_id, count, reason: DropReason::QueueFull } => {
+                self.queue_drops = QueueDrops {
+                    count: self.queue_drops.count + count,
+                    last_client: Some(client_id.clone()),
+                };
+                return;
+            }
             Event::StrangerRefused { peer, why } => {
                 (Subject::Peer(*peer), "data_lost", format!("{why}; {RESTORE}"))
             }

@@ -10,6 +10,7 @@ use super::data::{DataId, Record, Recovered, RecoveryReport, Snapshot};
 use super::disk::{Disk, DiskError};
 use super::error::WalError;
 use super::frame::{self, ATTEST_BYTES};
+use super::message_files::{self, SegmentCompletion, SegmentId, SegmentRequest};
 use super::segment::DATA_START;
 use super::snapshot::{self, SnapshotJob};
 use super::space::Space;
@@ -234,6 +235,23 @@ impl<D: Disk> Wal<D> {
             }
             Ok(written)
         })
+    }
+
+    /// Removes an unfinished message segment, and lists the others.
+    #[doc(hidden)]
+    pub fn recover_message_segments(&mut self) -> Result<Vec<SegmentId>, WalError> {
+        self.guard(|wal| message_files::recover(&mut wal.disk))
+    }
+
+    /// Executes a request for a message segment. An error is fatal.
+    #[doc(hidden)]
+    pub fn execute(&mut self, request: SegmentRequest) -> Result<Option<SegmentCompletion>, WalError> {
+        let is_read = matches!(request, SegmentRequest::Read(_));
+        let completion = self.guard(|wal| message_files::execute(&mut wal.disk, request))?;
+        if !is_read {
+            self.refresh_free_space();
+        }
+        Ok(completion)
     }
 
     /// The LSN of the last appended record, or 0 if none was ever appended.

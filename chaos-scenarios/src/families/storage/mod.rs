@@ -7,6 +7,7 @@ pub(super) mod crash_loop;
 pub(super) mod disk_full;
 pub(super) mod disk_space_recovery;
 pub(super) mod expiry_over_restart;
+pub(super) mod long_backlog;
 pub(super) mod queued_at_crash;
 pub(super) mod retained_power_loss;
 pub(super) mod session_expiry_crash;

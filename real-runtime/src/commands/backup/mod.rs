@@ -84,6 +84,7 @@ fn take(matches: &ArgMatches, path: &Path) -> Result<Summary, Failure> {
 fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Result<Summary, Failure> {
     let (mut salvage, mut progress) = (Salvage::default(), ProgressLine::new());
     let target = parent(path).canonicalize().map_err(|error| failure(path, &error.into()))?;
+    let mut disks = Vec::new();
     for dir in dirs {
         let name = dir.display().to_string();
         let absolute =
@@ -95,12 +96,13 @@ fn salvage(dirs: &[&PathBuf], path: &Path, id: u64, files: &FileAccess) -> Resul
         let mut disk = FileDisk::open_lazily(dir)
             .map_err(|error| Failure::run(format!("{error}; to back up a running node, omit --data")))?;
         salvage.add(&name, &mut disk).map_err(|error| failure(path, &error))?;
+        disks.push(disk);
     }
     let names: Vec<String> = dirs.iter().map(|dir| dir.display().to_string()).collect();
     let origin = (id, clock::wall(), format!("the stopped node in {}", names.join(", ")));
     let settings = transfer::export(files, &salvage.settings());
     write_atomically(path, |out| {
-        salvage.write(out, origin, settings, |bytes| progress.show("writing", bytes, None))
+        salvage.write(&mut disks, out, origin, settings, |bytes| progress.show("writing", bytes, None))
     })
 }
 

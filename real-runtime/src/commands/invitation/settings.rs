@@ -20,6 +20,7 @@
 use super::error::BundleError;
 use super::revocations;
 use crate::config::Config;
+use crate::config::ExtraOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -86,6 +87,7 @@ impl Settings {
     /// If `read` fails.
     pub(crate) fn encode(
         config: &Config,
+        extra: &ExtraOptions,
         admin_token: Option<String>,
         read: impl Fn(&Path) -> Result<String, BundleError>,
     ) -> Result<String, BundleError> {
@@ -104,6 +106,12 @@ impl Settings {
             toml::from_str("tls = { certificate = '', key = '' }").expect("a configuration");
         remove_equal(&mut options, &Table::try_from(defaults).expect("the defaults can be written as TOML"));
 
+        if extra.backlog != ExtraOptions::default().backlog {
+            options.insert(
+                "backlog".to_owned(),
+                Value::try_from(&extra.backlog).map_err(BundleError::EncodeToml)?,
+            );
+        }
         // A joining node of an older version cannot inherit `[tls]`. It writes a default section,
         // which trusts the cluster's CA for clients, so it may join only if this member's section
         // is equivalent. The comparison ignores `tls.connections_max`, which does not affect who
@@ -227,8 +235,10 @@ mod tests {
     }
 
     fn encode(config: &Config) -> String {
-        Settings::encode(config, None, |path| Ok(format!("content of {}", path.display())))
-            .expect("all files are readable")
+        Settings::encode(config, &Default::default(), None, |path| {
+            Ok(format!("content of {}", path.display()))
+        })
+        .expect("all files are readable")
     }
 
     fn inherit(sent: &str) -> (Config, Vec<(String, String)>) {
@@ -284,7 +294,8 @@ mod tests {
     fn crls_are_inherited_and_older_versions_reject_them() {
         let ca_pem = format!("{CA_PEM}\n{}", super::revocations::BEGIN);
         let inviter = parse(&text("")).expect("a configuration");
-        let sent = Settings::encode(&inviter, None, |_| Ok(ca_pem.clone())).expect("all files are readable");
+        let sent = Settings::encode(&inviter, &Default::default(), None, |_| Ok(ca_pem.clone()))
+            .expect("all files are readable");
         let settings = Settings::decode(&sent, CA_PEM).expect("valid settings");
         assert_eq!(Vec::from_iter(settings.apply(&mut Table::new())), [("ca.crt".to_owned(), &*ca_pem)]);
         assert!(parse(&text(&sent)).is_err());

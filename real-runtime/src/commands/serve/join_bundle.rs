@@ -23,7 +23,7 @@ pub(super) fn source(
     let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
     let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
-    let admin_token_file = extra.admin.token_file.clone();
+    let extra = extra.clone();
     let load = move |has_replicated_rules: bool| -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
@@ -49,7 +49,8 @@ pub(super) fn source(
             passwords: config.password_file.as_deref().map(read).transpose()?,
             rules: Settings::encode(
                 &config,
-                admin_token_file.as_deref().map(read).transpose()?,
+                &extra,
+                extra.admin.token_file.as_deref().map(read).transpose()?,
                 with_revocations,
             )?,
             monitoring_token: token_file.map(read).transpose()?,

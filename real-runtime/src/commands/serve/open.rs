@@ -1,6 +1,7 @@
 //! Opens the data directory and starts the core from the recovered state.
 
 use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
+use crate::config::ExtraOptions;
 use crate::config::{AclRule, ClusterOptions, Config};
 use crate::error::Failure;
 use crate::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
@@ -12,6 +13,7 @@ use crate::transport::Stream;
 use crate::util::clock;
 use crate::util::clock::Clock;
 use broker_core::ids::NodeId;
+use broker_core::internal::backlog::BacklogOptions;
 use broker_core::membership::Directory;
 use broker_core::view::health::replacement_advice;
 use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, Wal, WalOptions};
@@ -45,6 +47,7 @@ pub(super) struct Loaded {
     scanned: ScannedWal<FileDisk>,
     identity: PendingIdentity,
     clock: Clock,
+    backlog: BacklogOptions,
 }
 
 impl Loaded {
@@ -66,7 +69,7 @@ pub(super) fn identify(config: &Config, mut disk: FileDisk) -> Result<Identified
 }
 
 /// Reads and replays the log without writing to disk.
-pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Failure> {
+pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified) -> Result<Loaded, Failure> {
     let Identified { disk, identity } = identified;
     let node = config.cluster.as_ref().map_or(STANDALONE_NODE, |cluster| NodeId(cluster.node));
     let cannot_use = |error: &dyn Display, is_damage: bool| match is_damage {
@@ -103,7 +106,7 @@ pub(super) fn load(config: &Config, identified: Identified) -> Result<Loaded, Fa
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
     }
-    Ok(Loaded { broker, scanned, identity, clock })
+    Ok(Loaded { broker, scanned, identity, clock, backlog: extra.backlog.options(config) })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
@@ -112,7 +115,7 @@ pub(super) fn open<S: Stream>(
     loaded: Loaded,
     passwords: Option<Passwords>,
 ) -> Result<Opened<S>, Failure> {
-    let Loaded { mut broker, mut scanned, identity, clock } = loaded;
+    let Loaded { mut broker, mut scanned, identity, clock, backlog } = loaded;
     let requires_certificate = config.plaintext_addresses().is_empty() && config.needs_certificates();
     broker.allow_anonymous((passwords.is_none() || config.allow_anonymous) && !requires_certificate);
     broker.bind_client_ids(config.client_ids());
@@ -122,7 +125,10 @@ pub(super) fn open<S: Stream>(
         broker.offer_auth_methods(&[SCRAM]);
     }
     identity.write(scanned.disk_mut())?;
-    let wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
+    let mut wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
+    if let Some(port) = broker.segment_port() {
+        port.connect(backlog, wal.recover_message_segments().map_err(|error| data_failure(config, &error))?);
+    }
     tracing::info!(
         name: "log_opened", target: "storage",
         data = %config.data.display(), report = %wal.report(), "log opened"

@@ -97,7 +97,7 @@ pub(super) async fn prepare<N: Net + Clone>(
     writable::check(config)?;
     let identified = open::identify(config, disk)?;
     if !matches!(mode, Mode::Check { is_running: true }) {
-        prepared.data = Some(open::load(config, identified)?);
+        prepared.data = Some(open::load(config, extra, identified)?);
     }
     Ok(prepared)
 }

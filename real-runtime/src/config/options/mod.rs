@@ -6,8 +6,8 @@ use super::acl::AclTable;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, cluster, limits, log, monitoring, net, notifications, protection, proxy, storage,
-    tls, websocket,
+    admin, alerts, auth, backlog, cluster, limits, log, monitoring, net, notifications, protection, proxy,
+    storage, tls, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -21,6 +21,7 @@ const SECTIONS: &[Section] = &[
     tls::TlsOptions::SECTION,
     websocket::WebSocketOptions::SECTION,
     monitoring::MonitoringOptions::SECTION,
+    backlog::BacklogSection::SECTION,
     admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,
     notifications::WebhookOptions::SECTION,

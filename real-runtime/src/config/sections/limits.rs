@@ -20,8 +20,8 @@ pub(in crate::config) const SECTION: Section = external_section! {
         /// may lower the limit. MQTT 3.1 and 3.1.1 clients have no Receive Maximum and get at most
         /// 20 QoS 2 messages at a time. From 1 to 16383.
         inflight_max,
-        /// Maximum messages queued for one session; further messages are dropped with a recorded
-        /// reason.
+        /// Maximum messages queued for one session in one shard; further messages are dropped with a
+        /// recorded reason. For durable sessions, see `[backlog]`.
         queue_messages_max,
         /// Maximum topic and payload bytes queued for one session; a message that would exceed the
         /// limit is dropped with a recorded reason. At least `packet_bytes_max`.

@@ -147,6 +147,23 @@ impl EventLog {
                     client, topic = &**topic, bytes, %begins, reason = ?reason, "message dropped"
                 );
             }
+            Event::BacklogDropped { client_id, count, reason } => {
+                debug!(
+                    name: "backlog_dropped", target: "clients",
+                    client = &**client_id, count, reason = ?reason, "queued messages dropped"
+                );
+            }
+            Event::SegmentDamaged { file, reason } => {
+                error!(
+                    name: "segment_damaged", target: "storage",
+                    file, reason,
+                    "cannot read queued messages; a cluster member fetches the file from another replica, and a \
+                     single node needs a salvage (docs/guide/backlog.md); check the disk"
+                );
+            }
+            Event::SegmentRepaired { file } => {
+                info!(name: "segment_repaired", target: "storage", file, "a file of queued messages is intact again");
+            }
             Event::LimitReached { limit, client_id } => {
                 self.limit_reached(now, limit, client_id.as_deref().unwrap_or_default());
             }

@@ -36,7 +36,9 @@ impl Ownership {
             DiskDemand::Entries | DiskDemand::Snapshot { is_last_piece: false, .. } => message.len() as u64,
             DiskDemand::Snapshot { bytes, is_last_piece: true } => bytes,
         };
-        let Some(state_bytes) = self.replicas.get(shard).map(|replica| replica.state.size()) else {
+        let sizes =
+            self.replicas.get(shard).map(|replica| (replica.state.size(), replica.state.disk_bytes()));
+        let Some((state_bytes, disk_bytes)) = sizes else {
             return shard != META || self.take_disk_space(bytes);
         };
         let fits = match demand {
@@ -48,7 +50,7 @@ impl Ownership {
             self.disks.own.stalled.remove(&shard);
         } else {
             marker!(FollowerStalled);
-            self.disks.own.stalled.insert(shard, state_bytes);
+            self.disks.own.stalled.insert(shard, disk_bytes);
         }
         is_kept
     }
@@ -63,6 +65,7 @@ impl Ownership {
         for (shard, replica) in self.replicas.iter_mut_untracked() {
             let bytes = replica.state.size();
             replica.group_mut().discard_oversized_snapshot(&self.disks.stalled_peers(shard), bytes);
+            let bytes = replica.state.disk_bytes();
             let larger =
                 self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
             let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
@@ -110,7 +113,7 @@ impl Ownership {
     ///
     /// During a reconfiguration, the voters that the leader reports count. The assignment is only
     /// the target, and the leader postpones a step that would need a stalled follower.
-    fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
+    pub(in crate::architecture::ownership) fn is_needed_for_quorum(&self, shard: ShardId) -> bool {
         let Some(assigned) = self.directory.assignments().get(&shard) else { return true };
         let stores =
             |node: NodeId| self.up.contains(&node) && !self.disks.of_peer(node).stalled.contains_key(&shard);

@@ -134,6 +134,9 @@ impl ShardLeader {
                 frame: Frame::Push { shard, session, wall: time, first, end, items },
             });
         }
+        if next < end {
+            state.load_if_sealed(session.incarnation, next);
+        }
         feed.next = Some(next);
         self.flush_reconnect_buffer(session, to, linked, now, out);
     }
@@ -179,6 +182,11 @@ impl ShardLeader {
                 frame: Frame::HubPush { shard, gateway, wall: time, first, items },
             });
         }
+    }
+
+    /// Resumes the pushes that waited for messages from disk.
+    pub(in crate::architecture::ownership) fn on_loaded(&mut self, sessions: Vec<Incarnation>) {
+        self.ready.extend(sessions);
     }
 }
 

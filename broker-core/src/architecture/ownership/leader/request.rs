@@ -6,6 +6,7 @@ use crate::base::time::{Instant, WallTime};
 use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::replication::local;
+use crate::shard::backlog::BacklogOp;
 use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 
 impl ShardLeader {
@@ -58,6 +59,17 @@ impl ShardLeader {
         let is_accepted = !is_refused && propose(group, entry);
         probe!(Probe::Proposed { shard: self.shard, entry: Box::new(entry.clone()), is_accepted });
         is_accepted
+    }
+
+    /// Returns whether the proposal was accepted.
+    pub(in crate::architecture::ownership) fn propose_backlog_op(
+        &mut self,
+        group: &mut RaftGroup,
+        op: BacklogOp,
+        time: WallTime,
+        now: Instant,
+    ) -> bool {
+        self.propose(group, &Entry { at: time, stamp: None, op: Op::Backlog(Box::new(op)) }, now)
     }
 }
 

@@ -273,6 +273,7 @@ impl Ownership {
                 self.meta_mut().into_iter().for_each(|meta| meta.on_settled(group, epoch));
             }
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
+            Frame::Segment(frame) => self.on_segment_frame(from, *frame, now, &mut out),
             Frame::Status(status) => self.on_status(from, status),
             Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
             Frame::AskSessionInTerm { term, client_id, claim } => {

@@ -4,6 +4,7 @@
 //! feature level 1 neither send nor read that suffix.
 
 use super::admin_frame::AdminFrame;
+use super::segment_frame::SegmentFrame;
 use super::status::{DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
@@ -237,6 +238,8 @@ pub(in crate::architecture::ownership) enum Frame {
     AskSessionInTerm { term: u64, client_id: ByteString, claim: Claim },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
+    /// The transfer of a message segment between replicas.
+    Segment(Box<SegmentFrame>),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -372,8 +375,9 @@ impl Frame {
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
             Frame::Identity(_)
-            | Frame::Answer { verdict: Verdict::Admin(_), .. }
+            | Frame::Answer { verdict: Verdict::Admin(_) | Verdict::QueueFull, .. }
             | Frame::Admin(_)
+            | Frame::Segment(_)
             | Frame::Disk(_)
             | Frame::Status(_)
             | Frame::VolatilePushFrom { .. }

@@ -7,5 +7,6 @@ mod frame_view;
 pub(super) mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod piggyback;
+pub(super) mod segment_frame;
 pub(super) mod status;
 pub(super) mod validate_frame;

@@ -88,6 +88,7 @@ impl Frame {
             Frame::Cluster(_)
             | Frame::AskSessionInTerm { .. }
             | Frame::Admin(_)
+            | Frame::Segment(_)
             | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }

@@ -200,7 +200,7 @@ fn publish_reason(verdict: &Verdict) -> Option<ReasonCode> {
     match verdict {
         Verdict::Accepted { matched } => Some(effects::accepted(*matched)),
         Verdict::Duplicate => Some(ReasonCode::Success),
-        Verdict::RetainedFull => Some(ReasonCode::QuotaExceeded),
+        Verdict::RetainedFull | Verdict::QueueFull => Some(ReasonCode::QuotaExceeded),
         _ => None,
     }
 }

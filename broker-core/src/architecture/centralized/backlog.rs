@@ -1,0 +1,47 @@
+//! The message segments of a standalone node.
+
+use super::{Centralized, SHARD, Ticket};
+use crate::architecture::segment_files::Usage;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::Term;
+use crate::gateway::Gateway;
+use crate::shard::Op;
+use crate::shard::backlog::BacklogOp;
+
+impl Centralized {
+    /// Returns true if the turn has more work.
+    pub(super) fn advance_segments(&mut self, gateway: &mut Gateway) -> bool {
+        let proposed = self.group.proposed();
+        let free_bytes = self.disk_quota.space().unreserved();
+        self.segment_files.complete(gateway);
+        self.sweep_segments(free_bytes, gateway);
+        if self.state.segments().is_idle() {
+            return self.group.proposed() > proposed;
+        }
+        if let Some((op, bytes)) = self.segment_files.next_compaction(self.state.segments())
+            && self.disk_quota.for_clients(self.group.unwritten_bytes()) >= bytes
+        {
+            self.propose(gateway, Op::Backlog(Box::new(op)), Ticket::Silent, true);
+        }
+        let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway);
+        woken.iter().flatten().for_each(|session| gateway.set_ready(*session, SHARD));
+        woken.is_some() || self.group.proposed() > proposed
+    }
+
+    fn sweep_segments(&mut self, free_bytes: u64, gateway: &Gateway) {
+        let (files, segments) = (&mut self.segment_files, self.state.segments());
+        let usage = |id| segments.get(id).map_or(Usage::Garbage, |segment| Usage::Live(segment, true));
+        let log = (self.group.applied(), self.group.durable());
+        if !files.sweep(usage, log, self.disk_quota.is_short(), gateway.now()) {
+            return;
+        }
+        files.report_missing();
+        let leadership = (SHARD, Term::default());
+        if self.max_level >= FeatureLevel::THIRD
+            && let Some(policy) = files.next_policy(leadership, segments, free_bytes)
+        {
+            files.on_policy_proposed(leadership, policy);
+            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::SetPolicy(policy))), Ticket::Silent, true);
+        }
+    }
+}

@@ -1,0 +1,225 @@
+//! Fetches segments from other replicas: for a received snapshot, and to replace damaged files.
+//!
+//! Each shard has one request in flight, so a transfer delays neither the link nor the disk for long.
+
+use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
+use crate::base::ids::{Index, NodeId, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::raft::Role;
+use crate::shard::ShardSet;
+use crate::wal::message_files::SegmentId;
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time after which another peer is asked. A late response is still used.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The pause after all peers have failed to supply a segment.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Default)]
+pub(in crate::architecture::ownership) struct SegmentTransfers {
+    downloads: BTreeMap<ShardId, Download>,
+    /// The peers that wait for a file to be read.
+    uploads: BTreeMap<SegmentId, BTreeSet<NodeId>>,
+}
+
+#[derive(Default)]
+struct Download {
+    /// The index of the snapshot whose segments are `wanted`. `None` during a repair.
+    snapshot: Option<Index>,
+    wanted: BTreeSet<SegmentId>,
+    obsolete: BTreeSet<SegmentId>,
+    /// The request in flight.
+    asked: Option<(SegmentId, NodeId)>,
+    /// The number of failed requests, which selects the next peer and segment.
+    failures: usize,
+    /// The earliest time of the next request.
+    next_at: Instant,
+}
+
+impl SegmentTransfers {
+    pub(super) fn on_file_read(
+        &mut self,
+        id: SegmentId,
+        bytes: Option<&Bytes>,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        for to in self.uploads.remove(&id).into_iter().flatten() {
+            send(
+                to,
+                bytes.map_or(SegmentFrame::Unavailable(id), |bytes| SegmentFrame::File(id, bytes.clone())),
+                out,
+            );
+        }
+    }
+}
+
+impl Ownership {
+    pub(in crate::architecture::ownership) fn on_segment_frame(
+        &mut self,
+        from: NodeId,
+        frame: SegmentFrame,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let id = match frame {
+            SegmentFrame::Fetch(id, index) => return self.on_fetch(from, id, index, out),
+            SegmentFrame::File(id, _) | SegmentFrame::Obsolete(id) | SegmentFrame::Unavailable(id) => id,
+        };
+        let fits = self.has_space_for_segment(id);
+        let Some(download) = self.segment_transfers.downloads.get_mut(&id.shard) else { return };
+        let is_awaited = download.asked.take_if(|asked| *asked == (id, from)).is_some();
+        if is_awaited {
+            download.next_at = now;
+        }
+        match frame {
+            _ if !download.wanted.contains(&id) => {}
+            SegmentFrame::File(..) if !fits => download.next_at = now + RETRY_INTERVAL,
+            SegmentFrame::File(_, bytes) if id.whole().matches(&bytes) => {
+                marker!(MessageSegmentFetched);
+                self.segment_files.write(id, bytes);
+            }
+            SegmentFrame::Obsolete(_) => {
+                download.wanted.remove(&id);
+                download.obsolete.insert(id);
+            }
+            _ if is_awaited => {
+                download.failures += 1;
+                if download.failures.is_multiple_of(self.up.len()) {
+                    download.next_at = now + RETRY_INTERVAL;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// A repair, and a replica without which the shard has no quorum, may use the disk's reserve.
+    fn has_space_for_segment(&self, id: SegmentId) -> bool {
+        let is_urgent =
+            self.segment_files.damaged().any(|damaged| damaged == id) || self.is_needed_for_quorum(id.shard);
+        let free_bytes =
+            if is_urgent { self.disk_quota.for_clients(0) } else { self.disk_quota.space().unreserved() };
+        self.segment_files.can_write(id, free_bytes)
+    }
+
+    fn on_fetch(&mut self, from: NodeId, id: SegmentId, index: Index, out: &mut Vec<OutgoingFrame>) {
+        let replica = self.replicas.get(id.shard).filter(|_| self.recovery.is_none());
+        let Some(replica) = replica else { return send(from, SegmentFrame::Unavailable(id), out) };
+        let segments = replica.state.segments();
+        if segments.get(id).is_none() && replica.group().has_reached(index) {
+            send(from, SegmentFrame::Obsolete(id), out);
+        } else if let Some(bytes) = segments.read_unwritten(id.whole()) {
+            send(from, SegmentFrame::File(id, bytes), out);
+        } else if self.segment_files.has(id) {
+            self.segment_transfers.uploads.entry(id).or_default().insert(from);
+            self.segment_files.read(id.whole());
+        } else {
+            send(from, SegmentFrame::Unavailable(id), out);
+        }
+    }
+
+    /// Starts, continues and finishes downloads. Returns true if a Raft group has work.
+    pub(super) fn advance_transfers(
+        &mut self,
+        is_sweep: bool,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) -> bool {
+        let downloads = &mut self.segment_transfers.downloads;
+        if is_sweep {
+            let deferred =
+                self.replicas.iter().filter(|(_, replica)| replica.group().deferred_snapshot().is_some());
+            let damaged = self.segment_files.damaged().map(|id| id.shard);
+            for shard in deferred.map(|(shard, _)| shard).chain(damaged) {
+                downloads.entry(shard).or_default();
+            }
+        }
+        if downloads.is_empty() {
+            return false;
+        }
+        downloads.retain(|shard, _| self.replicas.contains(*shard));
+        let shards: ShardSet = downloads.keys().copied().collect();
+        shards
+            .iter()
+            .fold(false, |has_work, shard| self.advance_download(shard, is_sweep, now, out) | has_work)
+    }
+
+    fn advance_download(
+        &mut self,
+        shard: ShardId,
+        is_sweep: bool,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) -> bool {
+        let Some(mut download) = self.segment_transfers.downloads.remove(&shard) else { return false };
+        self.update_wanted(shard, &mut download, is_sweep);
+        self.request_segment(shard, &mut download, now, out);
+        let (has_snapshot, is_complete) = (download.snapshot.is_some(), download.wanted.is_empty());
+        if has_snapshot || self.segment_files.damaged().any(|id| id.shard == shard) {
+            self.segment_transfers.downloads.insert(shard, download);
+        }
+        let bytes = self.replicas.get(shard).map_or(0, |replica| replica.group().deferred_snapshot_bytes());
+        let installs = has_snapshot && is_complete && self.take_disk_space(bytes);
+        let has_work = installs || (has_snapshot && is_sweep);
+        if has_work && let Some(replica) = self.replicas.get_mut(shard) {
+            let group = replica.group_mut();
+            if installs { group.install_deferred_snapshot() } else { group.extend_snapshot_transfer() }
+        }
+        has_work
+    }
+
+    fn update_wanted(&self, shard: ShardId, download: &mut Download, is_sweep: bool) {
+        let Some(replica) = self.replicas.get(shard) else { return };
+        let (files, deferred) = (&self.segment_files, replica.group().deferred_snapshot());
+        let Download { snapshot, wanted, obsolete, .. } = download;
+        while wanted.first().is_some_and(|id| files.has(*id)) {
+            wanted.pop_first();
+        }
+        let index = deferred.map(|(index, _)| index);
+        // The whole list is checked again before an installation, because files may have been lost since.
+        if std::mem::replace(snapshot, index) != index || wanted.is_empty() || (is_sweep && index.is_none()) {
+            *wanted = match deferred {
+                Some((_, segments)) => segments.iter().copied().filter(|id| !files.has(*id)).collect(),
+                None => files.damaged().filter(|id| replica.state.segments().get(*id).is_some()).collect(),
+            };
+            wanted.retain(|id| !obsolete.contains(id));
+        }
+    }
+
+    fn request_segment(
+        &self,
+        shard: ShardId,
+        download: &mut Download,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let is_link_lost = download.asked.is_some_and(|(_, peer)| !self.up.contains(&peer));
+        let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at || is_link_lost)
+        else {
+            return;
+        };
+        download.failures += usize::from(download.asked.take().is_some());
+        let (files, group) = (&self.segment_files, replica.group());
+        let leader = if let Role::Follower { leader, .. } = group.role() { leader } else { None };
+        let mut peers: Vec<NodeId> = self.up.iter().copied().collect();
+        peers.sort_by_key(|peer| Some(*peer) != leader);
+        let Some(round) = download.failures.checked_div(peers.len()) else { return };
+        // Each round skips one more segment, so a segment without any intact copy does not block the others.
+        let missing = download.wanted.iter().filter(|id| !files.has(**id) && !files.is_writing(**id));
+        let Some(&id) = missing.cycle().nth(round % download.wanted.len().max(1)) else { return };
+        // Ask even without disk space: the segment may have become obsolete.
+        if files.is_busy() {
+            return;
+        }
+        let to = peers[download.failures % peers.len()];
+        (download.asked, download.next_at) = (Some((id, to)), now + FETCH_TIMEOUT);
+        send(to, SegmentFrame::Fetch(id, download.snapshot.unwrap_or(group.applied())), out);
+    }
+}
+
+fn send(to: NodeId, frame: SegmentFrame, out: &mut Vec<OutgoingFrame>) {
+    out.push(OutgoingFrame { to, frame: Frame::Segment(Box::new(frame)) });
+}

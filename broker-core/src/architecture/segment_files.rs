@@ -1,0 +1,349 @@
+//! Keeps a node's segment files in step with its shards: writes, reads, scrubs and deletes them.
+//! See `docs/internals/backlog.md`.
+
+use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::ids::{Incarnation, Lsn, Offset, ShardId, Term};
+use crate::base::time::{Duration, Instant};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::shard::backlog::BacklogOp;
+use crate::shard::backlog::segment::Segment;
+use crate::shard::backlog::segments::Segments;
+use crate::wal::message_files::{Extent, SegmentCompletion, SegmentId, SegmentPort, SegmentRequest};
+use bytes::Bytes;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// The maximum numbers of requests in flight. They bound the delay of WAL writes behind them.
+const WRITES_MAX: usize = 8;
+const READS_MAX: usize = 64;
+
+/// A sweep visits this many files, and queues this many compactions, at most.
+const SWEEP_FILES_MAX: usize = 2_048;
+const COMPACTIONS_MAX: usize = 32;
+
+const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
+
+/// One file is verified per interval, so that bit rot is found while other replicas are intact.
+const SCRUB_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The pause after a failed read or write.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A sparse segment is compacted after it has been unchanged for this long. A segment that is being
+/// drained is about to be deleted anyway.
+const COMPACTION_DELAY: Duration = Duration::from_secs(2);
+
+/// The role of a file, as a sweep finds it.
+pub(super) enum Usage<'a> {
+    /// A shard's state refers to the file. The flag tells whether this node may propose a compaction.
+    Live(&'a Segment, bool),
+    /// A snapshot that is about to be installed refers to the file.
+    Incoming,
+    Garbage,
+}
+
+#[derive(Clone, Copy, Default)]
+struct FileState {
+    /// The segment's live weight, and when a sweep first saw that value.
+    unchanged: Option<(u64, Instant)>,
+    /// The WAL record that must be durable before the file is deleted.
+    garbage_at: Option<Lsn>,
+}
+
+#[derive(Default)]
+pub(super) struct SegmentFiles {
+    pub(super) port: SegmentPort,
+    /// The files that are on disk, or should be.
+    files: BTreeMap<SegmentId, FileState>,
+    /// The files that are missing or unreadable, each with whether that has been reported.
+    damaged: BTreeMap<SegmentId, bool>,
+    writing: BTreeSet<SegmentId>,
+    reading: BTreeSet<Extent>,
+    /// The pages that have been read, until their shards are served.
+    pages: Vec<(Extent, Bytes)>,
+    /// The failures since the last retry.
+    unreadable: BTreeSet<Extent>,
+    is_write_refused: bool,
+    compactions: BTreeSet<SegmentId>,
+    /// The policy that this node has last proposed for each shard, and in which term.
+    proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
+    swept: Option<SegmentId>,
+    scrubbed: Option<SegmentId>,
+    sweep_at: Instant,
+    scrub_at: Instant,
+    retry_at: Instant,
+}
+
+impl SegmentFiles {
+    /// Whether the file is on disk, and not known to be damaged.
+    pub(super) fn has(&self, id: SegmentId) -> bool {
+        self.files.contains_key(&id) && !self.damaged.contains_key(&id)
+    }
+
+    pub(super) fn is_writing(&self, id: SegmentId) -> bool {
+        self.writing.contains(&id)
+    }
+
+    /// Whether further writes should wait for those in flight.
+    pub(super) fn is_busy(&self) -> bool {
+        self.writing.len() >= WRITES_MAX
+    }
+
+    pub(super) fn damaged(&self) -> impl Iterator<Item = SegmentId> {
+        self.damaged.keys().copied()
+    }
+
+    /// When the next sweep is needed, even if the node is idle.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        (!self.files.is_empty() || self.is_write_refused).then_some(self.sweep_at)
+    }
+
+    /// Handles the driver's completions. Returns the outcomes of reading whole files.
+    pub(super) fn complete(&mut self, gateway: &mut Gateway) -> Vec<(SegmentId, Option<Bytes>)> {
+        self.pages.clear();
+        let mut whole_files = Vec::new();
+        for completion in std::mem::take(&mut self.port.completions) {
+            match completion {
+                SegmentCompletion::Written(id) => {
+                    self.writing.remove(&id);
+                    self.files.insert(id, FileState::default());
+                    self.on_intact(id, gateway);
+                }
+                SegmentCompletion::Refused(id) => {
+                    self.writing.remove(&id);
+                    self.is_write_refused = true;
+                }
+                SegmentCompletion::Read(extent, result) => {
+                    self.reading.remove(&extent);
+                    let bytes = result.map_err(|reason| self.on_damage(extent, reason, gateway)).ok();
+                    if extent != extent.segment.whole() {
+                        self.pages.extend(bytes.map(|bytes| (extent, bytes)));
+                        continue;
+                    }
+                    if bytes.is_some() {
+                        self.on_intact(extent.segment, gateway);
+                    }
+                    whole_files.push((extent.segment, bytes));
+                }
+            }
+        }
+        whole_files
+    }
+
+    /// Writes a shard's new segments, as far as they fit into `free_bytes`, and serves its cache misses.
+    /// If any reader can continue, returns the sessions among them.
+    pub(super) fn serve(
+        &mut self,
+        shard: ShardId,
+        segments: &mut Segments,
+        free_bytes: u64,
+        gateway: &mut Gateway,
+    ) -> Option<Vec<Incarnation>> {
+        self.store(segments, free_bytes);
+        segments.trim_cache();
+        let (mut woken, mut has_progress) = (Vec::new(), false);
+        for (extent, bytes) in
+            self.pages.extract_if(.., |(extent, _)| extent.segment.shard == shard).collect::<Vec<_>>()
+        {
+            has_progress |= self.load(segments, extent, &bytes, &mut woken, gateway);
+        }
+        let mut from = Offset(0);
+        while self.reading.len() < READS_MAX
+            && let Some(offset) = segments.next_miss(from)
+        {
+            let Some(page) = segments.page_of(offset) else {
+                segments.resolve(offset, offset, &mut woken);
+                has_progress = true;
+                continue;
+            };
+            from = page.last.next();
+            match segments.read_unwritten(page.extent) {
+                _ if self.unreadable.contains(&page.extent) => {}
+                Some(bytes) => has_progress |= self.load(segments, page.extent, &bytes, &mut woken, gateway),
+                None => self.read(page.extent),
+            }
+        }
+        has_progress.then_some(woken)
+    }
+
+    /// Whether a write of `id` may start, given `free_bytes` before the writes in flight.
+    pub(super) fn can_write(&self, id: SegmentId, free_bytes: u64) -> bool {
+        self.port.options.is_some()
+            && !self.is_write_refused
+            && self.writing.iter().chain([&id]).map(|id| u64::from(id.len)).sum::<u64>() <= free_bytes
+    }
+
+    pub(super) fn write(&mut self, id: SegmentId, bytes: Bytes) {
+        if self.writing.insert(id) {
+            marker!(MessageSegmentWriting);
+            self.port.requests.push(SegmentRequest::Write(id, bytes));
+        }
+    }
+
+    pub(super) fn read(&mut self, extent: Extent) {
+        if self.reading.insert(extent) {
+            self.port.requests.push(SegmentRequest::Read(extent));
+        }
+    }
+
+    /// If a sweep is due, deletes garbage and finds sparse segments, and returns true. The states behind
+    /// `usage` are recoverable once the WAL is durable up to `last`.
+    pub(super) fn sweep<'a>(
+        &mut self,
+        usage: impl Fn(SegmentId) -> Usage<'a>,
+        (last, durable): (Lsn, Lsn),
+        is_disk_full: bool,
+        now: Instant,
+    ) -> bool {
+        if now < self.sweep_at {
+            return false;
+        }
+        self.sweep_at = now + SWEEP_INTERVAL;
+        if now >= self.retry_at {
+            (self.retry_at, self.is_write_refused) = (now + RETRY_INTERVAL, false);
+            self.unreadable.clear();
+        }
+        self.compactions
+            .retain(|id| matches!(usage(*id), Usage::Live(_, true)) && !self.damaged.contains_key(id));
+        // A compaction uses the disk's reserve until the old file is deleted.
+        let compactions_max = if is_disk_full { 1 } else { COMPACTIONS_MAX };
+        let mut garbage = Vec::new();
+        for (nth, (id, file)) in
+            self.files.range_mut(after(self.swept.take())).take(SWEEP_FILES_MAX).enumerate()
+        {
+            self.swept = (nth + 1 == SWEEP_FILES_MAX).then_some(*id);
+            let before = std::mem::take(file);
+            match usage(*id) {
+                Usage::Garbage => {
+                    let at = *file.garbage_at.insert(before.garbage_at.unwrap_or(last));
+                    garbage.extend((at <= durable && !self.writing.contains(id)).then_some(*id));
+                }
+                Usage::Live(segment, true) if segment.is_sparse() && !self.damaged.contains_key(id) => {
+                    let unchanged = before.unchanged.filter(|(weight, _)| *weight == segment.live_weight);
+                    let since = unchanged.map_or(now, |(_, since)| since);
+                    if now >= since + COMPACTION_DELAY && self.compactions.len() < compactions_max {
+                        self.compactions.insert(*id);
+                    } else {
+                        file.unchanged = Some((segment.live_weight, since));
+                    }
+                }
+                Usage::Live(..) | Usage::Incoming => {}
+            }
+        }
+        self.remove(garbage);
+        self.scrub(now);
+        true
+    }
+
+    /// The next compaction for a shard that this node leads, once its messages are loaded, and an upper
+    /// bound on its size.
+    pub(super) fn next_compaction(&mut self, segments: &Segments) -> Option<(BacklogOp, u64)> {
+        let segment = self.compactions.iter().find_map(|id| segments.get(*id))?;
+        let messages = segments.collect(segment)?;
+        self.compactions.remove(&segment.id);
+        marker!(MessageSegmentCompacting);
+        Some((BacklogOp::Compact(segment.id, messages), segment.live_weight))
+    }
+
+    /// The policy that the leader of `shard` in `term` must propose, if any.
+    pub(super) fn next_policy(
+        &self,
+        (shard, term): (ShardId, Term),
+        segments: &Segments,
+        free_bytes: u64,
+    ) -> Option<BacklogPolicy> {
+        let proposed = self.proposed.get(&shard).filter(|(proposed_in, _)| *proposed_in == term);
+        let current = proposed.map(|(_, policy)| *policy).or(segments.policy());
+        Some(self.port.options?.policy_for(free_bytes, current)).filter(|policy| Some(*policy) != current)
+    }
+
+    pub(super) fn on_policy_proposed(&mut self, (shard, term): (ShardId, Term), policy: BacklogPolicy) {
+        self.proposed.insert(shard, (term, policy));
+    }
+
+    /// Reads the missing files that have not been reported, so that the failures report them.
+    pub(super) fn report_missing(&mut self) {
+        let missing = self.damaged.iter().filter(|(_, is_reported)| !**is_reported).map(|(id, _)| *id);
+        for id in missing.take(READS_MAX).collect::<Vec<_>>() {
+            self.read(id.whole());
+        }
+    }
+
+    fn store(&mut self, segments: &mut Segments, free_bytes: u64) {
+        if segments.take_unchecked() {
+            for id in segments.ids().filter(|id| segments.read_unwritten(id.whole()).is_none()) {
+                self.files.entry(id).or_insert_with(|| {
+                    self.damaged.insert(id, false);
+                    FileState::default()
+                });
+            }
+        }
+        let mut written = Vec::new();
+        for (id, bytes) in segments.unwritten() {
+            if self.has(id) {
+                written.push(id);
+            } else if !self.is_busy() && self.can_write(id, free_bytes) {
+                self.write(id, bytes.clone());
+            }
+        }
+        written.into_iter().for_each(|id| segments.mark_written(id));
+    }
+
+    fn load(
+        &mut self,
+        segments: &mut Segments,
+        extent: Extent,
+        bytes: &[u8],
+        woken: &mut Vec<Incarnation>,
+        gateway: &mut Gateway,
+    ) -> bool {
+        marker!(MessagePageLoaded);
+        let is_valid = segments.load(extent, bytes, woken);
+        if !is_valid {
+            self.on_damage(extent, "a page cannot be decoded".to_owned(), gateway);
+        }
+        is_valid
+    }
+
+    fn remove(&mut self, garbage: Vec<SegmentId>) {
+        for id in &garbage {
+            self.files.remove(id);
+            self.damaged.remove(id);
+        }
+        if !garbage.is_empty() {
+            marker!(MessageSegmentDeleting);
+            self.port.requests.push(SegmentRequest::Remove(garbage));
+        }
+    }
+
+    fn scrub(&mut self, now: Instant) {
+        if now >= self.scrub_at {
+            self.scrub_at = now + SCRUB_INTERVAL;
+            self.scrubbed = self.files.range(after(self.scrubbed)).next().map(|(id, _)| *id);
+            // A restarted replica may refer to deleted files until it has caught up.
+            if let Some(id) = self.scrubbed.filter(|id| self.damaged.get(id) != Some(&false)) {
+                self.read(id.whole());
+            }
+        }
+    }
+
+    fn on_damage(&mut self, extent: Extent, reason: String, gateway: &mut Gateway) {
+        let id = extent.segment;
+        self.unreadable.insert(extent);
+        if self.files.contains_key(&id) && self.damaged.insert(id, true) != Some(true) {
+            gateway.event(Event::SegmentDamaged { file: id.file_name(), reason });
+        }
+    }
+
+    fn on_intact(&mut self, id: SegmentId, gateway: &mut Gateway) {
+        if self.damaged.remove(&id).is_some() {
+            self.unreadable.retain(|extent| extent.segment != id);
+            gateway.event(Event::SegmentRepaired { file: id.file_name() });
+        }
+    }
+}
+
+fn after(cursor: Option<SegmentId>) -> (Bound<SegmentId>, Bound<SegmentId>) {
+    (cursor.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
+}

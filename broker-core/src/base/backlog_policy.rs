@@ -1,0 +1,66 @@
+//! The settings for messages that wait for durable sessions. See `docs/internals/backlog.md`.
+
+use serde::{Deserialize, Serialize};
+
+/// The handling of a message for a session whose queue is full.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Overflow {
+    /// The session misses the new message.
+    #[default]
+    DropNewest,
+    /// A disconnected session loses its oldest messages instead.
+    DropOldest,
+    /// The publish is refused, so no subscriber receives the message.
+    Refuse,
+}
+
+/// The settings that affect the outcome of entries, and are therefore part of a shard's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BacklogPolicy {
+    /// The approximate size of a message segment.
+    pub segment_bytes: u32,
+    /// The size of a shard's queued messages above which the oldest are sealed into a segment. It
+    /// also bounds the shard's page cache.
+    pub memory_bytes: u32,
+    /// Whether a session's queue may exceed `queue_messages_max` and `queue_bytes_max`.
+    pub is_unlimited: bool,
+    /// The handling of a message for a full queue.
+    pub overflow: Overflow,
+}
+
+/// A node's backlog configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BacklogOptions {
+    /// The policy while disk space is ample.
+    pub policy: BacklogPolicy,
+    /// The space for new messages below which the queue limits apply, so that one abandoned
+    /// session cannot fill the disk.
+    pub margin_bytes: u64,
+}
+
+impl BacklogOptions {
+    /// The defaults for a node with `shards` shards, in proportion to the size of its WAL segments.
+    pub fn new(wal_segment_bytes: u64, shards: u16) -> Self {
+        let unit = wal_segment_bytes.clamp(512 << 10, 16 << 20) as u32;
+        let segment_bytes = unit / 32;
+        let memory_bytes = (unit / u32::from(shards.max(1))).max(2 * segment_bytes);
+        BacklogOptions {
+            policy: BacklogPolicy {
+                segment_bytes,
+                memory_bytes,
+                is_unlimited: true,
+                overflow: Overflow::default(),
+            },
+            margin_bytes: 16 * u64::from(unit),
+        }
+    }
+
+    /// The policy that should follow `current`, given `free_bytes` for new messages. The limits are
+    /// lifted again only at twice the margin.
+    pub(crate) fn policy_for(&self, free_bytes: u64, current: Option<BacklogPolicy>) -> BacklogPolicy {
+        let is_limited = current.is_some_and(|current| !current.is_unlimited);
+        let margin = if is_limited { 2 * self.margin_bytes } else { self.margin_bytes };
+        BacklogPolicy { is_unlimited: self.policy.is_unlimited && free_bytes >= margin, ..self.policy }
+    }
+}

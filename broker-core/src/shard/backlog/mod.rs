@@ -1,0 +1,45 @@
+//! The parts of a shard that keep long queues out of memory. See `docs/internals/backlog.md`.
+//!
+//! Sealing messages into a segment is deterministic, and applying an entry never needs the content
+//! of a sealed message. So replicas agree, whichever segments they have written or cached.
+
+pub(super) mod overflow;
+mod page_cache;
+pub(crate) mod segment;
+pub(crate) mod segments;
+pub(super) mod slots;
+#[cfg(test)]
+mod tests;
+
+use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::ids::Offset;
+use crate::message::Message;
+use crate::wal::message_files::SegmentId;
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+
+/// Messages with their offsets, in ascending order.
+pub(crate) type Messages = Vec<(Offset, Rc<Message>)>;
+
+/// An operation that a shard's leader proposes. The variant order is part of the on-disk format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum BacklogOp {
+    /// Sets the policy for subsequent entries. The first such entry enables segments.
+    SetPolicy(BacklogPolicy),
+    /// Replaces a sparse segment by a segment of its remaining messages.
+    Compact(SegmentId, Messages),
+}
+
+/// The result of looking up a message that may be sealed.
+pub(crate) enum Lookup {
+    Found(Rc<Message>),
+    /// The message's page has been requested.
+    Loading,
+    /// The message is not stored any more.
+    Gone,
+}
+
+/// The bytes that a message of `size` counts towards the sizes of a [`BacklogPolicy`].
+pub(super) fn weight(size: u64) -> u64 {
+    size + 64
+}

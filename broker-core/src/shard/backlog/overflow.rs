@@ -1,0 +1,98 @@
+//! The limits of a session's queue, and the handling of a message that exceeds them.
+
+use crate::base::backlog_policy::Overflow;
+use crate::codec::packet::QoS;
+use crate::event::DropReason;
+use crate::message::{Message, is_node};
+use crate::shard::entry::QueueLimits;
+use crate::shard::message_store::MessageStore;
+use crate::shard::participant::{Participant, Participants};
+use crate::shard::queue::{Queued, Slot};
+use crate::shard::verdict::Effect;
+use bytestring::ByteString;
+
+/// The limits for the messages of non-shared subscriptions.
+pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits) -> QueueLimits {
+    if messages.segments.policy.is_some_and(|policy| policy.is_unlimited) {
+        QueueLimits { queue_messages_max: u32::MAX, queue_bytes_max: u64::MAX, ..*configured }
+    } else {
+        *configured
+    }
+}
+
+/// Whether a publish must be refused. A federated peer has already acknowledged its messages.
+pub(in crate::shard) fn refuses(
+    message: &Message,
+    participants: &Participants,
+    messages: &MessageStore,
+    configured: &QueueLimits,
+) -> bool {
+    if !has_policy(messages, Overflow::Refuse) || is_node(&message.publisher) {
+        return false;
+    }
+    let limits = limits(messages, configured);
+    participants.recipients(message).iter().filter(|recipient| recipient.qos > QoS::AtMostOnce).any(
+        |recipient| {
+            let (count, bytes) = participants.by_session()[&recipient.session].queue.backlog();
+            count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max
+        },
+    )
+}
+
+/// Drops the oldest messages of a full queue, if the policy says so, until a message of `size` can be
+/// added without growth beyond the limits. Returns false if the new message must be dropped.
+///
+/// Packet identifiers follow from positions, so the front of a queue must not pass a position that the
+/// client may still use: any while it is connected, and an open QoS 2 exchange while it is not.
+pub(in crate::shard) fn drop_oldest(
+    participant: &mut Participant,
+    size: u64,
+    messages: &mut MessageStore,
+    limits: &QueueLimits,
+    effects: &mut Vec<Effect>,
+) -> bool {
+    let Participant { client_id, bound, queue, .. } = participant;
+    // A queue is far above its limits if it grew while they were lifted.
+    let bytes_max = limits.queue_bytes_max.max(queue.backlog().1);
+    if !has_policy(messages, Overflow::DropOldest) || bound.is_some() || size > bytes_max {
+        return false;
+    }
+    while let Some(Slot::Waiting(oldest)) = queue.get(queue.base())
+        && !(oldest.qos == QoS::ExactlyOnce && queue.base() < queue.sent())
+        && let Some(dropped) = queue.finish(queue.base(), false, |queued| messages.size_of(queued.offset))
+    {
+        record_drop(client_id, &dropped, DropReason::QueueFull, messages, effects);
+        messages.release(dropped.offset);
+        if queue.backlog().1 + size <= bytes_max {
+            return true;
+        }
+    }
+    false
+}
+
+/// Reports the drop of a queued message. Sealed messages are only counted.
+pub(in crate::shard) fn record_drop(
+    client_id: &ByteString,
+    queued: &Queued,
+    reason: DropReason,
+    messages: &MessageStore,
+    effects: &mut Vec<Effect>,
+) {
+    if let Some(message) = messages.resident(queued.offset) {
+        effects.push(Effect::Dropped {
+            client_id: Some(client_id.clone()),
+            message: message.clone(),
+            reason,
+        });
+    } else if let Some(Effect::BacklogDropped { client_id: last, count, reason: why }) = effects.last_mut()
+        && (&*last, *why) == (client_id, reason)
+    {
+        *count += 1;
+    } else {
+        effects.push(Effect::BacklogDropped { client_id: client_id.clone(), count: 1, reason });
+    }
+}
+
+fn has_policy(messages: &MessageStore, overflow: Overflow) -> bool {
+    messages.segments.policy.is_some_and(|policy| policy.overflow == overflow)
+}

@@ -1,0 +1,283 @@
+//! The sealed messages of a shard: the replicated index, and the contents that this node has in memory.
+
+use super::page_cache::PageCache;
+use super::segment::{Page, Segment, decode_page};
+use super::{Lookup, Messages, weight};
+use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::ids::{Incarnation, Offset, ShardId};
+use crate::base::shared_map::SharedMap;
+use crate::message::Message;
+use crate::shard::message_store::StoredMessage;
+use crate::wal::message_files::{Extent, SegmentId};
+use bytes::Bytes;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::fmt;
+use std::rc::Rc;
+
+/// The maximum number of messages that one cache miss requests.
+pub(in crate::shard) const READ_AHEAD: usize = 1_024;
+
+/// One cache miss requests at most the size of the cache divided by this number.
+const READ_AHEAD_SHARE: u64 = 4;
+
+/// The segments of a shard. Comparisons ignore the node-local fields.
+#[derive(Clone, Default)]
+pub(crate) struct Segments {
+    /// `None` until a leader enables segments.
+    pub(in crate::shard) policy: Option<BacklogPolicy>,
+    /// The segments by their last offset. They do not overlap.
+    pub(in crate::shard) by_last: SharedMap<Offset, Segment>,
+    /// The number of referenced messages.
+    messages: usize,
+    /// The total length of the files.
+    file_bytes: u64,
+    /// Node-local: the files that are not on disk yet. The node's own snapshots include them.
+    pub(in crate::shard) unwritten: SharedMap<SegmentId, Bytes>,
+    /// Node-local.
+    cache: PageCache,
+    /// Node-local: the cache misses, each with the session to wake. Readers borrow the state immutably.
+    misses: RefCell<BTreeSet<(Offset, Option<Incarnation>)>>,
+    /// Node-local: whether the index is from a snapshot, and has not been compared with the disk.
+    is_unchecked: bool,
+}
+
+impl Segments {
+    /// Rebuilds the segments from a snapshot of `shard`. `None` if they are inconsistent.
+    pub(in crate::shard) fn restore(
+        shard: ShardId,
+        policy: BacklogPolicy,
+        list: Vec<Segment>,
+        unwritten: SharedMap<SegmentId, Bytes>,
+    ) -> Option<Self> {
+        let is_valid = list.iter().all(|segment| segment.id.shard == shard && segment.is_valid())
+            && list.is_sorted_by(|one, next| one.last() < next.id.first);
+        if !is_valid {
+            return None;
+        }
+        let mut segments =
+            Segments { policy: Some(policy), unwritten, is_unchecked: true, ..Segments::default() };
+        list.into_iter().for_each(|segment| segments.insert(segment));
+        let is_intact = segments
+            .unwritten
+            .iter()
+            .all(|(id, file)| segments.get(*id).is_some() && id.whole().matches(file));
+        is_intact.then_some(segments)
+    }
+
+    pub(crate) fn policy(&self) -> Option<BacklogPolicy> {
+        self.policy
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.by_last.is_empty()
+    }
+
+    /// Whether there is neither a segment nor a reader to wake.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_empty() && self.misses.borrow().is_empty()
+    }
+
+    pub(crate) fn ids(&self) -> impl Iterator<Item = SegmentId> {
+        self.by_last.values().map(|segment| segment.id)
+    }
+
+    pub(crate) fn get(&self, id: SegmentId) -> Option<&Segment> {
+        self.starting_at(id.first).next().filter(|segment| segment.id == id)
+    }
+
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.file_bytes
+    }
+
+    /// The number of referenced messages.
+    pub(in crate::shard) fn messages(&self) -> usize {
+        self.messages
+    }
+
+    /// The size of the message at `offset`, if it is sealed and referenced.
+    pub(in crate::shard) fn size_of(&self, offset: Offset) -> Option<u64> {
+        Some(self.starting_at(offset).next()?.entry(offset)?.size.into())
+    }
+
+    /// The offset and reference count of each message, in order.
+    pub(in crate::shard) fn references(&self) -> impl Iterator<Item = (Offset, u32)> {
+        self.by_last.values().flat_map(Segment::live).map(|(offset, entry)| (offset, entry.references))
+    }
+
+    /// Adds a segment of `messages`.
+    pub(in crate::shard) fn seal(&mut self, shard: ShardId, messages: &[(Offset, StoredMessage)]) {
+        let (segment, file) =
+            Segment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
+        self.unwritten.insert(segment.id, file);
+        self.insert(segment);
+    }
+
+    /// Releases a reference, and removes the segment with its last reference.
+    pub(in crate::shard) fn release(&mut self, offset: Offset) {
+        let last = self.starting_at(offset).next().expect("a referenced message is in the store").last();
+        let segment = self.by_last.get_mut(&last).expect("a segment's key is its last offset");
+        self.messages -= usize::from(segment.release(offset));
+        if segment.live_weight == 0 {
+            self.remove(last);
+        }
+    }
+
+    /// Rewrites the segment `id`. Does nothing unless `messages` includes all its referenced messages.
+    pub(in crate::shard) fn compact(&mut self, id: SegmentId, messages: &Messages) {
+        let Some(segment) = self.get(id) else { return };
+        let mut supplied = messages.iter();
+        let live = segment.live().map(|(offset, entry)| {
+            let (_, message) =
+                supplied.find(|(at, message)| *at == offset && message.size() == u64::from(entry.size))?;
+            Some((offset, StoredMessage { message: message.clone(), references: entry.references }))
+        });
+        let Some(live) = live.collect::<Option<Vec<_>>>() else { return };
+        self.remove(segment.last());
+        self.seal(id.shard, &live);
+    }
+
+    fn insert(&mut self, segment: Segment) {
+        self.messages += segment.live().count();
+        self.file_bytes += u64::from(segment.id.len);
+        self.by_last.insert(segment.last(), segment);
+    }
+
+    fn remove(&mut self, last: Offset) {
+        let segment = self.by_last.remove(&last).expect("a segment's key is its last offset");
+        self.messages -= segment.live().count();
+        self.file_bytes -= u64::from(segment.id.len);
+        self.unwritten.remove(&segment.id);
+        self.cache.remove(segment.id.first, last);
+    }
+
+    /// The segments that do not end before `offset`.
+    fn starting_at(&self, offset: Offset) -> impl Iterator<Item = &Segment> {
+        self.by_last.iter_from(|last| last.cmp(&offset)).map(|(_, segment)| segment)
+    }
+}
+
+/// Node-local operations, which leave the replicated state unchanged.
+impl Segments {
+    /// Returns true once after the segments were restored from a snapshot.
+    pub(crate) fn take_unchecked(&mut self) -> bool {
+        std::mem::take(&mut self.is_unchecked)
+    }
+
+    pub(crate) fn unwritten(&self) -> impl Iterator<Item = (SegmentId, &Bytes)> {
+        self.unwritten.iter().map(|(id, file)| (*id, file))
+    }
+
+    /// Frees the memory of a file that is durable.
+    pub(crate) fn mark_written(&mut self, id: SegmentId) {
+        self.unwritten.remove(&id);
+    }
+
+    /// Reads from a file that is still in memory.
+    pub(crate) fn read_unwritten(&self, extent: Extent) -> Option<Bytes> {
+        let start = extent.start as usize;
+        Some(self.unwritten.get(&extent.segment)?.slice(start..start + extent.len as usize))
+    }
+
+    /// The page of the message at `offset`, if that message is sealed and referenced.
+    pub(crate) fn page_of(&self, offset: Offset) -> Option<Page> {
+        self.starting_at(offset).next().filter(|segment| segment.entry(offset).is_some())?.page(offset)
+    }
+
+    pub(in crate::shard) fn cached(&self, offset: Offset) -> Option<&Rc<Message>> {
+        self.cache.get(offset)
+    }
+
+    /// Looks up a message. A cache miss requests it and the messages behind it.
+    pub(crate) fn lookup(&self, offset: Offset) -> Lookup {
+        if let Some(message) = self.cached(offset) {
+            return Lookup::Found(message.clone());
+        }
+        if self.size_of(offset).is_none() {
+            return Lookup::Gone;
+        }
+        let live = self.starting_at(offset).flat_map(Segment::live).map(|(at, _)| at);
+        self.request(live.skip_while(|at| *at < offset), None);
+        Lookup::Loading
+    }
+
+    /// The referenced messages of a segment, or `None` while some of them are being read.
+    pub(crate) fn collect(&self, segment: &Segment) -> Option<Messages> {
+        let offsets = || segment.live().map(|(offset, _)| offset);
+        self.request(offsets().filter(|offset| self.cached(*offset).is_none()), None);
+        offsets().map(|offset| Some((offset, self.cached(offset)?.clone()))).collect()
+    }
+
+    /// Requests the pages of a prefix of `offsets`. `session` is woken when the first arrives.
+    pub(in crate::shard) fn request(
+        &self,
+        offsets: impl Iterator<Item = Offset>,
+        mut session: Option<Incarnation>,
+    ) {
+        let (mut bytes, mut covered) = (0, None);
+        for offset in offsets.take(READ_AHEAD) {
+            if Some(offset) <= covered {
+                continue;
+            }
+            let Some(page) = self.page_of(offset) else { continue };
+            bytes += weight(page.extent.len.into());
+            if covered.is_some() && bytes > self.cache_bytes_max() / READ_AHEAD_SHARE {
+                return;
+            }
+            covered = Some(page.last);
+            if self.cached(offset).is_none() {
+                self.misses.borrow_mut().insert((offset, session.take()));
+            }
+        }
+    }
+
+    /// The lowest requested offset from `from` on.
+    pub(crate) fn next_miss(&self, from: Offset) -> Option<Offset> {
+        self.misses.borrow().range((from, None)..).next().map(|(offset, _)| *offset)
+    }
+
+    /// Ends the requests for the offsets `first..=last`, and adds their sessions to `woken`.
+    pub(crate) fn resolve(&mut self, first: Offset, last: Offset, woken: &mut Vec<Incarnation>) {
+        let resolved = self.misses.get_mut().extract_if((first, None)..(last.next(), None), |_| true);
+        woken.extend(resolved.filter_map(|(_, session)| session));
+    }
+
+    /// Caches a page, unless its segment has been removed. Returns false if the page is malformed.
+    pub(crate) fn load(&mut self, extent: Extent, bytes: &[u8], woken: &mut Vec<Incarnation>) -> bool {
+        let Some(segment) = self.get(extent.segment) else { return true };
+        let Some(mut page) = decode_page(bytes).filter(|page| !page.is_empty()) else { return false };
+        let (first, last) = (page[0].0, page[page.len() - 1].0);
+        if first > last || segment.page(last) != Some(Page { extent, last }) {
+            return false;
+        }
+        page.retain(|(offset, _)| segment.entry(*offset).is_some());
+        self.cache.insert(last, page);
+        self.resolve(first, last, woken);
+        true
+    }
+
+    /// Evicts pages. The readers of all loaded pages must have run since they were woken.
+    pub(crate) fn trim_cache(&mut self) {
+        self.cache.trim(self.cache_bytes_max());
+    }
+
+    fn cache_bytes_max(&self) -> u64 {
+        self.policy.map_or(0, |policy| policy.memory_bytes.into())
+    }
+}
+
+impl PartialEq for Segments {
+    fn eq(&self, other: &Self) -> bool {
+        (self.policy, self.messages, self.file_bytes) == (other.policy, other.messages, other.file_bytes)
+            && self.by_last == other.by_last
+    }
+}
+
+impl fmt::Debug for Segments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Segments")
+            .field("policy", &self.policy)
+            .field("by_last", &self.by_last)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,250 @@
+//! The slots of a session's queue. The middle of a long queue is packed into about two bytes a slot.
+
+use crate::base::format;
+use crate::base::ids::Offset;
+use crate::base::shared_queue::SharedQueue;
+use crate::shard::queue::{Queued, Slot};
+use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::ser::SerializeSeq as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use std::cell::OnceCell;
+use std::fmt;
+use std::rc::Rc;
+
+/// The number of slots in a block.
+const BLOCK: usize = 256;
+
+/// The length up to which a queue is not packed. It covers the default window of a connected client.
+const HEAD: usize = 1_024;
+
+/// A copy-on-write queue of slots.
+#[derive(Clone, Default)]
+pub(in crate::shard) struct Slots {
+    /// The oldest slots. Only these can be changed.
+    head: SharedQueue<Slot>,
+    rest: Option<Box<Rest>>,
+}
+
+#[derive(Clone, Default)]
+struct Rest {
+    blocks: SharedQueue<Rc<Block>>,
+    /// The newest slots, fewer than a block.
+    tail: Vec<Slot>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(in crate::shard) struct Block {
+    /// The distinct slots, with their offsets set to 0.
+    templates: Box<[Slot]>,
+    /// For each slot, the index of its template and the distance from the previous offset.
+    codes: Box<[u8]>,
+    /// Filled when a slot is borrowed, which happens near the front of the queue.
+    #[serde(skip)]
+    unpacked: OnceCell<Box<[Slot]>>,
+}
+
+/// An element of a serialized queue. The first three variants are encoded like those of [`Slot`].
+#[derive(Serialize, Deserialize)]
+pub(in crate::shard) enum Element {
+    Waiting(Queued),
+    Received,
+    Done,
+    Block(Rc<Block>),
+}
+
+impl From<Slot> for Element {
+    fn from(slot: Slot) -> Self {
+        match slot {
+            Slot::Waiting(queued) => Element::Waiting(queued),
+            Slot::Received => Element::Received,
+            Slot::Done => Element::Done,
+        }
+    }
+}
+
+impl Block {
+    fn pack(slots: Vec<Slot>) -> Self {
+        let (mut templates, mut codes, mut previous) = (Vec::new(), Vec::new(), 0_u64);
+        for mut slot in slots {
+            let offset = match &mut slot {
+                Slot::Waiting(queued) => std::mem::take(&mut queued.offset).0,
+                Slot::Received | Slot::Done => previous,
+            };
+            let template = templates.iter().position(|known| *known == slot).unwrap_or_else(|| {
+                templates.push(slot);
+                templates.len() - 1
+            });
+            format::append(&(template, offset.wrapping_sub(previous).cast_signed()), &mut codes);
+            previous = offset;
+        }
+        Block { templates: templates.into(), codes: codes.as_slice().into(), unpacked: OnceCell::new() }
+    }
+
+    /// Decodes the slots, and stops early if the block is malformed.
+    fn unpack(&self) -> impl Iterator<Item = Slot> {
+        let (mut codes, mut offset) = (&self.codes[..], 0_u64);
+        std::iter::from_fn(move || {
+            let ((template, distance), rest): ((usize, i64), _) = postcard::take_from_bytes(codes).ok()?;
+            (codes, offset) = (rest, offset.wrapping_add_signed(distance));
+            let mut slot = self.templates.get(template)?.clone();
+            if let Slot::Waiting(queued) = &mut slot {
+                queued.offset = Offset(offset);
+            }
+            Some(slot)
+        })
+    }
+}
+
+impl Slots {
+    pub(in crate::shard) fn len(&self) -> usize {
+        self.head.len() + self.rest.as_ref().map_or(0, |rest| rest.blocks.len() * BLOCK + rest.tail.len())
+    }
+
+    pub(in crate::shard) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(in crate::shard) fn front(&self) -> Option<&Slot> {
+        self.get(0)
+    }
+
+    /// Borrows a slot, which keeps its block unpacked. Use [`Slots::scan`] to read far ahead.
+    pub(in crate::shard) fn get(&self, index: usize) -> Option<&Slot> {
+        let Some(index) = index.checked_sub(self.head.len()) else { return self.head.get(index) };
+        let Rest { blocks, tail } = self.rest.as_deref()?;
+        match blocks.get(index / BLOCK) {
+            Some(block) => block.unpacked.get_or_init(|| block.unpack().collect()).get(index % BLOCK),
+            None => tail.get(index - blocks.len() * BLOCK),
+        }
+    }
+
+    /// Borrows each slot, as [`Slots::get`] does.
+    pub(in crate::shard) fn iter(&self) -> impl Iterator<Item = &Slot> {
+        (0..).map_while(|index| self.get(index))
+    }
+
+    /// Copies the slots from `from` on, in constant memory.
+    pub(in crate::shard) fn scan(&self, from: usize) -> impl Iterator<Item = Slot> {
+        let head = (from..).map_while(|index| self.head.get(index).cloned());
+        let from = from.saturating_sub(self.head.len());
+        head.chain(self.rest.iter().flat_map(move |rest| {
+            let first = (from / BLOCK).min(rest.blocks.len());
+            let packed = (first..).map_while(|index| rest.blocks.get(index)).flat_map(|block| block.unpack());
+            packed.chain(rest.tail.iter().cloned()).skip(from - first * BLOCK)
+        }))
+    }
+
+    pub(in crate::shard) fn get_mut(&mut self, index: usize) -> Option<&mut Slot> {
+        if index >= self.len() {
+            return None;
+        }
+        self.unpack_through(index);
+        self.head.get_mut(index)
+    }
+
+    pub(in crate::shard) fn push_back(&mut self, slot: Slot) {
+        if self.rest.is_none() && self.head.len() < HEAD {
+            return self.head.push_back(slot);
+        }
+        let rest = self.rest.get_or_insert_default();
+        rest.tail.push(slot);
+        if rest.tail.len() == BLOCK {
+            rest.blocks.push_back(Rc::new(Block::pack(std::mem::take(&mut rest.tail))));
+        }
+    }
+
+    pub(in crate::shard) fn pop_front(&mut self) -> Option<Slot> {
+        self.unpack_through(0);
+        self.head.pop_front()
+    }
+
+    /// The number of elements that encode the queue, and the elements. If `is_packed`, each full run of
+    /// slots is a block. The result does not depend on the layout in memory, which differs between replicas.
+    pub(in crate::shard) fn elements(
+        &self,
+        is_packed: bool,
+    ) -> (usize, impl Iterator<Item = Element> + use<>) {
+        let blocks = if is_packed { self.len() / BLOCK } else { 0 };
+        let (count, slots) = (self.len() - blocks * (BLOCK - 1), self.clone());
+        let elements = (0..self.len().div_ceil(BLOCK)).flat_map(move |nth| {
+            let run = slots.scan(nth * BLOCK).take(BLOCK);
+            if nth < blocks {
+                vec![Element::Block(Rc::new(Block::pack(run.collect())))]
+            } else {
+                run.map(Element::from).collect()
+            }
+        });
+        (count, elements)
+    }
+
+    /// Moves slots to the head until it includes `index`.
+    fn unpack_through(&mut self, index: usize) {
+        while self.head.len() <= index
+            && let Some(mut rest) = self.rest.take()
+        {
+            if let Some(block) = rest.blocks.pop_front() {
+                block.unpack().for_each(|slot| self.head.push_back(slot));
+                self.rest = Some(rest);
+            } else {
+                rest.tail.into_iter().for_each(|slot| self.head.push_back(slot));
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Slots {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.scan(0)).finish()
+    }
+}
+
+impl PartialEq for Slots {
+    fn eq(&self, other: &Self) -> bool {
+        self.scan(0).eq(other.scan(0))
+    }
+}
+
+impl Serialize for Slots {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut list = serializer.serialize_seq(Some(self.len()))?;
+        self.scan(0).try_for_each(|slot| list.serialize_element(&slot))?;
+        list.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for Slots {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct Read;
+
+        impl<'de> Visitor<'de> for Read {
+            type Value = Slots;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a list of slots")
+            }
+
+            fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Slots, A::Error> {
+                let mut slots = Slots::default();
+                while let Some(element) = elements.next_element()? {
+                    match element {
+                        Element::Waiting(queued) => slots.push_back(Slot::Waiting(queued)),
+                        Element::Received => slots.push_back(Slot::Received),
+                        Element::Done => slots.push_back(Slot::Done),
+                        Element::Block(block) if block.unpack().count() != BLOCK => {
+                            return Err(A::Error::custom("a block of slots is malformed"));
+                        }
+                        Element::Block(block) => {
+                            match slots.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
+                                Some(rest) => rest.blocks.push_back(block),
+                                None => block.unpack().for_each(|slot| slots.push_back(slot)),
+                            }
+                        }
+                    }
+                }
+                Ok(slots)
+            }
+        }
+
+        deserializer.deserialize_seq(Read)
+    }
+}

@@ -1,0 +1,118 @@
+//! Tests of packed queues, and of the formats of message segments.
+
+use super::BacklogOp;
+use super::slots::Slots;
+use crate::base::backlog_policy::{BacklogPolicy, Overflow};
+use crate::base::format;
+use crate::base::format::tests::check_golden_nested;
+use crate::base::ids::{Offset, Position};
+use crate::base::time::WallTime;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::message::Message;
+use crate::shard::queue::{Queued, Slot};
+use crate::shard::tests::{attach_as, message};
+use crate::shard::{Entry, Op, ShardState, Verdict};
+use crate::topic::TopicFilter;
+use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+const POLICY: BacklogPolicy =
+    BacklogPolicy { segment_bytes: 100, memory_bytes: 200, is_unlimited: true, overflow: Overflow::Refuse };
+
+fn slot(number: u64) -> Slot {
+    let subscription_ids = vec![7; (number % 3) as usize];
+    match number % 11 {
+        0 => Slot::Done,
+        1 => Slot::Received,
+        _ => Slot::Waiting(Queued {
+            offset: Offset(number),
+            qos: QoS::AtLeastOnce,
+            retain: false,
+            subscription_ids,
+            group: None,
+        }),
+    }
+}
+
+/// A state whose session had `count` queued messages when segments were enabled.
+fn upgraded(count: usize) -> ShardState {
+    let mut state = ShardState::standalone();
+    let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());
+    let Verdict::Attached { session, .. } = apply(attach_as("alice")) else {
+        panic!("the first attach must succeed")
+    };
+    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+    let filters = vec![(TopicFilter::parse(&"#".into()).expect("valid"), options)];
+    apply(Op::Subscribe { session, subscription_id: None, filters });
+    for _ in 0..count {
+        apply(Op::Report(Rc::new(Message { retain: true, ..message() })));
+    }
+    apply(Op::Backlog(Box::new(BacklogOp::SetPolicy(POLICY))));
+    state
+}
+
+#[test]
+fn queue_of_an_older_version_is_sealed_and_survives_a_snapshot() {
+    let state = upgraded(300);
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    restored.check();
+    assert!(state.first_difference(&restored).is_none());
+    let (_, participant) = restored.participants().next().expect("a queue");
+    let Some(Slot::Waiting(first)) = participant.queue.get(Position(0)) else { panic!("a queued message") };
+    assert!(restored.pending(participant, Position(0)).is_none(), "the message is sealed");
+    assert_eq!(
+        restored.message_in_memory(first.offset).expect("the file is unwritten").payload,
+        message().payload
+    );
+}
+
+#[test]
+fn snapshot_for_a_transfer_does_not_depend_on_the_files_written() {
+    let mut state = upgraded(10);
+    let before = state.freeze_for_transfer().into_chunks();
+    let first = state.segments().ids().next().expect("a segment");
+    state.segments_mut().mark_written(first);
+    assert_eq!(state.freeze_for_transfer().into_chunks(), before);
+}
+
+#[test]
+fn encodings_are_stable() {
+    let state = upgraded(4);
+    let compact = BacklogOp::Compact(
+        state.segments().ids().next().expect("a segment"),
+        vec![(Offset(1), Rc::new(message()))],
+    );
+    check_golden_nested("BacklogOp", &[("set_policy", BacklogOp::SetPolicy(POLICY)), ("compact", compact)]);
+    // The snapshot includes a segment's index and file.
+    check_golden_nested("BacklogSnapshot", &[("sealed", state.snapshot())]);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    #[test]
+    fn packed_slots_behave_like_a_plain_queue(
+        rounds in prop::collection::vec((any::<u64>(), 0..1_500_u64, 0..900_usize, 0..2_000_usize), 1..6),
+    ) {
+        let (mut slots, mut model) = (Slots::default(), VecDeque::new());
+        for (first, pushes, pops, index) in rounds {
+            for number in (0..pushes).map(|nth| first.wrapping_add(nth)) {
+                slots.push_back(slot(number));
+                model.push_back(slot(number));
+            }
+            for _ in 0..pops {
+                prop_assert_eq!(slots.pop_front(), model.pop_front());
+            }
+            prop_assert!(slots.iter().eq(&model));
+            prop_assert!(slots.scan(index).eq(model.iter().skip(index).cloned()));
+            for is_packed in [false, true] {
+                let ((count, elements), mut bytes) = (slots.elements(is_packed), Vec::new());
+                format::append(&count, &mut bytes);
+                elements.for_each(|element| format::append(&element, &mut bytes));
+                prop_assert!(format::exactly::<Slots>(&bytes).as_ref() == Some(&slots));
+            }
+            prop_assert_eq!(slots.get_mut(index), model.get_mut(index));
+        }
+    }
+}

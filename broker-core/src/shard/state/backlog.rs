@@ -1,0 +1,86 @@
+//! Applies backlog operations, and gives the node access to sealed messages.
+
+use super::ShardState;
+use super::topics::Topics;
+use crate::base::ids::{Incarnation, Offset, Position};
+use crate::message::Message;
+use crate::shard::backlog::BacklogOp;
+use crate::shard::backlog::segment::decode_page;
+use crate::shard::backlog::segments::{READ_AHEAD, Segments};
+use crate::shard::queue::Slot;
+use std::rc::Rc;
+
+impl ShardState {
+    pub(crate) fn segments(&self) -> &Segments {
+        &self.topics.messages.segments
+    }
+
+    /// For node-local operations only.
+    pub(crate) fn segments_mut(&mut self) -> &mut Segments {
+        &mut self.topics.messages.segments
+    }
+
+    /// The offset that the next stored message will get.
+    pub(crate) fn next_offset(&self) -> Offset {
+        self.topics.messages.parts().0
+    }
+
+    /// The approximate disk space of a snapshot and its segments.
+    pub(crate) fn disk_bytes(&self) -> u64 {
+        let unwritten: u64 = self.segments().unwritten().map(|(id, _)| u64::from(id.len)).sum();
+        self.size() + self.segments().file_bytes() - unwritten
+    }
+
+    /// The message at `offset`, unless it has to be read from disk.
+    #[doc(hidden)]
+    pub fn message_in_memory(&self, offset: Offset) -> Option<Rc<Message>> {
+        self.topics.messages.loaded(offset).cloned().or_else(|| {
+            let page = self.segments().read_unwritten(self.segments().page_of(offset)?.extent)?;
+            decode_page(&page)?.into_iter().find(|(at, _)| *at == offset).map(|(_, message)| message)
+        })
+    }
+
+    /// If the message at `position` of a session's queue is not loaded, requests it and its successors, and
+    /// returns true. The session is woken when the message arrives.
+    pub(crate) fn load_if_sealed(&self, session: Incarnation, position: Position) -> bool {
+        if self.segments().is_empty() {
+            return false;
+        }
+        let Some(participant) = self.participant(session) else { return false };
+        let is_missing = position < participant.queue.tail() && self.pending(participant, position).is_none();
+        if is_missing {
+            let offsets =
+                participant.queue.scan(position).take(READ_AHEAD).filter_map(|(_, slot)| match slot {
+                    Slot::Waiting(queued) => Some(queued.offset),
+                    Slot::Received | Slot::Done => None,
+                });
+            self.segments().request(offsets, Some(session));
+        }
+        is_missing
+    }
+}
+
+impl Topics {
+    pub(super) fn apply_backlog_op(&mut self, op: &BacklogOp) {
+        match op {
+            BacklogOp::SetPolicy(policy) => {
+                if !self.messages.seals() {
+                    self.messages.unpin_except(&self.pinned_offsets().collect());
+                }
+                self.messages.segments.policy = Some(*policy);
+            }
+            BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages),
+        }
+    }
+
+    /// The messages whose content a later entry may need.
+    pub(super) fn pinned_offsets(&self) -> impl Iterator<Item = Offset> {
+        let queues = self.participants.by_session().values().map(|participant| &participant.queue);
+        let shared = queues.flat_map(|queue| queue.scan(queue.base())).filter_map(|(_, slot)| match slot {
+            Slot::Waiting(queued) if queued.group.is_some() => Some(queued.offset),
+            _ => None,
+        });
+        let hubs = self.hubs.by_gateway().values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
+        shared.chain(hubs).chain(self.retained.by_topic().iter().map(|(_, offset)| *offset))
+    }
+}
