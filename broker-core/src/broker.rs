@@ -20,6 +20,7 @@ use crate::api::{
 use crate::architecture::Architecture;
 use crate::architecture::centralized::{Centralized, StandaloneState};
 use crate::architecture::federated::Federated;
+use crate::architecture::ownership::FoundingKey;
 use crate::architecture::ownership::{MemberSetup, Ownership};
 use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
 use crate::base::feature_level::FeatureLevel;
@@ -78,9 +79,21 @@ pub fn open_as(
     recovered: Recovered,
     now: Instant,
 ) -> Result<Node, OpenError> {
+    open_with_key(max_level, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
+}
+
+/// Like [`open_as`], with the shard key for a new cluster.
+#[doc(hidden)]
+pub fn open_with_key(
+    max_level: FeatureLevel,
+    key: FoundingKey,
+    setup: Setup,
+    recovered: Recovered,
+    now: Instant,
+) -> Result<Node, OpenError> {
     let wall = setup.wall;
     let mut node = match setup.cluster.clone() {
-        Some(cluster) => open_member(max_level, setup, cluster, &recovered, now),
+        Some(cluster) => open_member(max_level, key, setup, cluster, &recovered, now),
         None => open_standalone(max_level, setup, recovered, now),
     }?;
     node.set_wall(now, wall);
@@ -113,6 +126,7 @@ pub fn open_federated(
 
 fn open_member(
     max_level: FeatureLevel,
+    key: FoundingKey,
     setup: Setup,
     cluster: ClusterSetup,
     recovered: &Recovered,
@@ -129,7 +143,8 @@ fn open_member(
         limits: QueueLimits::from(&setup.limits),
         snapshot_log_bytes: setup.snapshot_log_bytes,
     };
-    let mut routing = Ownership::open_as(max_level, member, recovered, now).map_err(OpenError::Member)?;
+    let mut routing =
+        Ownership::open_with_key(max_level, key, member, recovered, now).map_err(OpenError::Member)?;
     let rng =
         Rng::from_seed(setup.seed).fork("gateway").fork(&format!("{}.{}", setup.node, routing.boot_epoch()));
     let mut gateway = Gateway::new(setup.limits, id_ranges, rng);

@@ -269,6 +269,24 @@ pub enum Event {
         /// The name of the file in the data directory.
         file: String,
     },
+    /// A peer was founded with another shard key. The link is not used.
+    OtherShardKey {
+        /// The peer.
+        peer: NodeId,
+        /// The number of topic levels in this node's key; 0 is the whole topic.
+        own: u8,
+        /// The same for the peer.
+        theirs: u8,
+    },
+    /// Most of the many publishes of this node's clients go to one shard.
+    HotShard {
+        /// The shard.
+        shard: ShardId,
+        /// Its share of the publishes.
+        percent: u8,
+        /// A frequent shard key among them.
+        key: String,
+    },
 }
 
 /// The identity of a client, as far as it is known.

@@ -3,7 +3,6 @@
 use crate::model::{Model, Published};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
-use broker_core::membership::Placement;
 use broker_core::time::{Duration, Instant};
 use sim::history::{FaultId, NodeDown, Qos, What};
 use sim::scenario::{Architecture, FaultKind};
@@ -76,7 +75,7 @@ fn leader_losses(
 }
 
 fn failover(model: &Model<'_>, down: Instant, led: &BTreeSet<ShardId>) -> Failover {
-    let placement = Placement::new(u16::try_from(model.scenario.shards()).expect("few shards"));
+    let placement = model.scenario.placement();
     let after = |message: &&Published<'_>| {
         message.qos != Qos::AtMostOnce
             && message.will_of.is_none()

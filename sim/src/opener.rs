@@ -1,5 +1,6 @@
 //! Selects the broker core that the simulated nodes run.
 
+use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Federation, Setup};
@@ -43,6 +44,20 @@ pub trait Opener {
         let _ = (federation, setup, recovered, now);
         Err("it knows no federation".to_owned())
     }
+
+    /// Like [`Opener::open_as`], with the shard key for a new cluster.
+    #[doc(hidden)]
+    fn open_with_key(
+        &self,
+        program: FeatureLevel,
+        key: FoundingKey,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        let _ = key;
+        self.open_as(program, setup, recovered, now)
+    }
 }
 
 impl<F> Opener for F
@@ -70,7 +85,18 @@ impl Opener for Production {
         recovered: Recovered,
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
-        let broker = broker_core::broker::open_as(program, setup, recovered, now);
+        self.open_with_key(program, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
+    }
+
+    fn open_with_key(
+        &self,
+        program: FeatureLevel,
+        key: FoundingKey,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        let broker = broker_core::broker::open_with_key(program, key, setup, recovered, now);
         Ok(Box::new(broker.map_err(|error| error.to_string())?))
     }
 

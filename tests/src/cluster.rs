@@ -4,6 +4,7 @@ use crate::broker::quorate_binary;
 use crate::process::{Finished, Process};
 use broker_core::TopicName;
 use broker_core::ids::ShardId;
+use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::membership::Placement;
 use chaos_scenarios::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, free_net, host_of};
 use std::collections::BTreeMap;
@@ -95,7 +96,7 @@ impl Cluster {
     pub fn new(settings: Settings) -> Self {
         let folder = tempfile::tempdir().expect("there is room for a folder");
         fs::write(folder.path().join("secret"), "a secret of one test run\n").expect("it is ours");
-        let placement = Placement::new(settings.shape.0);
+        let placement = Placement::new(settings.shape.0).with_key_levels(FoundingKey::DEFAULT.levels);
         Cluster { folder, settings, processes: BTreeMap::new(), placement }
     }
 

@@ -40,6 +40,8 @@ pub enum BackupResponse {
 pub struct Topology {
     /// The number of shards.
     pub shards: u16,
+    /// The number of topic levels in the shard key, or 0 for the whole topic.
+    pub key_levels: u8,
     /// Whether the node is federated, so that it holds only its own sessions.
     pub is_federated: bool,
 }

@@ -151,7 +151,13 @@ impl<R: Read> Reader<R> {
         }
         let mut reader = Reader {
             input,
-            header: Header { id: 0, created_at: WallTime::default(), shards: 0, source: String::new() },
+            header: Header {
+                id: 0,
+                created_at: WallTime::default(),
+                shards: 0,
+                key_levels: 0,
+                source: String::new(),
+            },
             settings: Vec::new(),
             at: Checkpoint { offset: PREAMBLE_BYTES as u64, ..Checkpoint::default() },
             block_offset: 0,

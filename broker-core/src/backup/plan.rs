@@ -1,6 +1,6 @@
 //! Maps the records of a backup to the shards of a target cluster.
 //!
-//! The plan is a function of the file and the shard count alone. Each shard therefore gets the same
+//! The plan is a function of the file and the placement alone. Each shard therefore gets the same
 //! sequence of items in every attempt, which lets an interrupted restore continue. Its memory grows
 //! with the number of sessions, and not with the number of messages.
 
@@ -34,7 +34,7 @@ pub(super) struct Plan {
 
 struct Layout {
     placement: Placement,
-    source_shards: u16,
+    source: Placement,
     /// The sessions, by their keys in the backup.
     sessions: BTreeMap<Incarnation, PlannedSession>,
     /// The number of sessions of each shard.
@@ -66,9 +66,9 @@ impl Plan {
         placement: Placement,
         mut on_progress: impl FnMut(u64),
     ) -> Result<Plan, BackupError> {
-        let (source_shards, homes) = (reader.header().shards, vec![0; placement.shards().into()]);
-        let mut layout =
-            Layout { placement, source_shards, sessions: BTreeMap::new(), homes, has_orphans: false };
+        let source = Placement::new(reader.header().shards).with_key_levels(reader.header().key_levels);
+        let homes = vec![0; placement.shards().into()];
+        let mut layout = Layout { placement, source, sessions: BTreeMap::new(), homes, has_orphans: false };
         let mut client_ids = BTreeSet::new();
         while let Some(records) = reader.next_records()? {
             for record in &records {
@@ -194,7 +194,7 @@ impl Plan {
 
 impl Layout {
     fn keeps_positions(&self) -> bool {
-        self.source_shards == self.placement.shards()
+        self.source == self.placement || (self.source.shards(), self.placement.shards()) == (1, 1)
     }
 
     /// Whether another member of a shared subscription must take over `delivery`. A QoS 2 message
@@ -214,7 +214,7 @@ impl Layout {
                     .into_iter()
                     .for_each(|planned| planned.exchanges.inbound.extend(ids));
             }
-            Record::Release { shard, .. } if shard.0 >= self.source_shards => {
+            Record::Release { shard, .. } if shard.0 >= self.source.shards() => {
                 return Err("a shard does not exist");
             }
             Record::Release { session, shard, position } => self.add_release(*session, *shard, *position),
@@ -229,7 +229,7 @@ impl Layout {
                         planned.consuming.insert(shard);
                     });
                     if delivery.maybe_sent && delivery.qos == QoS::ExactlyOnce {
-                        let source = Placement::new(self.source_shards).topic_shard(&message.topic);
+                        let source = self.source.topic_shard(&message.topic);
                         self.add_release(delivery.session, source, delivery.position);
                     }
                 }
@@ -268,7 +268,7 @@ impl Layout {
             planned
                 .exchanges
                 .releases
-                .insert(PacketIdRanges::of(self.source_shards).shard(shard).id(position));
+                .insert(PacketIdRanges::of(self.source.shards()).shard(shard).id(position));
         }
     }
 }

@@ -45,7 +45,8 @@ pub async fn restore(
     let total = input.seek(SeekFrom::End(0))?;
     input.rewind()?;
     let reader = Reader::new(&mut input)?;
-    let placement = Placement::new(describe(cluster).await?.shards);
+    let topology = describe(cluster).await?;
+    let placement = Placement::new(topology.shards).with_key_levels(topology.key_levels);
     let on_progress =
         |bytes| cluster.on_progress(Progress { step: "verifying", bytes, percent: percent(bytes, total) });
     let mut plan = Plan::new(reader, placement, on_progress)?;

@@ -17,6 +17,8 @@ pub struct Header {
     pub created_at: WallTime,
     /// The source's number of shards, on which its packet identifiers depend.
     pub shards: u16,
+    /// The number of topic levels in the shard key, or 0 for the whole topic.
+    pub key_levels: u8,
     /// A description of the source.
     pub source: String,
 }

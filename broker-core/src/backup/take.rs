@@ -31,7 +31,11 @@ pub async fn take(
     let created_at = cluster.wall();
     let topology = describe(cluster).await?;
     let settings = retry(cluster, async |cluster| cluster.export_settings().await).await?;
-    let mut writer = Writer::new(out, Header { id, created_at, shards: topology.shards, source }, settings)?;
+    let mut writer = Writer::new(
+        out,
+        Header { id, created_at, shards: topology.shards, key_levels: topology.key_levels, source },
+        settings,
+    )?;
     let mut export_id = id;
     for (part, step) in
         [(ExportPart::Sessions, "reading sessions"), (ExportPart::Messages, "reading messages")]

@@ -124,7 +124,11 @@ impl Node {
                 vec![to_shard(placement.session_shard(&client_id), AdminOp::DeleteSession(client_id))]
             }
             Command::Backup(BackupRequest::Describe) => {
-                let topology = Topology { shards: placement.shards(), is_federated: backend.is_federated() };
+                let topology = Topology {
+                    shards: placement.shards(),
+                    key_levels: placement.key_levels(),
+                    is_federated: backend.is_federated(),
+                };
                 let outcome = Outcome::Backup(BackupResponse::Topology(topology));
                 self.commands.outcomes.push((RequestId(number), Ok(outcome)));
                 Vec::new()

@@ -1,4 +1,4 @@
-//! Backup, restore, salvage and message segments, on nodes in memory and without faults of the network.
+//! Backup, restore, salvage, segments and shard keys, on nodes in memory and without faults of the network.
 
 mod backlog;
 mod file;
@@ -6,4 +6,5 @@ mod memory_disk;
 mod qos2;
 mod restore;
 mod salvage;
+mod shard_key;
 mod testbed;

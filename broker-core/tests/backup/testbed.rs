@@ -1,6 +1,7 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
 use super::memory_disk::MemoryDisk;
+use broker_core::FeatureLevel;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::{self, Node};
 use broker_core::codec::packet::{
@@ -10,6 +11,7 @@ use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, PacketId};
 use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
+use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
 use broker_core::internal::backup::{self, BackupError, BackupRequest, BackupResponse, CallError, Cluster};
 use broker_core::internal::backup::{Restored, SettingsEntries};
@@ -44,6 +46,9 @@ pub(super) struct Testbed {
     now: Instant,
     pub(super) start: WallTime,
     pub(super) limits: Limits,
+    pub(super) key: FoundingKey,
+    /// The number of frames that nodes have received.
+    pub(super) frame_count: usize,
     pub(super) groups: GroupLimits,
     /// By default, a few messages fill a segment.
     pub(super) backlog: BacklogPolicy,
@@ -70,6 +75,8 @@ impl Testbed {
             now: Instant::ZERO,
             start: START,
             limits: Limits::default(),
+            key: FoundingKey::DEFAULT,
+            frame_count: 0,
             groups: GroupLimits::default(),
             backlog: BacklogPolicy {
                 segment_bytes: 600,
@@ -108,7 +115,8 @@ impl Testbed {
         let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
         let (mut wal, recovered) = Wal::open(disk, options).expect("the log opens");
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
-        let mut broker = broker::open(setup, recovered, self.now).expect("the node opens");
+        let mut broker = broker::open_with_key(FeatureLevel::NEWEST, self.key, setup, recovered, self.now)
+            .expect("the node opens");
         let options = BacklogOptions { policy: self.backlog, margin_bytes: 1 << 30 };
         broker
             .segment_port()
@@ -155,6 +163,7 @@ impl Testbed {
     fn settle(&mut self) {
         while let Some((from, to, frame)) = self.frames.pop_front() {
             if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
+                self.frame_count += 1;
                 self.input(to, Input::PeerFrame { peer: from, frame });
             }
         }
@@ -343,6 +352,11 @@ impl Testbed {
             .values_mut()
             .for_each(|(node, _)| node.set_room(self.now, DiskSpace { bytes, reserve: 0 }));
         self.advance(Duration::from_secs(1));
+    }
+
+    /// The shard key of a member.
+    pub(super) fn key_levels(&self, node: u32) -> u8 {
+        self.nodes[&NodeId(node)].0.directory().expect("a member").placement().key_levels()
     }
 }
 

@@ -2,7 +2,6 @@
 
 use super::{Checker, Violation, if_durable};
 use crate::model::{Copy, Delivery, Model, Published, SessionLifetime};
-use broker_core::membership::Placement;
 use sim::history::{ClientNo, Qos};
 use sim::scenario::Architecture;
 use std::collections::BTreeMap;
@@ -93,8 +92,8 @@ fn may_be_stale_qos0(
     overtaking: &Delivery<'_>,
     delivery: &Delivery<'_>,
 ) -> bool {
-    let Architecture::Ownership { shards, .. } = model.scenario.architecture else { return false };
-    let (sent, shard) = (message.first(), Placement::new(shards).topic_shard(&message.topic));
+    let Architecture::Ownership { .. } = model.scenario.architecture else { return false };
+    let (sent, shard) = (message.first(), model.scenario.placement().topic_shard(&message.topic));
     let gateway = model.conns[&sent.conn].node;
     message.qos == Qos::AtMostOnce
         && !message.retain

@@ -157,7 +157,13 @@ pub(crate) fn diagnose(
         }
         let model = Model::new(scenario, &outcome.history);
         asked.find_map(|(name, violation, question)| {
-            let mut diagnosis = explain(&model, &probes, Placement::new(shards), violation, question)?;
+            let mut diagnosis = explain(
+                &model,
+                &probes,
+                Placement::new(shards).with_key_levels(scenario.founding_key().levels),
+                violation,
+                question,
+            )?;
             if name != first {
                 diagnosis.cause = format!("for {name}, which is violated too, {}", diagnosis.cause);
             }

@@ -8,6 +8,7 @@ use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
 use super::sections::backlog::BacklogSection;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
+use super::sections::sharding::ShardingOptions;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use toml::de::DeTable;
@@ -18,6 +19,7 @@ use toml::de::DeTable;
 pub(crate) struct ExtraOptions {
     pub(crate) admin: AdminOptions,
     pub(crate) backlog: BacklogSection,
+    pub(crate) sharding: ShardingOptions,
     pub(crate) webhooks: WebhookOptions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) email: Option<EmailOptions>,
@@ -25,7 +27,7 @@ pub(crate) struct ExtraOptions {
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] = &["admin", "backlog", "webhooks", "email"];
+    const SECTIONS: &[&str] = &["admin", "backlog", "sharding", "webhooks", "email"];
 
     /// Rejects contradictory or unsafe values.
     pub(crate) fn check(&self) -> Result<(), InvalidOption> {

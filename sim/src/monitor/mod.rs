@@ -41,7 +41,7 @@ use crate::scenario::{Architecture, FaultKind, NodeSpec, Scenario};
 use broker_core::broker::Node;
 use broker_core::ids::{Lsn, NodeId, Term};
 use broker_core::internal::inspect::{ReplicaView, StateView};
-use broker_core::membership::Placement;
+
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Record, Recovered, Snapshot, WalError};
 use broker_core::{Broker, Input, Output, Setup};
@@ -174,8 +174,7 @@ impl Monitor {
                     .into_iter()
                     .try_for_each(|replica| standalone.on_start(recovered, journal, replica));
             };
-            let cluster =
-                monitor.cluster.get_or_insert_with(|| Cluster::new(Placement::new(directory.shape().0)));
+            let cluster = monitor.cluster.get_or_insert_with(|| Cluster::new(directory.placement()));
             monitor.sampler.get_or_insert_with(|| Sampler::new(setup.seed));
             monitor.setups.insert(node, setup);
             cluster.on_start(node, journal.last(), core.boot_epoch(), directory, &replicas)

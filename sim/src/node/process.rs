@@ -92,7 +92,7 @@ impl Process {
         let (now, records) = (cx.local_now(), recovered.records.len() as u64);
         let broker = guarded(|| match cx.scenario.architecture {
             Architecture::Federated(federation) => opener.open_federated(federation, setup, recovered, now),
-            _ => opener.open_as(program, setup, recovered, now),
+            _ => opener.open_with_key(program, cx.scenario.founding_key(), setup, recovered, now),
         });
         let mut broker = broker?.map_err(Exit::Refused)?;
         broker.set_auth_methods(&[AUTH_METHOD]);

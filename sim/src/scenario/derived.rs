@@ -1,8 +1,11 @@
 //! Node settings that follow from a scenario, whose released structs cannot get new fields.
 
+use super::{Action, FaultKind};
 use super::{NodeSpec, Scenario};
+use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::Limits;
+use broker_core::membership::Placement;
 use broker_core::wal::WalOptions;
 
 /// The sizes of message segments with small WAL segments. A few queued messages are enough to fill one.
@@ -21,5 +24,32 @@ impl Scenario {
             (options.policy.segment_bytes, options.policy.memory_bytes) = (bytes, 2 * bytes);
         }
         options
+    }
+
+    /// The shard key with which the cluster is founded. Older programs know only the whole topic. That key
+    /// is also used if it places all topics like the default, so that both ways of founding are simulated.
+    #[doc(hidden)]
+    pub fn founding_key(&self) -> FoundingKey {
+        let is_upgrade =
+            |kind: &FaultKind| matches!(kind, FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. });
+        let workloads = self.clients.iter().flat_map(|client| &client.workload).flat_map(|load| &load.topics);
+        let steps = self.steps.iter().filter_map(|step| match &step.action {
+            Action::Publish(publish) => Some(&publish.topic),
+            _ => None,
+        });
+        let is_deep =
+            workloads.chain(steps).any(|topic| topic.split('/').count() > FoundingKey::DEFAULT.levels.into());
+        if is_deep && !self.faults.iter().any(|fault| is_upgrade(&fault.kind)) {
+            FoundingKey::DEFAULT
+        } else {
+            FoundingKey::WHOLE_TOPIC
+        }
+    }
+
+    /// The mapping of topics and sessions to shards.
+    #[doc(hidden)]
+    pub fn placement(&self) -> Placement {
+        Placement::new(u16::try_from(self.shards().max(1)).unwrap_or(u16::MAX))
+            .with_key_levels(self.founding_key().levels)
     }
 }

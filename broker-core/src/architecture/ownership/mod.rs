@@ -47,6 +47,7 @@ use crate::replication::node_log::NodeLog;
 use crate::shard::{QueueLimits, ShardState};
 use cluster::cluster_id::FoundingGrace;
 use cluster::meta_group::MetaReplica;
+pub use cluster::shard_key::FoundingKey;
 use health::Statuses;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;

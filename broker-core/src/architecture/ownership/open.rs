@@ -1,5 +1,6 @@
 //! Opens a cluster member from the data recovered from its disk.
 
+use super::FoundingKey;
 use super::backlog::SegmentTransfers;
 use super::cluster::cluster_id::FoundingGrace;
 use super::cluster::{feature_levels, members};
@@ -20,8 +21,8 @@ use crate::base::format::FormatError;
 use crate::base::ids::{Lsn, NodeId, ShardId};
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
+use crate::membership::Introduction;
 use crate::membership::identity::Affiliation;
-use crate::membership::{Introduction, Placement};
 use crate::replication::node_log::{NodeLog, NodeLogError, Opened};
 use crate::shard::QueueLimits;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -123,11 +124,20 @@ impl Ownership {
         recovered: &Recovered,
         now: Instant,
     ) -> Result<Self, MemberOpenError> {
+        Ownership::open_with_key(max_level, FoundingKey::WHOLE_TOPIC, setup, recovered, now)
+    }
+
+    pub(crate) fn open_with_key(
+        max_level: FeatureLevel,
+        key: FoundingKey,
+        setup: MemberSetup,
+        recovered: &Recovered,
+        now: Instant,
+    ) -> Result<Self, MemberOpenError> {
         let MemberSetup { node, cluster, seed, limits, snapshot_log_bytes } = setup;
-        let placement = Placement::new(cluster.shards);
         let last = recovered.records.last().map(|record| record.lsn);
         let last = last.or(recovered.snapshot.as_ref().map(|snapshot| snapshot.upto)).unwrap_or_default();
-        let Opened { mut log, replicas: found, directory: recorded } =
+        let Opened { mut log, replicas: mut found, directory: recorded } =
             NodeLog::open_as(max_level, recovered, now).map_err(MemberOpenError::Log)?;
         feature_levels::check(max_level, recorded.as_ref(), &found)?;
         let begins = recorded.is_none();
@@ -135,6 +145,8 @@ impl Ownership {
         if !validate::is_valid_directory(&directory) {
             return Err(MemberOpenError::Log(NodeLogError::Directory(FormatError::Malformed)));
         }
+        let directory = key.apply(directory, begins, &mut found, &mut log);
+        let placement = directory.placement();
         let states = validate::restore_replicas(&found, placement)?;
         let fenced_by = match log.affiliation() {
             Some(Affiliation::Fenced { by }) => Some(by),

@@ -80,13 +80,13 @@ impl Members {
 
     /// Returns the number of shards and the state of those that were found, and adds warnings on
     /// the missing and possibly stale ones.
-    pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(u16, Shards), String> {
+    pub(super) fn merge(mut self, warnings: &mut Vec<String>) -> Result<(Placement, Shards), String> {
         let directory = self.directory.take().ok_or("no data directory was given")?;
         let count = directory.shape().0;
         if !(1..=crate::api::SHARDS_MAX).contains(&count) {
             return Err("the cluster's directory is malformed".to_owned());
         }
-        let placement = Placement::new(count);
+        let placement = directory.placement();
         let (mut shards, mut missing, mut stale) = (Shards::new(), Vec::new(), Vec::new());
         for shard in placement.all() {
             let replica = self.replicas.remove(&shard);
@@ -123,7 +123,7 @@ impl Members {
             warnings
                 .push("Possibly stale: the users and access rules may lack their latest changes.".to_owned());
         }
-        Ok((count, shards))
+        Ok((placement, shards))
     }
 
     /// Whether the intact replicas of `group` intersect every majority of its replicas.

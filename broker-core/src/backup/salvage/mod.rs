@@ -10,6 +10,7 @@ use super::summary::{Header, SettingsEntries, Summary};
 use crate::admin::Settings;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
+use crate::membership::Placement;
 use crate::message::is_node;
 use crate::shard::ShardState;
 use crate::shard::admin::record::{Exchanges, Record, SessionBackup};
@@ -86,8 +87,10 @@ impl Salvage {
         settings: SettingsEntries,
         mut on_progress: impl FnMut(u64),
     ) -> Result<Summary, BackupError> {
-        let (count, shards): (u16, Shards) = match self.standalone {
-            Some(state) => (1, Shards::from([(state.shard(), (state.clone(), state.clock()))])),
+        let (placement, shards) = match self.standalone {
+            Some(state) => {
+                (Placement::new(1), Shards::from([(state.shard(), (state.clone(), state.clock()))]))
+            }
             None => self.members.merge(&mut self.warnings).map_err(BackupError::Unsalvageable)?,
         };
         if shards.values().any(|(state, _)| state.is_restoring()) {
@@ -107,7 +110,17 @@ impl Salvage {
                 rebuilt.len()
             ));
         }
-        let mut writer = Writer::new(out, Header { id, created_at: wall, shards: count, source }, settings)?;
+        let mut writer = Writer::new(
+            out,
+            Header {
+                id,
+                created_at: wall,
+                shards: placement.shards(),
+                key_levels: placement.key_levels(),
+                source,
+            },
+            settings,
+        )?;
         let mut sealed = SegmentReader::new(disks);
         for part in [ExportPart::Sessions, ExportPart::Messages] {
             for (state, clock) in shards.values() {

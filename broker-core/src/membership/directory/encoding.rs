@@ -13,6 +13,7 @@ const VERSIONS: Versions = Versions(&[
     (2, FeatureLevel::THIRD),
     (WITH_SETTINGS, FeatureLevel::THIRD),
     (WITH_FORMER_ADDRESSES, FeatureLevel::THIRD),
+    (WITH_SHARD_KEY, FeatureLevel::THIRD),
 ]);
 
 /// The format version of a [`Directory`] whose settings have been changed.
@@ -20,9 +21,16 @@ const WITH_SETTINGS: u8 = 3;
 /// The format version of a [`Directory`] in which a member's address has changed.
 const WITH_FORMER_ADDRESSES: u8 = 4;
 
+/// The version that also holds a shard key other than the whole topic.
+const WITH_SHARD_KEY: u8 = 5;
+
 impl Directory {
     /// Encodes the directory for storage or transmission.
     pub fn encode(&self) -> Bytes {
+        if self.key_levels > 0 {
+            let value = (self, self.level, self.founding_replicas, &self.settings, &self.former_addresses);
+            return format::encode_marked(WITH_SHARD_KEY, &(value, self.key_levels));
+        }
         if !self.former_addresses.is_empty() {
             let value = (self, self.level, self.founding_replicas, &self.settings, &self.former_addresses);
             return format::encode_marked(WITH_FORMER_ADDRESSES, &value);
@@ -61,6 +69,16 @@ impl Directory {
                     founding_replicas,
                     settings,
                     former_addresses,
+                    ..directory
+                },
+            ),
+            WITH_SHARD_KEY => format::exactly(value).map(
+                |(directory, level, founding_replicas, settings, former_addresses, key_levels)| Directory {
+                    level,
+                    founding_replicas,
+                    settings,
+                    former_addresses,
+                    key_levels,
                     ..directory
                 },
             ),

@@ -12,6 +12,7 @@ mod settings;
 pub use refusal::Refusal;
 pub use replica_count::ReplicaCountError;
 
+use super::Placement;
 use super::layout;
 use super::ring::{Ring, RingParams, Weight};
 use super::settings::{ChangeId, Settings, SettingsChange};
@@ -165,6 +166,9 @@ pub struct Directory {
     members: BTreeMap<NodeId, Member>,
     former: BTreeSet<NodeId>,
     assignments: BTreeMap<ShardId, Assignment>,
+    /// The number of topic levels in the shard key, or 0 for the whole topic. It never changes.
+    #[serde(skip)]
+    key_levels: u8,
     #[serde(skip)]
     settings: Settings,
     /// The earlier addresses of each member whose address has changed.
@@ -213,6 +217,7 @@ impl Directory {
             assignments: BTreeMap::new(),
             level: FeatureLevel::FIRST,
             founding_replicas: None,
+            key_levels: 0,
             former_addresses: BTreeMap::new(),
             settings: Settings::default(),
         }
@@ -450,6 +455,18 @@ impl Directory {
             self.former_addresses.remove(&node);
         }
         gone
+    }
+
+    /// The mapping of topics and sessions to shards.
+    #[doc(hidden)]
+    pub fn placement(&self) -> Placement {
+        Placement::new(self.shards).with_key_levels(self.key_levels)
+    }
+
+    /// Sets the shard key of a new cluster. Older versions know only 0, the whole topic.
+    pub(crate) fn with_key_levels(self, key_levels: u8) -> Self {
+        let level = if key_levels == 0 { FeatureLevel::FIRST } else { FeatureLevel::THIRD };
+        Directory { key_levels, level, ..self }
     }
 }
 

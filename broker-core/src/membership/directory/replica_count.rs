@@ -83,6 +83,9 @@ impl Directory {
     /// node has no logs yet.
     pub(crate) fn is_compatible_with(&self, newer: &Directory) -> bool {
         let is_joining = self.version == 0;
+        if !is_joining && self.key_levels != newer.key_levels {
+            return false;
+        }
         self.shards == newer.shards && (is_joining || self.founding_replicas() == newer.founding_replicas())
     }
 

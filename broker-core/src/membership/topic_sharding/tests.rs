@@ -47,3 +47,39 @@ fn the_placement_never_changes() {
     assert_eq!(topics, [13, 2, 6, 0, 9]);
     assert_eq!(clients, [5, 0, 3, 15]);
 }
+
+#[test]
+fn filter_with_a_literal_shard_key_needs_one_shard() {
+    let placement = Placement::new(16).with_key_levels(2);
+    let home = FilterShards::One(placement.topic_shard(&topic("dev/7")));
+    for text in ["dev/7", "dev/7/#", "dev/7/+/set", "$share/g/dev/7/#"] {
+        assert_eq!(placement.filter_shards(&filter(text)), home, "{text}");
+    }
+    for text in ["#", "dev/#", "dev/+/set", "+/7/set"] {
+        assert_eq!(placement.filter_shards(&filter(text)), FilterShards::All, "{text}");
+    }
+}
+
+#[test]
+fn filter_covers_the_shard_of_every_topic_that_it_matches() {
+    let paths = |levels: &[&str]| {
+        let mut paths: Vec<String> = levels.iter().map(ToString::to_string).collect();
+        for _ in 0..2 {
+            let longer =
+                paths.iter().flat_map(|path| levels.iter().map(move |level| format!("{path}/{level}")));
+            paths.extend(longer.collect::<Vec<_>>());
+        }
+        paths.into_iter().map(ByteString::from)
+    };
+    for filter in paths(&["", "a", "+", "#"]).filter_map(|text| TopicFilter::parse(&text).ok()) {
+        let topics = paths(&["", "a", "b"]).filter_map(|text| TopicName::parse(text).ok());
+        for topic in topics.filter(|topic| filter.matches(topic)) {
+            for placement in (0..4).map(|levels| Placement::new(64).with_key_levels(levels)) {
+                assert!(
+                    placement.filter_shards(&filter).contains(placement.topic_shard(&topic)),
+                    "{filter}, {topic:?}"
+                );
+            }
+        }
+    }
+}

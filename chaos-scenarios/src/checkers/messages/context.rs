@@ -3,7 +3,6 @@
 use crate::checkers::{CONTEXT_SEPARATOR, Violation};
 use crate::model::{Conn, Model, Published, RecordIndex};
 use broker_core::event::Event;
-use broker_core::membership::Placement;
 use sim::history::What;
 use sim::scenario::Architecture;
 
@@ -90,8 +89,8 @@ fn reconnection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> String {
 
 /// The last election, snapshot installation or lease expiry of the topic's shard after `message` was sent.
 fn shard_change(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
-    let Architecture::Ownership { shards, .. } = model.scenario.architecture else { return None };
-    let own = Placement::new(shards).topic_shard(&message.topic);
+    let Architecture::Ownership { .. } = model.scenario.architecture else { return None };
+    let own = model.scenario.placement().topic_shard(&message.topic);
     model.history.records.get(message.first().place..=until)?.iter().rev().find_map(|record| {
         let What::Broker { node, event } = &record.what else { return None };
         let change = match event {

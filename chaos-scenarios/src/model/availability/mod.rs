@@ -118,7 +118,7 @@ impl Availability {
         let changes = model.ground.windows.iter().filter(|window| window.changes_membership());
         let mut availability = Availability {
             budget,
-            placement: Placement::new(u16::try_from(model.scenario.shards()).ok()?),
+            placement: model.scenario.placement(),
             impairments: impairments::read(model, &budget),
             shards: read_terms(model),
             reconfigured_at: changes.map(|window| window.from).min().unwrap_or(NEVER),

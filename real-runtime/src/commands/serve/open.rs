@@ -12,6 +12,7 @@ use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
 use crate::transport::Stream;
 use crate::util::clock;
 use crate::util::clock::Clock;
+use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::membership::Directory;
@@ -100,11 +101,18 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
     };
     let broker = match config.cluster.as_ref().and_then(ClusterOptions::federation) {
         Some(federation) => broker::open_federated(federation, setup, recovered, clock.now()),
-        None => broker::open(setup, recovered, clock.now()),
+        None => broker::open_with_key(
+            FeatureLevel::NEWEST,
+            extra.sharding.founding_key(),
+            setup,
+            recovered,
+            clock.now(),
+        ),
     };
     let broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
+        extra.sharding.warn_if_ignored(directory);
     }
     Ok(Loaded { broker, scanned, identity, clock, backlog: extra.backlog.options(config) })
 }

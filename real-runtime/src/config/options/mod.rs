@@ -7,7 +7,7 @@ use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
     admin, alerts, auth, backlog, cluster, limits, log, monitoring, net, notifications, protection, proxy,
-    storage, tls, websocket,
+    sharding, storage, tls, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -22,6 +22,7 @@ const SECTIONS: &[Section] = &[
     websocket::WebSocketOptions::SECTION,
     monitoring::MonitoringOptions::SECTION,
     backlog::BacklogSection::SECTION,
+    sharding::ShardingOptions::SECTION,
     admin::AdminOptions::SECTION,
     alerts::AlertOptions::SECTION,
     notifications::WebhookOptions::SECTION,

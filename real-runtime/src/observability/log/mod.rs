@@ -216,6 +216,24 @@ impl EventLog {
                     shard = shard.0, "removed a shard replica from this node"
                 );
             }
+            Event::OtherShardKey { peer, own, theirs } => {
+                if let Some(suppressed) = self.topology_mismatch.admit(now, ()) {
+                    error!(
+                        name: "other_shard_key", target: "peers",
+                        suppressed,
+                        "node {peer} uses `sharding.key_levels = {theirs}`, and this node uses {own}; set the \
+                         cluster's value on the node that has not served yet, and restart it"
+                    );
+                }
+            }
+            Event::HotShard { shard, percent, key } => {
+                warn!(
+                    name: "hot_shard", target: "clients",
+                    shard = shard.0, percent, key,
+                    "one shard receives most of this node's publishes, so more nodes would not add capacity; vary \
+                     the first topic levels, or raise `sharding.key_levels` (docs/guide/topics.md)"
+                );
+            }
             Event::OtherShape { cluster, own } => {
                 if let Some(suppressed) = self.topology_mismatch.admit(now, ()) {
                     let ((shards, replicas), (own_shards, own_replicas)) = (cluster, own);

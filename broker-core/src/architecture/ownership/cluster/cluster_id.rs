@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 
 /// The log index of a new group's initial state.
-const INITIAL_INDEX: Index = Index(1);
+pub(super) const INITIAL_INDEX: Index = Index(1);
 
 /// The reason string in the CONNACK with which a node that has lost its data refuses clients.
 pub(in crate::architecture::ownership) const FENCED: &str =
@@ -168,7 +168,10 @@ impl Ownership {
             && now < self.founding.until
             && self.directory.members().keys().any(is_missing)
             && self.is_empty();
-        is_in_grace || self.fenced_by.is_some()
+        // A peer of an older version may hold this cluster's data, but cannot report that to a founder whose
+        // shard key it does not know.
+        let may_be_upgrade = self.directory.version() == 1 && self.has_outdated_peer() && self.is_empty();
+        is_in_grace || may_be_upgrade || self.fenced_by.is_some()
     }
 
     /// Whether no replica on this node has an entry beyond its initial state.

@@ -92,6 +92,8 @@ impl Ownership {
             return;
         }
         marker!(DirectoryAdopted);
+        self.placement = directory.placement();
+        self.shard_client.placement = self.placement;
         self.log.directory(&directory);
         self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;

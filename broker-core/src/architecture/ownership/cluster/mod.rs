@@ -5,3 +5,4 @@ pub(super) mod cluster_id;
 pub(super) mod feature_levels;
 pub(super) mod members;
 pub(super) mod meta_group;
+pub(super) mod shard_key;

@@ -33,6 +33,7 @@ impl Ownership {
                 gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
             }
             Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
+            Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway),
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}
             Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),

@@ -240,6 +240,8 @@ pub(in crate::architecture::ownership) enum Frame {
     Admin(Box<AdminFrame>),
     /// The transfer of a message segment between replicas.
     Segment(Box<SegmentFrame>),
+    /// The number of topic levels in the sender's shard key. It precedes `Identity` in the handshake.
+    ShardKey(u8),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -378,6 +380,7 @@ impl Frame {
             | Frame::Answer { verdict: Verdict::Admin(_) | Verdict::QueueFull, .. }
             | Frame::Admin(_)
             | Frame::Segment(_)
+            | Frame::ShardKey(_)
             | Frame::Disk(_)
             | Frame::Status(_)
             | Frame::VolatilePushFrom { .. }

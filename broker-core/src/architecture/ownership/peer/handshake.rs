@@ -25,6 +25,8 @@ pub(in crate::architecture::ownership) struct PeerHandshake {
     is_identified: bool,
     /// Whether the link must not be used.
     is_excluded: bool,
+    /// Whether the peer does not support this node's feature level.
+    is_outdated: bool,
 }
 
 impl Ownership {
@@ -62,6 +64,7 @@ impl Ownership {
             return;
         }
         if !self.check_peer_levels(peer, levels, gateway) {
+            self.handshakes.entry(peer).or_default().is_outdated = levels.newest < self.directory.level();
             return;
         }
         self.founding.on_introduction(peer);
@@ -79,6 +82,9 @@ impl Ownership {
         // A fenced node withholds its `Identity` frame, so that the peer never completes the
         // handshake.
         if self.exchanges_identity_with(peer) && self.fenced_by.is_none() {
+            if let Some(levels) = self.known_key_levels() {
+                gateway.output(Output::SendPeer { peer, frame: Frame::ShardKey(levels).encode() });
+            }
             gateway.output(Output::SendPeer { peer, frame: Frame::Identity(self.cluster_id()).encode() });
         }
         self.try_complete_handshake(peer, gateway);
@@ -128,7 +134,7 @@ impl Ownership {
     }
 
     fn try_complete_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
-        let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded }) =
+        let Some(&PeerHandshake { is_sent, is_accepted, is_identified, is_excluded, .. }) =
             self.handshakes.get(&peer)
         else {
             return;
@@ -138,5 +144,9 @@ impl Ownership {
             self.handshakes.remove(&peer);
             self.on_handshake_complete(peer, gateway);
         }
+    }
+
+    pub(in crate::architecture::ownership) fn has_outdated_peer(&self) -> bool {
+        self.handshakes.values().any(|handshake| handshake.is_outdated)
     }
 }

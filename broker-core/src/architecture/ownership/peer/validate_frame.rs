@@ -89,6 +89,7 @@ impl Frame {
             | Frame::AskSessionInTerm { .. }
             | Frame::Admin(_)
             | Frame::Segment(_)
+            | Frame::ShardKey(_)
             | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }

@@ -10,6 +10,7 @@ mod attach;
 mod audit;
 mod client;
 mod gather;
+mod hot_shards;
 mod hub_subscriptions;
 mod inspect;
 mod leases;
@@ -47,7 +48,8 @@ use takeover::Yields;
 /// The state of a gateway as a client of all shards.
 #[derive(Debug)]
 pub(super) struct ShardClient {
-    placement: Placement,
+    pub(super) placement: Placement,
+    hot_shards: hot_shards::HotShards,
     /// One stream of requests for each shard.
     streams: Vec<RequestStream>,
     /// The shards that may have unsent requests.
@@ -87,6 +89,7 @@ impl ShardClient {
         ShardClient {
             placement,
             streams,
+            hot_shards: hot_shards::HotShards::default(),
             requesting: ShardSet::default(),
             unlogged_pending: ShardSet::default(),
             clients: BTreeMap::new(),
@@ -156,6 +159,9 @@ impl ShardClient {
         match intent {
             Intent::Attach { receipt, claim, attach } => self.on_connect(receipt, claim, attach, now, out),
             Intent::Publish { conn, session, durable, receipt, inbound, message } => {
+                if let Some(report) = self.hot_shards.record(self.placement, &message.topic, now) {
+                    gateway.event(report);
+                }
                 let inbound = inbound.filter(|_| durable);
                 self.on_publish(conn, session, receipt, inbound, message, gateway, out);
             }

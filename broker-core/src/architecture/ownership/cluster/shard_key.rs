@@ -1,0 +1,75 @@
+//! Makes all members use one shard key. Founders take it from their configuration and compare it in the
+//! handshake. A joining node takes it from the directory.
+
+use super::cluster_id::INITIAL_INDEX;
+use super::meta_group::MetaReplica;
+use crate::architecture::ownership::Ownership;
+use crate::base::ids::{NodeId, ShardId};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::{Directory, META};
+use crate::replication::node_log::NodeLog;
+use crate::replication::replica::Replica;
+use std::collections::BTreeMap;
+
+/// The shard key with which a node founds a cluster. It has no effect on an existing cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FoundingKey {
+    /// The number of topic levels, or 0 for the whole topic.
+    pub levels: u8,
+    /// Whether an operator chose it. It then replaces the key of an earlier start that stored no entry.
+    pub is_explicit: bool,
+}
+
+impl FoundingKey {
+    /// The key of new clusters.
+    pub const DEFAULT: FoundingKey = FoundingKey { levels: 2, is_explicit: false };
+
+    /// The key of the released versions.
+    pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
+
+    /// Applies the key to a founder's directory. The caller records the directory of a first start.
+    pub(in crate::architecture::ownership) fn apply(
+        self,
+        directory: Directory,
+        is_first_start: bool,
+        replicas: &mut BTreeMap<ShardId, Replica>,
+        log: &mut NodeLog,
+    ) -> Directory {
+        let is_unused = directory.version() == 1
+            && log.affiliation().is_none()
+            && replicas.values().all(|replica| replica.last() <= INITIAL_INDEX);
+        if !is_unused || !(is_first_start || self.is_explicit) {
+            return directory;
+        }
+        let directory = directory.with_key_levels(self.levels);
+        if !is_first_start {
+            if let Some(meta) = replicas.get_mut(&META) {
+                meta.machine = MetaReplica::chunks(&directory);
+                log.append_snapshot(META, &meta.base, &meta.machine);
+            }
+            log.directory(&directory);
+        }
+        directory
+    }
+}
+
+impl Ownership {
+    /// This node's shard key, unless it is joining and has no directory yet.
+    pub(in crate::architecture::ownership) fn known_key_levels(&self) -> Option<u8> {
+        (self.directory.version() > 0).then(|| self.placement.key_levels())
+    }
+
+    /// Refuses a peer that maps topics to other shards.
+    pub(in crate::architecture::ownership) fn on_shard_key(
+        &mut self,
+        peer: NodeId,
+        theirs: u8,
+        gateway: &mut Gateway,
+    ) {
+        if let Some(own) = self.known_key_levels().filter(|own| *own != theirs) {
+            gateway.event(Event::OtherShardKey { peer, own, theirs });
+            self.exclude(peer);
+        }
+    }
+}
