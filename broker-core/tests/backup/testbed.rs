@@ -110,7 +110,12 @@ impl Testbed {
             snapshot_log_bytes: self.snapshot_log_bytes,
             report_every: None,
             wall: self.wall(),
-            cluster: (members > 0).then(|| ClusterSetup { founders, shards, replicas, groups: self.groups }),
+            cluster: (members > 0).then_some(ClusterSetup {
+                founders,
+                shards,
+                replicas,
+                groups: self.groups,
+            }),
         };
         let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
         let (mut wal, recovered) = Wal::open(disk, options).expect("the log opens");
