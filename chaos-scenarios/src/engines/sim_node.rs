@@ -139,7 +139,7 @@ impl SimNode {
         let records = recovered.records.len() as u64;
         let clock = Clock::start();
         let seed = self.host.borrow_mut().rng.next_u64();
-        let key = run_context.scenario.founding_key();
+        let key = run_context.scenario().founding_key();
         let mut broker = broker_core::broker::open_with_key(
             broker_core::FeatureLevel::NEWEST,
             key,
@@ -150,7 +150,7 @@ impl SimNode {
         .map_err(|error| NodeExit::Refused(error.to_string()))?;
         let mut wal = found.repair().map_err(NodeExit::from)?;
         if let Some(port) = broker.segment_port() {
-            port.connect(run_context.scenario.backlog_options(&self.spec), wal.recover_message_segments()?);
+            port.connect(run_context.scenario().backlog_options(&self.spec), wal.recover_message_segments()?);
         }
         self.record_recovery(run_context, records, wal.report());
         let life = broker.boot_epoch();
