@@ -31,6 +31,8 @@ pub struct Upstream<O, T> {
     unanswered: VecDeque<Unanswered<O, T>>,
     /// Requests with a lower sequence number have been sent to the current leader.
     sent: Sequence,
+    /// The first request that has not been sent to any leader.
+    never_sent: Sequence,
 }
 
 /// A request to send.
@@ -48,7 +50,7 @@ pub struct Request<'a, O> {
 impl<O, T> Upstream<O, T> {
     /// Creates an empty stream with no known leader.
     pub fn new() -> Self {
-        Upstream { leader: None, term: 0, next: 1, unanswered: VecDeque::new(), sent: 1 }
+        Upstream { leader: None, term: 0, next: 1, unanswered: VecDeque::new(), sent: 1, never_sent: 1 }
     }
 
     /// Queues a request and returns its sequence number.
@@ -114,6 +116,7 @@ impl<O, T> Upstream<O, T> {
         let from = if known { self.sent } else { Sequence::MAX };
         if known {
             self.sent = self.next;
+            self.never_sent = self.next;
         }
         let sent = self.unanswered.partition_point(|one| one.sequence < from);
         let open = self.unanswered.range(sent..).filter(|one| one.ticket.is_some());
@@ -149,6 +152,12 @@ impl<O, T> Upstream<O, T> {
     /// Closes the stream and returns the caller's context for each unanswered request, in order.
     pub fn abandon(self) -> impl Iterator<Item = T> {
         self.unanswered.into_iter().filter_map(|one| one.ticket)
+    }
+
+    /// The newest request, if no leader can have seen it, so that it may still be changed.
+    pub(crate) fn last_never_sent(&mut self) -> Option<(&mut O, &mut T)> {
+        let last = self.unanswered.back_mut().filter(|last| last.sequence >= self.never_sent)?;
+        Some((&mut last.op, last.ticket.as_mut()?))
     }
 }
 

@@ -201,6 +201,8 @@ pub enum Op {
     Admin(Box<AdminOp>),
     /// Maintains the message segments.
     Backlog(Box<BacklogOp>),
+    /// [`Op::Progress`] for several sessions of one gateway.
+    ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
 }
 
 impl Op {
@@ -212,6 +214,17 @@ impl Op {
         }
     }
 
+    /// The delivery progress that this operation reports, by session.
+    #[doc(hidden)]
+    pub fn progress(&self) -> impl Iterator<Item = (Attachment, &[(Position, DeliveryStep)])> {
+        let (one, batch) = match self {
+            Op::Progress { session, steps } => (Some((*session, &steps[..])), &[][..]),
+            Op::ProgressBatch(batch) => (None, &batch[..]),
+            _ => (None, &[][..]),
+        };
+        one.into_iter().chain(batch.iter().map(|(session, steps)| (*session, &steps[..])))
+    }
+
     /// The feature level required to apply this operation.
     pub fn level(&self) -> FeatureLevel {
         match self {
@@ -220,7 +233,9 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }
-            Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) => FeatureLevel::THIRD,
+            Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {
+                FeatureLevel::THIRD
+            }
             Op::AttachAs { .. }
             | Op::Own { .. }
             | Op::Clock(_)

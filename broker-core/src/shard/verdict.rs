@@ -96,6 +96,8 @@ pub enum Verdict {
     Admin(AdminVerdict),
     /// A subscriber's queue is full, and the policy is to refuse the message.
     QueueFull,
+    /// An `Op::ProgressBatch` was applied, except for these connections, which are fenced.
+    PartlyFenced(Vec<Attachment>),
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.

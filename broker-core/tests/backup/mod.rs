@@ -1,6 +1,7 @@
 //! Backup, restore, salvage, segments and shard keys, on nodes in memory and without faults of the network.
 
 mod backlog;
+mod fan_out;
 mod file;
 mod memory_disk;
 mod qos2;

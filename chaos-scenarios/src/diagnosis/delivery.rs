@@ -174,8 +174,7 @@ fn resent(evidence: &Evidence<'_>, tag: Tag, first: &Transfer<'_>, push: &Hop<'_
         return Some("the gateway's delivery cursor went back on the same connection".to_owned());
     }
     let reports = |op: &Op| {
-        let Op::Progress { session: from, steps } = op else { return false };
-        *from == session && steps.iter().any(|(at, _)| *at == position)
+        op.progress().any(|(from, steps)| from == session && steps.iter().any(|(at, _)| *at == position))
     };
     let progress = evidence.log(push.frame.shard?).find(|applied| reports(&applied.entry.op));
     Some(match progress {

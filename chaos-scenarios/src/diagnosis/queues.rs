@@ -208,8 +208,10 @@ fn removed(
             _ => None,
         });
     let reason = match (&removal.entry.op, ended) {
-        (Op::Progress { steps, .. }, _) => {
-            let step = steps.iter().find(|(at, _)| *at == position).map(|(_, step)| format!("{step:?}"));
+        (op @ (Op::Progress { .. } | Op::ProgressBatch(_)), _) => {
+            let mut steps =
+                op.progress().filter(|(from, _)| from.incarnation == session).flat_map(|(_, steps)| steps);
+            let step = steps.find(|(at, _)| *at == position).map(|(_, step)| format!("{step:?}"));
             let drops = evidence.model.drops.get(&(Some(&*participant.client_id), tag));
             let drop = drops
                 .and_then(|drops| drops.last())

@@ -234,6 +234,22 @@ impl ShardState {
                 Verdict::Applied
             }
             Op::Admin(op) => Verdict::Admin(self.apply_admin(producer, op, effects)),
+            Op::ProgressBatch(batch) => {
+                let mut fenced = Vec::new();
+                for (session, steps) in batch {
+                    if self.admit(*session) {
+                        self.topics.record_progress(
+                            session.incarnation,
+                            steps,
+                            &self.context.limits,
+                            effects,
+                        );
+                    } else {
+                        fenced.push(*session);
+                    }
+                }
+                if fenced.is_empty() { Verdict::Applied } else { Verdict::PartlyFenced(fenced) }
+            }
             Op::Backlog(op) => {
                 self.topics.apply_backlog_op(op);
                 Verdict::Applied
@@ -377,6 +393,7 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         | Op::Progress { .. }
         | Op::SetReadRules { .. }
         | Op::Admin(_)
+        | Op::ProgressBatch(_)
         | Op::Touch { .. } => !matches!(producer, Some(Producer::Shard(_))),
     }
 }

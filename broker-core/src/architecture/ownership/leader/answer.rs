@@ -40,7 +40,9 @@ impl ShardLeader {
             }
             // The client's delivery progress advances the send window, so more of its queue can be
             // sent.
-            Op::Progress { session, .. } => drop(self.ready.insert(session.incarnation)),
+            op @ (Op::Progress { .. } | Op::ProgressBatch(_)) => {
+                self.ready.extend(op.progress().map(|(session, _)| session.incarnation));
+            }
             Op::Hear { .. } => self.unlogged.note_subscription(),
             Op::Heard { .. } => {
                 self.hubs_ready.extend(entry.stamp.and_then(|stamp| stamp.producer.gateway()));

@@ -125,7 +125,8 @@ impl ShardLeader {
                 });
                 next = next.next();
             }
-            if items.is_empty() && end == feed.end {
+            // A gateway whose window is still open learns the new end with the next message.
+            if items.is_empty() && (end == feed.end || next < feed.end) {
                 break;
             }
             feed.end = end;

@@ -2,11 +2,13 @@
 
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
 use super::frame_view::{frame_above_level, invalid_frame, rejected_raft_message, undecodable_frame};
+use super::push_batch::PushBatch;
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::architecture::ownership::{Ownership, disk_space};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId, Term};
 use crate::base::time::{Instant, WallTime};
 use crate::event::Event;
@@ -17,6 +19,7 @@ use crate::probe::Probe;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::UnloggedPublishId;
 use bytes::Bytes;
+use std::collections::BTreeMap;
 
 /// The frame buffer is reused only while its capacity is at most this many frames.
 const FRAME_BUFFER_CAPACITY_MAX: usize = 64;
@@ -36,6 +39,15 @@ impl Ownership {
             Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway),
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}
+            Ok(Frame::PushBatch(batch)) => {
+                match batch
+                    .split()
+                    .filter(|frames| frames.iter().all(|frame| frame.is_valid(peer, self.placement)))
+                {
+                    Some(frames) => frames.into_iter().for_each(|frame| self.on_frame(peer, frame, gateway)),
+                    None => gateway.event(Event::PeerFrameRefused { peer }),
+                }
+            }
             Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),
             frame => {
                 probe!(match &frame {
@@ -73,6 +85,9 @@ impl Ownership {
     /// peers are encoded by reference instead of being moved out of the buffer.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
+        let merges = self.directory.level() >= FeatureLevel::THIRD
+            && frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
+        let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();
         for OutgoingFrame { to, frame } in &*frames {
             probe!(frame.view(self.placement).map(|frame| Probe::FrameSent {
                 to: *to,
@@ -82,8 +97,18 @@ impl Ownership {
             probe!(frame_above_level(*to, frame, self.peer_levels.get(to).copied(), self.directory.level()));
             if *to == self.node {
                 has_loopback = true;
+            } else if self.up.contains(to) && merges {
+                by_peer.entry(*to).or_default().push(frame);
             } else if self.up.contains(to) {
                 self.piggyback.send(*to, frame, gateway);
+            }
+        }
+        for (to, frames) in by_peer {
+            let mut rest = &frames[..];
+            while let Some(first) = rest.first() {
+                let (count, batch) = PushBatch::merge(rest).unzip();
+                self.piggyback.send(to, batch.as_ref().unwrap_or(first), gateway);
+                rest = &rest[count.unwrap_or(1)..];
             }
         }
         if has_loopback {

@@ -4,6 +4,7 @@
 //! feature level 1 neither send nor read that suffix.
 
 use super::admin_frame::AdminFrame;
+use super::push_batch::PushBatch;
 use super::segment_frame::SegmentFrame;
 use super::status::{DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
@@ -242,6 +243,8 @@ pub(in crate::architecture::ownership) enum Frame {
     Segment(Box<SegmentFrame>),
     /// The number of topic levels in the sender's shard key. It precedes `Identity` in the handshake.
     ShardKey(u8),
+    /// Several `Push` frames that share their messages.
+    PushBatch(Box<PushBatch>),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -326,6 +329,7 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
             format!("Push: {}", items.join(", "))
         }
         Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
+        Frame::PushBatch(_) => "PushBatch".to_owned(),
         Frame::HubPushAgain { .. } => "HubPushAgain".to_owned(),
         Frame::Pass { publishes, .. } => format!("Pass of {}", publishes.len()),
         Frame::PassPush { messages, .. } => format!("PassPush of {}", messages.len()),
@@ -377,9 +381,13 @@ impl Frame {
             | Frame::NotVouched { .. }
             | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
             Frame::Identity(_)
-            | Frame::Answer { verdict: Verdict::Admin(_) | Verdict::QueueFull, .. }
+            | Frame::Answer {
+                verdict: Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_),
+                ..
+            }
             | Frame::Admin(_)
             | Frame::Segment(_)
+            | Frame::PushBatch(_)
             | Frame::ShardKey(_)
             | Frame::Disk(_)
             | Frame::Status(_)

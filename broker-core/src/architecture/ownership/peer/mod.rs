@@ -7,6 +7,7 @@ mod frame_view;
 pub(super) mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod piggyback;
+mod push_batch;
 pub(super) mod segment_frame;
 pub(super) mod status;
 pub(super) mod validate_frame;

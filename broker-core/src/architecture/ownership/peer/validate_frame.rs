@@ -96,6 +96,8 @@ impl Frame {
             | Frame::Changed { .. }
             | Frame::Introduction(..)
             | Frame::Stranger(_) => true,
+            // The parts are validated instead.
+            Frame::PushBatch(_) => false,
         }
     }
 }

@@ -115,6 +115,12 @@ impl ShardClient {
                     self.on_hub_subscription_answered(shard, out);
                 }
             }
+            OnAnswer::ProgressBatch(sessions) => {
+                sessions.into_iter().for_each(|session| self.yields.on_answer(Some(session)));
+                if let Verdict::PartlyFenced(fenced) = verdict {
+                    fenced.into_iter().for_each(|session| self.evict(session, gateway));
+                }
+            }
             OnAnswer::Progress { session, receipt } => match (verdict, receipt) {
                 (Verdict::Fenced, _) => self.evict(session, gateway),
                 (_, Some(receipt)) => {

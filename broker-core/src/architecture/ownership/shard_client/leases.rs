@@ -106,6 +106,12 @@ impl ShardClient {
                 }
                 OnAnswer::Part { gather, .. } => lost.extend(self.gathers.abandon(gather)),
                 OnAnswer::Progress { session, .. } => lost.extend(self.conns.get(&session.incarnation)),
+                OnAnswer::ProgressBatch(sessions) => {
+                    for session in sessions {
+                        self.yields.on_answer(Some(session));
+                        lost.extend(self.conns.get(&session.incarnation));
+                    }
+                }
                 OnAnswer::Detach { receipt: None, .. } => {}
             }
         }

@@ -14,6 +14,7 @@ mod hot_shards;
 mod hub_subscriptions;
 mod inspect;
 mod leases;
+mod progress;
 mod publish;
 mod requests;
 mod stream;
@@ -34,7 +35,7 @@ use crate::message::Message;
 use crate::replication::{Committed, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::{Attachment, DeliveryStep, Detach, GatewayId, Op, PublisherFencing, ShardSet};
+use crate::shard::{Attachment, Detach, GatewayId, Op, PublisherFencing, ShardSet};
 use crate::topic::TopicFilter;
 pub(super) use admission::Admission;
 use bytestring::ByteString;
@@ -177,12 +178,7 @@ impl ShardClient {
                 self.on_unsubscribe(session, durable, receipt, filters, gateway);
             }
             Intent::Progress { session, shard, receipt, steps } => {
-                self.request(
-                    shard,
-                    Op::Progress { session, steps: DeliveryStep::at_level(self.level, steps) },
-                    OnAnswer::Progress { session, receipt },
-                    now,
-                );
+                self.on_progress(session, shard, receipt, steps, now);
             }
             Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, now),
             Intent::ForgetExchanges { session, releases_too } => {

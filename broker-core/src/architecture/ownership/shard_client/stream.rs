@@ -42,6 +42,8 @@ pub(super) enum OnAnswer {
     /// A report of delivery progress in a session's queue. If `receipt` is set, a PUBREL or the
     /// next message to the client waits until the report is committed.
     Progress { session: Attachment, receipt: Option<Receipt> },
+    /// The progress of several connections, none of which waits for the answer.
+    ProgressBatch(Vec<Attachment>),
 }
 
 impl OnAnswer {

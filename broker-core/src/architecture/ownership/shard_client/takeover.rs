@@ -154,7 +154,9 @@ impl OnAnswer {
     pub(super) fn of_session(&self) -> Option<Attachment> {
         match self {
             OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),
-            OnAnswer::Silent
+            // The connections of a batch are counted one by one.
+            OnAnswer::ProgressBatch(_)
+            | OnAnswer::Silent
             | OnAnswer::Report
             | OnAnswer::Admin { .. }
             | OnAnswer::Attach { .. }

@@ -1,0 +1,88 @@
+//! Merges the pushes for many sessions of one gateway, so that each message crosses the link once.
+
+use super::frame::{Frame, PUSH_BYTES};
+use crate::base::ids::{Offset, Position, ShardId};
+use crate::base::time::WallTime;
+use crate::gateway::outbound::queue_cache::Pushed;
+use crate::message::Message;
+use crate::shard::Attachment;
+use crate::shard::queue::Slot;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The approximate encoded size of a session or a slot.
+const ITEM_BYTES: u64 = 16;
+
+/// The content of consecutive `Push` frames of one shard.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct PushBatch {
+    shard: ShardId,
+    wall: WallTime,
+    messages: BTreeMap<Offset, Rc<Message>>,
+    queues: Vec<QueueRange>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct QueueRange {
+    session: Attachment,
+    first: Position,
+    end: Position,
+    slots: Vec<Slot>,
+}
+
+impl PushBatch {
+    /// Merges a prefix of `frames`, and returns its length. `None` unless that covers several frames.
+    pub(super) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
+        let [&Frame::Push { shard, wall, .. }, Frame::Push { .. }, ..] = frames else { return None };
+        let (mut batch, mut bytes) =
+            (PushBatch { shard, wall, messages: BTreeMap::new(), queues: Vec::new() }, 0);
+        while let Some(Frame::Push { shard, session, wall, first, end, items }) =
+            frames.get(batch.queues.len())
+            && (*shard, *wall) == (batch.shard, batch.wall)
+            && bytes < PUSH_BYTES
+        {
+            bytes += ITEM_BYTES * (1 + items.len() as u64);
+            let slots = items.iter().map(|item| match item {
+                Pushed::Message { queued, message } => {
+                    // The first push is not counted, so that the subscribers of a large message still share it.
+                    if batch.messages.insert(queued.offset, message.clone()).is_none()
+                        && !batch.queues.is_empty()
+                    {
+                        bytes += message.size();
+                    }
+                    bytes += queued.group.as_ref().map_or(0, |group| group.as_str().len() as u64);
+                    Slot::Waiting(queued.clone())
+                }
+                Pushed::Release => Slot::Received,
+                Pushed::Done => Slot::Done,
+            });
+            let range = QueueRange { session: *session, first: *first, end: *end, slots: slots.collect() };
+            batch.queues.push(range);
+        }
+        (batch.queues.len() > 1).then(|| (batch.queues.len(), Frame::PushBatch(Box::new(batch))))
+    }
+
+    /// The original frames. `None` if a slot's message is missing.
+    pub(super) fn split(self) -> Option<Vec<Frame>> {
+        let PushBatch { shard, wall, messages, queues } = self;
+        let item = |slot| match slot {
+            Slot::Waiting(queued) => {
+                Some(Pushed::Message { message: messages.get(&queued.offset)?.clone(), queued })
+            }
+            Slot::Received => Some(Pushed::Release),
+            Slot::Done => Some(Pushed::Done),
+        };
+        let frame = |QueueRange { session, first, end, slots }| {
+            Some(Frame::Push {
+                shard,
+                session,
+                wall,
+                first,
+                end,
+                items: slots.into_iter().map(item).collect::<Option<_>>()?,
+            })
+        };
+        queues.into_iter().map(frame).collect()
+    }
+}
