@@ -202,6 +202,8 @@ named_enum! {
         MessageSegmentCompacting = "message-segment-compacting",
         /// A replica has received a message segment from a peer.
         MessageSegmentFetched = "message-segment-fetched",
+        /// A paced link sends several frames as one.
+        FramesBatched = "frames-batched",
     }
 }
 
@@ -259,5 +261,7 @@ named_enum! {
         /// A node takes a snapshot while a new replica, a received snapshot or a configuration change is
         /// not synced.
         SnapshotDuringChange = "snapshot-during-change",
+        /// A node paces its links as if many clients were connecting.
+        ConnectStorm = "connect-storm",
     }
 }

@@ -126,8 +126,21 @@ impl Ownership {
             self.begin_snapshot(now, gateway);
         }
         let next_slice = self.encode(now, gateway);
-        let tick = self.ticks.next();
-        let next = next_slice.map_or(tick, |next_slice| next_slice.min(tick));
+        let next_batch = self.piggyback.pacer.flush(gateway);
+        let next = next_slice.into_iter().chain(next_batch).fold(self.ticks.next(), Instant::min);
         gateway.timers().set(TimerKind::Expiry, next);
+    }
+
+    /// Handles the gateway's intents until it has none.
+    pub(super) fn settle(&mut self, gateway: &mut Gateway) {
+        loop {
+            while let Some(intent) = gateway.next_intent() {
+                self.on_intent(intent, gateway);
+            }
+            self.flush_requests(gateway);
+            if !gateway.has_intents() {
+                return;
+            }
+        }
     }
 }

@@ -80,12 +80,15 @@ impl Inspect for Ownership {
     }
 
     fn leader_view(&self, shard: ShardId, node: NodeId) -> Option<LeaderView<'_>> {
-        self.replicas.get(shard)?.leader_view(node)
+        // Paced frames are in transit, although the simulator has not seen them.
+        self.replicas.get(shard)?.leader_view(node).filter(|_| !self.piggyback.pacer.holds_frames())
     }
 
     fn stream_view(&self, shard: ShardId, gateway: &Gateway) -> Option<StreamView> {
         let (_, announced_term) = *self.leaders.get(usize::from(shard.0))?;
-        self.shard_client.stream_view(shard, announced_term, gateway)
+        self.shard_client
+            .stream_view(shard, announced_term, gateway)
+            .filter(|_| !self.piggyback.pacer.holds_frames())
     }
 }
 

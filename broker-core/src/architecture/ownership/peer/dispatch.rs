@@ -1,5 +1,6 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
+use super::frame::BadFrame;
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
 use super::frame_view::{frame_above_level, invalid_frame, rejected_raft_message, undecodable_frame};
 use super::push_batch::PushBatch;
@@ -29,6 +30,25 @@ impl Ownership {
     /// Before the handshake is complete, all frames except those of the handshake are ignored.
     pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
         match Frame::decode(self.max_level, bytes) {
+            Ok(Frame::Batch(frames)) => {
+                for bytes in &frames {
+                    self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
+                    // As between inputs, the effects of one frame must precede those of the next.
+                    self.settle(gateway);
+                }
+            }
+            frame => self.on_decoded(peer, frame, bytes, gateway),
+        }
+    }
+
+    fn on_decoded(
+        &mut self,
+        peer: NodeId,
+        frame: Result<Frame, BadFrame>,
+        bytes: &Bytes,
+        gateway: &mut Gateway,
+    ) {
+        match frame {
             Ok(Frame::Introduction(introduction, levels)) => {
                 self.on_introduction(peer, (introduction, levels), gateway);
             }
@@ -85,7 +105,8 @@ impl Ownership {
     /// peers are encoded by reference instead of being moved out of the buffer.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
-        let merges = self.directory.level() >= FeatureLevel::THIRD
+        let has_batches = self.directory.level() >= FeatureLevel::THIRD;
+        let merges = has_batches
             && frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
         let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();
         for OutgoingFrame { to, frame } in &*frames {
@@ -95,6 +116,9 @@ impl Ownership {
                 frame
             }));
             probe!(frame_above_level(*to, frame, self.peer_levels.get(to).copied(), self.directory.level()));
+            if has_batches {
+                self.piggyback.pacer.observe(frame, gateway.now());
+            }
             if *to == self.node {
                 has_loopback = true;
             } else if self.up.contains(to) && merges {
@@ -283,6 +307,9 @@ impl Ownership {
             Frame::Yield { session } => self.shard_client.on_yield(session, from, gateway),
             Frame::Renewed { shard, gateway: addressee, at, last } => {
                 self.shard_client.on_renewed(shard, addressee, at, last);
+                if addressee.life == self.log.boot_epoch() {
+                    self.piggyback.pacer.on_round_trip(from, now.saturating_since(at));
+                }
             }
             Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
             Frame::Cluster(directory) => match Directory::decode(&directory) {

@@ -245,6 +245,8 @@ pub(in crate::architecture::ownership) enum Frame {
     ShardKey(u8),
     /// Several `Push` frames that share their messages.
     PushBatch(Box<PushBatch>),
+    /// Encoded frames, in order. None of them is a batch itself.
+    Batch(Vec<Bytes>),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -329,6 +331,7 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
             format!("Push: {}", items.join(", "))
         }
         Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
+        Frame::Batch(frames) => format!("Batch of {}", frames.len()),
         Frame::PushBatch(_) => "PushBatch".to_owned(),
         Frame::HubPushAgain { .. } => "HubPushAgain".to_owned(),
         Frame::Pass { publishes, .. } => format!("Pass of {}", publishes.len()),
@@ -387,6 +390,7 @@ impl Frame {
             }
             | Frame::Admin(_)
             | Frame::Segment(_)
+            | Frame::Batch(_)
             | Frame::PushBatch(_)
             | Frame::ShardKey(_)
             | Frame::Disk(_)

@@ -10,6 +10,7 @@ use super::frame::Frame;
 use crate::api::Output;
 use crate::architecture::ownership::Ownership;
 use crate::base::ids::NodeId;
+use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
@@ -19,6 +20,8 @@ use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
 pub(in crate::architecture::ownership) struct PeerHandshake {
     /// Whether this node has sent its introduction.
     is_sent: bool,
+    /// When the introduction was sent. The peer responds with its identity.
+    sent_at: Option<Instant>,
     /// Whether the peer's introduction has been received and accepted.
     is_accepted: bool,
     /// Whether the other side has sent a cluster identity that is compatible with this node's.
@@ -47,7 +50,8 @@ impl Ownership {
         for peer in pending.collect::<Vec<_>>() {
             let frame = Frame::Introduction(self.introduction, self.levels()).encode();
             gateway.output(Output::SendPeer { peer, frame });
-            self.handshakes.entry(peer).or_default().is_sent = true;
+            let handshake = self.handshakes.entry(peer).or_default();
+            (handshake.is_sent, handshake.sent_at) = (true, Some(gateway.now()));
             self.try_complete_handshake(peer, gateway);
         }
     }
@@ -98,6 +102,9 @@ impl Ownership {
     ) {
         if let Some(handshake) = self.handshakes.get_mut(&peer) {
             handshake.is_identified = true;
+            if let Some(sent_at) = handshake.sent_at {
+                self.piggyback.pacer.on_round_trip(peer, gateway.now().saturating_since(sent_at));
+            }
             self.try_complete_handshake(peer, gateway);
         }
     }

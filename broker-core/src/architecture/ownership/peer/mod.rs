@@ -6,6 +6,7 @@ pub(super) mod frame;
 mod frame_view;
 pub(super) mod handshake;
 pub(super) mod heartbeats;
+mod pacing;
 pub(super) mod piggyback;
 mod push_batch;
 pub(super) mod segment_frame;

@@ -2,7 +2,7 @@
 //! heartbeats. Sent separately, each would cost the peer an extra wake-up.
 
 use super::frame::Frame;
-use crate::api::Output;
+use super::pacing::Pacer;
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
 use crate::raft;
@@ -11,7 +11,11 @@ use std::collections::BTreeMap;
 
 /// The deferred frames for each peer, already encoded.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct PiggybackQueue(BTreeMap<NodeId, Vec<Bytes>>);
+pub(in crate::architecture::ownership) struct PiggybackQueue {
+    deferred: BTreeMap<NodeId, Vec<Bytes>>,
+    /// The last stage before the links.
+    pub(in crate::architecture::ownership) pacer: Pacer,
+}
 
 impl PiggybackQueue {
     /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
@@ -24,30 +28,31 @@ impl PiggybackQueue {
     ) {
         let bytes = frame.encode();
         if matches!(frame, Frame::Raft { message, .. } if raft::may_wait(message)) {
-            self.0.entry(to).or_default().push(bytes);
+            self.deferred.entry(to).or_default().push(bytes);
             return;
         }
-        if !self.0.is_empty() {
+        if !self.deferred.is_empty() {
             self.send_to(to, gateway);
         }
-        gateway.output(Output::SendPeer { peer: to, frame: bytes });
+        self.pacer.send(to, bytes, gateway);
     }
 
     /// Sends all deferred frames.
     pub(in crate::architecture::ownership) fn send_all(&mut self, gateway: &mut Gateway) {
-        while let Some((&to, _)) = self.0.first_key_value() {
+        while let Some((&to, _)) = self.deferred.first_key_value() {
             self.send_to(to, gateway);
         }
     }
 
     fn send_to(&mut self, to: NodeId, gateway: &mut Gateway) {
-        for frame in self.0.remove(&to).into_iter().flatten() {
-            gateway.output(Output::SendPeer { peer: to, frame });
+        for frame in self.deferred.remove(&to).into_iter().flatten() {
+            self.pacer.send(to, frame, gateway);
         }
     }
 
     /// Discards the deferred frames for a peer whose link is lost.
     pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
-        self.0.remove(&peer);
+        self.deferred.remove(&peer);
+        self.pacer.on_peer_down(peer);
     }
 }

@@ -97,7 +97,7 @@ impl Frame {
             | Frame::Introduction(..)
             | Frame::Stranger(_) => true,
             // The parts are validated instead.
-            Frame::PushBatch(_) => false,
+            Frame::PushBatch(_) | Frame::Batch(_) => false,
         }
     }
 }
