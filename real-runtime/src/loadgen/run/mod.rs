@@ -43,7 +43,9 @@ pub(crate) struct Run {
     /// The endpoints: one per cluster node, or one for a single broker.
     pub(crate) endpoints: Vec<Endpoint>,
     /// The prefix of this run's topics.
-    topics: String,
+    prefix: String,
+    /// The random last level of this run's topics.
+    suffix: String,
     /// The prefix of this run's client identifiers.
     name: String,
     started: Instant,
@@ -61,7 +63,7 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Creates a run whose topics are under `prefix` plus a random level, to keep runs apart.
+    /// Creates a run whose topics are under `prefix` and end in a random level, to keep runs apart.
     ///
     /// # Errors
     /// If the OS random number generator fails.
@@ -71,7 +73,8 @@ impl Run {
         Ok(Run {
             plan: plan.clone(),
             endpoints,
-            topics: format!("{prefix}/{number:08x}"),
+            prefix: prefix.to_owned(),
+            suffix: format!("{number:08x}"),
             name: format!("bench{number:08x}"),
             started: Instant::now(),
             publishing_since: Cell::new(0),
@@ -149,15 +152,18 @@ impl Run {
 
     /// The topic of publisher `index`.
     pub(crate) fn topic(&self, index: u32) -> String {
-        format!("{}/{index}", self.topics)
+        // The index comes early, so that a broker that shards by the leading levels spreads the load.
+        format!("{}/{index}/{}", self.prefix, self.suffix)
     }
 
     /// The topic filter of subscriber `index`.
     pub(crate) fn filter(&self, index: u32) -> String {
         match self.plan.workload {
             Workload::Pairs | Workload::Persistent => self.topic(index),
-            Workload::Shared => format!("$share/{}/{}/+", self.name, self.topics),
-            Workload::FanIn | Workload::FanOut | Workload::Connect => format!("{}/+", self.topics),
+            Workload::Shared => format!("$share/{}/{}/+/{}", self.name, self.prefix, self.suffix),
+            Workload::FanIn | Workload::FanOut | Workload::Connect => {
+                format!("{}/+/{}", self.prefix, self.suffix)
+            }
         }
     }
 
