@@ -102,6 +102,8 @@ pub(crate) struct Plan {
     pub(crate) workload: Workload,
     pub(crate) publishers: u32,
     pub(crate) subscribers: u32,
+    /// Whether the subscribers have durable sessions.
+    pub(crate) is_durable: bool,
     pub(crate) qos: QoS,
     /// The payload size, in bytes.
     pub(crate) size: usize,
@@ -175,6 +177,7 @@ impl Plan {
             workload,
             publishers,
             subscribers,
+            is_durable: workload == Workload::Persistent,
             qos: options.qos,
             size: usize::try_from(options.size).unwrap_or(usize::MAX).max(STAMP_BYTES),
             speed: options.speed,

@@ -37,7 +37,7 @@ impl ClientTasks {
             }
             return Ok(clients);
         }
-        let is_durable = plan.workload == Workload::Persistent;
+        let is_durable = plan.is_durable;
         let subscribers = run_batched(run, plan.subscribers, async move |run, index| {
             let endpoint = run.subscriber_endpoint(index, 0);
             let mut client = BenchClient::connect(endpoint, run.subscriber_id(index), !is_durable).await?;
@@ -48,7 +48,7 @@ impl ClientTasks {
             let run = run.clone();
             clients.subscribers.spawn_local(async move {
                 let subscriber = Subscriber::new(&run, index);
-                match is_durable {
+                match run.plan.workload == Workload::Persistent {
                     true => subscriber.run_with_reconnects(client).await,
                     false => subscriber.receive_until_finished(client).await,
                 }
@@ -80,7 +80,7 @@ impl ClientTasks {
 
 /// Deletes the run's persistent sessions, by connecting to every node with a clean session.
 pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
-    if run.plan.workload != Workload::Persistent {
+    if !run.plan.is_durable {
         return Ok(());
     }
     for node in 0..run.endpoints.len() {
