@@ -24,3 +24,17 @@ fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
         assert!(deliveries.is_some_and(|deliveries| deliveries > 0.0), "{row:?}");
     }
 }
+
+/// `bench --backlog` fails unless every reading arrives, in order for its topic.
+#[test]
+fn a_backlog_is_delivered_after_a_restart() {
+    let rows = rows(&["--backlog", "3001", "--only", "one node"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["3001, one node"]);
+}
+
+/// `bench --storm` fails unless every device resumes its session and receives a message.
+#[test]
+fn devices_resume_their_sessions_in_a_reconnect_storm() {
+    let rows = rows(&["--storm", "50", "--only", "wildcard", "--settle", "0"]);
+    assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["wildcard, `dev/N/#`"]);
+}

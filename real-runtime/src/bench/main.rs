@@ -3,10 +3,15 @@
 //!
 //! This file only parses the command line. The experiments are in `loadgen/experiments`.
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, value_parser};
 use real_runtime::internal::loadgen::experiments::{self, Experiment, Options};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
+
+/// The default number of rounds for the experiments whose rounds are long.
+const TIMED_ROUNDS: usize = 3;
 
 fn main() -> ExitCode {
     match experiments::run(&options()) {
@@ -72,6 +77,37 @@ fn options() -> Options {
             "Instead measure a backup and a restore of this many retained and queued messages",
         ))
         .arg(
+            Arg::new("durable")
+                .long("durable")
+                .action(ArgAction::SetTrue)
+                .help("Instead compare durable sessions with mosquitto and NATS (3 rounds by default)"),
+        )
+        .arg(
+            Arg::new("scaling")
+                .long("scaling")
+                .action(ArgAction::SetTrue)
+                .help("Instead measure 1, 3 and 9 nodes under CPU quotas (needs root; 3 rounds by default)"),
+        )
+        .arg(messages("backlog", "Instead measure a queue of this many messages for one offline subscriber"))
+        .arg(
+            Arg::new("storm")
+                .long("storm")
+                .value_name("DEVICES")
+                .num_args(0..=1)
+                .default_missing_value("20000")
+                .value_parser(value_parser!(u32).range(1..=200_000))
+                .help("Instead reconnect this many durable sessions at once (20000 by default)"),
+        )
+        .arg(Arg::new("storm-worker").long("storm-worker").action(ArgAction::SetTrue).hide(true))
+        .arg(
+            Arg::new("settle")
+                .long("settle")
+                .value_name("SECONDS")
+                .default_value("15")
+                .value_parser(value_parser!(u32))
+                .help("Time for a new cluster to balance its leaders (durable, scaling, backlog, storm)"),
+        )
+        .arg(
             Arg::new("only")
                 .long("only")
                 .value_name("NAME")
@@ -93,6 +129,16 @@ fn options() -> Options {
         Experiment::LargeState(counts)
     } else if let Some(counts) = messages("backup") {
         Experiment::Backup(counts)
+    } else if matches.get_flag("durable") {
+        Experiment::Durable
+    } else if matches.get_flag("scaling") {
+        Experiment::Scaling
+    } else if let Some(counts) = messages("backlog") {
+        Experiment::Backlog(counts)
+    } else if let Some(devices) = matches.get_one::<u32>("storm") {
+        Experiment::Storm(*devices)
+    } else if matches.get_flag("storm-worker") {
+        Experiment::StormWorker
     } else if matches.get_flag("cores") {
         Experiment::Cores
     } else if matches.get_flag("members") {
@@ -102,11 +148,16 @@ fn options() -> Options {
     } else {
         Experiment::Comparison
     };
+    let rounds = match (&experiment, matches.value_source("rounds")) {
+        (Experiment::Durable | Experiment::Scaling, Some(ValueSource::DefaultValue)) => TIMED_ROUNDS,
+        _ => number("rounds") as usize,
+    };
     Options {
         experiment,
-        rounds: number("rounds") as usize,
+        rounds,
         deliveries: u64::from(number("deliveries")),
         idle: number("idle") as usize,
+        settle: Duration::from_secs(number("settle").into()),
         only: matches.get_one::<String>("only").cloned(),
         write: matches.get_one::<PathBuf>("write").cloned(),
     }

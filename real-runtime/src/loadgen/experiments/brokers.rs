@@ -171,7 +171,7 @@ impl BrokerProcess {
     }
 
     /// Spawns a broker process that keeps its files in `dir`.
-    fn spawn(
+    pub(super) fn spawn(
         name: &'static str,
         mut command: Command,
         endpoint: Endpoint,
@@ -219,15 +219,22 @@ impl BrokerProcess {
         &self.endpoint
     }
 
+    /// Fails with the broker's log if its process has exited.
+    pub(super) fn check_running(&mut self) -> Result<(), Failure> {
+        let exit_status =
+            self.child.try_wait().map_err(|error| failed("read the broker's exit status", error))?;
+        if let Some(status) = exit_status {
+            let log = self.log().unwrap_or_else(|error| format!("cannot read its log: {error}"));
+            let action = format!("start {}", self.name);
+            return Err(failed(&action, format!("the process exited ({status}): {}", log.trim_end())));
+        }
+        Ok(())
+    }
+
     pub(super) fn wait_until_listening(&mut self) -> Result<(), Failure> {
         let (started, action) = (Instant::now(), format!("start {}", self.name));
         while TcpStream::connect(self.endpoint.address()).is_err() {
-            let exit_status =
-                self.child.try_wait().map_err(|error| failed("read the broker's exit status", error))?;
-            if let Some(status) = exit_status {
-                let log = self.log().unwrap_or_else(|error| format!("cannot read its log: {error}"));
-                return Err(failed(&action, format!("the process exited ({status}): {}", log.trim_end())));
-            }
+            self.check_running()?;
             if started.elapsed() > START_TIMEOUT {
                 return Err(failed(&action, "timed out waiting for its listener"));
             }
@@ -258,12 +265,17 @@ pub(super) fn largest(
     brokers.iter().try_fold(0, |max, broker| Ok(read(broker.pid())?.max(max)))
 }
 
-/// The disk space allocated to the files in `dir`, in bytes.
+/// The disk space allocated to the files in `dir` and its subdirectories, in bytes.
 pub(super) fn disk_usage(dir: &Path) -> io::Result<u64> {
     let mut bytes = 0;
     for file in fs::read_dir(dir)? {
-        match file?.metadata() {
-            Ok(metadata) => bytes += metadata.blocks() * BLOCK_BYTES,
+        let file = file?;
+        let usage = file.metadata().and_then(|metadata| match metadata.is_dir() {
+            true => disk_usage(&file.path()),
+            false => Ok(metadata.blocks() * BLOCK_BYTES),
+        });
+        match usage {
+            Ok(usage) => bytes += usage,
             // The node deleted the file after it was listed.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
@@ -301,7 +313,7 @@ pub(super) fn free_addresses(count: usize) -> Result<Vec<SocketAddr>, Failure> {
     addresses.map_err(|error| failed("find a free port", error))
 }
 
-fn find_on_path(program: &str) -> Option<PathBuf> {
+pub(super) fn find_on_path(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH")?;
     let system = [PathBuf::from("/usr/sbin")];
     std::env::split_paths(&path).chain(system).map(|dir| dir.join(program)).find(|path| path.is_file())

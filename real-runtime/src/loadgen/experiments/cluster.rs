@@ -1,6 +1,7 @@
-//! Starts a three-node cluster, and waits until it serves clients.
+//! Starts a cluster, and waits until it serves clients.
 
 use super::brokers::{BrokerProcess, cluster_table, free_addresses, temp_dir};
+use super::failed;
 use super::fixed_load::{Case, Load};
 use crate::config::ArchitectureOption;
 use crate::error::Failure;
@@ -30,6 +31,17 @@ pub(super) async fn connect_when_ready(endpoint: &Endpoint) -> io::Result<BenchC
     timeout(READY_TIMEOUT, attempts)
         .await
         .map_err(|_| io::Error::other("timed out waiting for the node to accept a client"))
+}
+
+/// Waits until each of `nodes` has accepted a client.
+pub(super) async fn wait_until_ready(nodes: &[BrokerProcess]) -> Result<(), Failure> {
+    for node in nodes {
+        let probe = async { connect_when_ready(node.endpoint()).await?.disconnect().await };
+        probe.await.map_err(|error| {
+            failed("start the nodes", format!("{error}; its log:\n{}", node.log().unwrap_or_default()))
+        })?;
+    }
+    Ok(())
 }
 
 /// Waits until a message published at `first` reaches a new subscriber at `last`. By then, the
@@ -70,6 +82,19 @@ pub(super) fn start(
             false => String::new(),
         };
         nodes.push(BrokerProcess::node(name, *address, &options, temp_dir()?)?);
+    }
+    nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
+    Ok(nodes)
+}
+
+/// Starts a standalone node or a cluster, with default settings except for the TOML `options`.
+pub(super) fn start_nodes(count: usize, options: &str) -> Result<Vec<BrokerProcess>, Failure> {
+    let addresses = free_addresses(2 * count)?;
+    let (clients, members) = addresses.split_at(count);
+    let mut nodes = Vec::with_capacity(count);
+    for (index, address) in clients.iter().enumerate() {
+        let cluster = if count > 1 { cluster_table(members, index) } else { String::new() };
+        nodes.push(BrokerProcess::node("quorate", *address, &format!("{options}{cluster}"), temp_dir()?)?);
     }
     nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
     Ok(nodes)

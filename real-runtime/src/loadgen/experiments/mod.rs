@@ -14,6 +14,7 @@ mod large_state;
 mod members;
 mod misuse;
 mod strace;
+mod timed;
 
 use super::report::markdown;
 use super::{local_runtime, raise_file_limit};
@@ -21,6 +22,7 @@ use crate::error::Failure;
 use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The number of bytes in a mebibyte.
 const MIB: f64 = 1_048_576.0;
@@ -43,6 +45,16 @@ pub enum Experiment {
     LargeState(Vec<u32>),
     /// Measures a backup and a restore, once for each of the given numbers of stored messages.
     Backup(Vec<u32>),
+    /// The cost of a delivery to a durable session, in Quorate, mosquitto and NATS.
+    Durable,
+    /// The throughput of one, three and nine nodes under CPU quotas.
+    Scaling,
+    /// Measures the queue of an offline subscriber, once for each of the given numbers of messages.
+    Backlog(Vec<u32>),
+    /// Measures the simultaneous reconnect of this many devices with durable sessions.
+    Storm(u32),
+    /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
+    StormWorker,
 }
 
 /// The command-line options of the `bench` binary.
@@ -56,6 +68,8 @@ pub struct Options {
     pub deliveries: u64,
     /// The number of idle connections.
     pub idle: usize,
+    /// The time that a new cluster gets to balance its shard leaders.
+    pub settle: Duration,
     /// Measure only the brokers, architectures or scenarios whose name contains this string.
     pub only: Option<String>,
     /// The Markdown file whose benchmark section is replaced with the results.
@@ -84,6 +98,14 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Cores => cores::run(options),
         Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
         Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
+        Experiment::Durable => runtime.block_on(timed::durable::run(options)),
+        Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
+        Experiment::Backlog(counts) => runtime.block_on(large_state::backlog::run(options, counts)),
+        Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
+        Experiment::StormWorker => {
+            let result = runtime.block_on(large_state::storm::devices::run());
+            return result.map_err(|error| failed("run the devices", error));
+        }
     }?;
     writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
     options.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))

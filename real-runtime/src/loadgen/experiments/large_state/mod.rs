@@ -2,11 +2,13 @@
 //! subscriptions. Reports the CPU time per publish, memory and disk usage, client latency during a
 //! snapshot, and restart time.
 
+pub(super) mod backlog;
 pub(super) mod backup;
 mod bystander;
 mod fill;
 mod nodes;
 mod snapshot_steps;
+pub(super) mod storm;
 
 use super::brokers::{BrokerProcess, largest};
 use super::{MIB, Options, failed};

@@ -6,9 +6,10 @@ use crate::loadgen::Endpoint;
 use crate::loadgen::experiments::brokers::{
     BrokerProcess, cluster_table, disk_usage, free_addresses, temp_dir,
 };
-use crate::loadgen::experiments::cluster::connect_when_ready;
+use crate::loadgen::experiments::cluster::{self, connect_when_ready};
 use crate::loadgen::experiments::failed;
 use broker_core::codec::QoS;
+use std::time::Duration;
 use std::{fs, io};
 
 /// A standalone node, or the members of a cluster. The processes are killed on drop.
@@ -40,6 +41,17 @@ impl Nodes {
             BrokerProcess::node_with_log("quorate", *address, log, &options, temp_dir()?)
         };
         Ok(Nodes { brokers: clients.iter().enumerate().map(start).collect::<Result<_, _>>()? })
+    }
+
+    /// Starts `count` nodes with default settings, and waits until all accept clients. A cluster first
+    /// gets the time `settle` to balance its leaders.
+    pub(super) async fn with_defaults(count: usize, settle: Duration) -> Result<Self, Failure> {
+        let brokers = cluster::start_nodes(count, "")?;
+        if count > 1 {
+            tokio::time::sleep(settle).await;
+        }
+        cluster::wait_until_ready(&brokers).await?;
+        Ok(Nodes { brokers })
     }
 
     /// Waits until the first node accepts a client. Stores nothing.
