@@ -7,7 +7,10 @@
 //! of 64 bytes in one chunk. With `single`, each sends one message, after the previous one has
 //! completed. With `kept`, an offline durable session also subscribes to all messages. Publishers
 //! connect to the first node, and subscribers to the last. Prints the messages delivered, the
-//! frames and bytes sent between nodes, the WAL writes, and the bytes written.
+//! frames and bytes sent between nodes, the syncs, and the bytes written.
+//!
+//! With the prefix `durable-`, as in `durable-point`, the subscribers have durable sessions, and a single
+//! node syncs before it acknowledges, as a cluster always does here.
 
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::Node;
@@ -35,12 +38,16 @@ const PAYLOAD: &[u8] = &[b'x'; 64];
 /// The simulated duration of one round.
 const ROUND: Duration = Duration::from_millis(10);
 
+/// Maximum number of extra rounds for the last messages to arrive.
+const DRAIN_ROUNDS_MAX: u32 = 1_000;
+
 /// Counts of the nodes' peer traffic and WAL writes.
 #[derive(Default)]
 struct Work {
     frames: u64,
     frame_bytes: u64,
-    writes: u64,
+    /// The writes that need an immediate fsync. The other writes share a later one.
+    syncs: u64,
     written_bytes: u64,
 }
 
@@ -52,6 +59,10 @@ struct Load {
     now: Instant,
     out: Vec<Output>,
     received: BTreeMap<ConnId, usize>,
+    is_durable: bool,
+    /// The unacknowledged packets of each durable subscriber. Their packet identifiers depend on the
+    /// shard, whereas those of a clean session are consecutive.
+    inboxes: BTreeMap<ConnId, Vec<u8>>,
     qos: QoS,
     packet_bytes: usize,
     delivered: u64,
@@ -60,7 +71,7 @@ struct Load {
 }
 
 impl Load {
-    fn new(qos: QoS, count: u32) -> Self {
+    fn new(qos: QoS, count: u32, is_durable: bool) -> Self {
         let members = (1..=count).map(NodeId);
         let founders = members.clone().map(|node| (node, Member::plain(node, String::new()))).collect();
         let groups = GroupLimits::default();
@@ -70,7 +81,7 @@ impl Load {
                 node,
                 seed: 1,
                 limits: Limits::default(),
-                durability: if count > 1 { Durability::Sync } else { Durability::Async },
+                durability: if count > 1 || is_durable { Durability::Sync } else { Durability::Async },
                 snapshot_log_bytes: u64::MAX,
                 report_every: None,
                 wall: WallTime::from_millis(1),
@@ -87,6 +98,8 @@ impl Load {
             now: Instant::ZERO,
             out: Vec::new(),
             received: BTreeMap::new(),
+            is_durable,
+            inboxes: BTreeMap::new(),
             qos,
             packet_bytes: PublishHead::of(&sample).packet_bytes(Version::V5),
             delivered: 0,
@@ -125,10 +138,7 @@ impl Load {
 
     /// Creates a durable session that subscribes to all test topics, then disconnects it.
     fn open_logger(&mut self) {
-        let mut connect = Connect::new(Version::V5, "logger");
-        connect.clean_start = false;
-        connect.properties.session_expiry_s = Some(3_600);
-        self.open_as(LOGGER, connect, Some("load/#".to_owned()));
+        self.open_as(LOGGER, durable_connect("logger".to_owned()), Some("load/#".to_owned()));
         let node = self.node_of(LOGGER);
         self.inputs[node].push(Input::ClientClosed { conn: LOGGER });
         self.received.remove(&LOGGER);
@@ -136,7 +146,13 @@ impl Load {
     }
 
     fn open(&mut self, conn: ConnId, filter: Option<String>) {
-        self.open_as(conn, Connect::new(Version::V5, format!("client-{conn}")), filter);
+        let id = format!("client-{conn}");
+        if self.is_durable && filter.is_some() {
+            self.open_as(conn, durable_connect(id), filter);
+            self.inboxes.insert(conn, Vec::new());
+        } else {
+            self.open_as(conn, Connect::new(Version::V5, id), filter);
+        }
     }
 
     fn open_as(&mut self, conn: ConnId, connect: Connect, filter: Option<String>) {
@@ -183,6 +199,9 @@ impl Load {
             Output::SendClient { conn, bytes } => {
                 if let Some(received) = self.received.get_mut(&conn) {
                     *received += bytes.len();
+                    if let Some(inbox) = self.inboxes.get_mut(&conn) {
+                        inbox.extend_from_slice(&bytes);
+                    }
                 }
                 self.inputs[index].push(Input::ClientSent { conn, bytes: bytes.len() });
             }
@@ -190,8 +209,8 @@ impl Load {
                 let decision = Decision::Allowed(Arc::new(Permissions::all()));
                 self.inputs[index].push(Input::Authenticated { conn, decision });
             }
-            Output::Persist { write, records, .. } => {
-                self.work.writes += 1;
+            Output::Persist { write, records, urgent } => {
+                self.work.syncs += u64::from(urgent);
                 self.work.written_bytes += records.iter().map(|record| record.body.len() as u64).sum::<u64>();
                 self.inputs[index].push(Input::Persisted { write });
             }
@@ -231,6 +250,15 @@ impl Load {
     fn acks(&mut self, conn: ConnId, messages: usize) -> Bytes {
         let acknowledged = self.acknowledged.get_mut(&conn).expect("a subscriber");
         let mut bytes = BytesMut::with_capacity(4 * messages);
+        if let Some(inbox) = self.inboxes.get_mut(&conn) {
+            // The identifier precedes the empty property list and the payload.
+            let id_end = self.packet_bytes - PAYLOAD.len() - 1;
+            for packet in inbox.chunks(self.packet_bytes) {
+                bytes.put_slice(&[0x40, 2, packet[id_end - 2], packet[id_end - 1]]);
+            }
+            inbox.clear();
+            return bytes.freeze();
+        }
         for _ in 0..messages {
             bytes.put_slice(&[0x40, 2]);
             bytes.put_u16(u16::try_from(*acknowledged % 32_767 + 1).expect("below a u16"));
@@ -238,6 +266,13 @@ impl Load {
         }
         bytes.freeze()
     }
+}
+
+fn durable_connect(id: String) -> Connect {
+    let mut connect = Connect::new(Version::V5, id);
+    connect.clean_start = false;
+    connect.properties.session_expiry_s = Some(3_600);
+    connect
 }
 
 fn publish(publisher: u64, qos: QoS, id: u16) -> Publish {
@@ -250,10 +285,12 @@ fn publish(publisher: u64, qos: QoS, id: u16) -> Publish {
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [shape, qos, rounds, nodes @ ..] = arguments.as_slice() else {
-        eprintln!("usage: load point|single|kept|fan-in|fan-out 0|1 ROUNDS [NODES]");
+        eprintln!("usage: load [durable-]point|single|kept|fan-in|fan-out 0|1 ROUNDS [NODES]");
         return ExitCode::from(2);
     };
-    let (publishers, subscribers) = match shape.as_str() {
+    let (shape, is_durable) =
+        shape.strip_prefix("durable-").map_or((shape.as_str(), false), |rest| (rest, true));
+    let (publishers, subscribers) = match shape {
         "point" | "single" | "kept" => (MANY, MANY),
         "fan-in" => (MANY, 1),
         "fan-out" => (1, MANY),
@@ -271,7 +308,7 @@ fn main() -> ExitCode {
         eprintln!("{nodes:?} is no number of nodes");
         return ExitCode::from(2);
     };
-    let mut load = Load::new(qos, nodes);
+    let mut load = Load::new(qos, nodes, is_durable);
     for subscriber in 0..subscribers {
         let filter = if subscribers == publishers {
             format!("load/topic-{subscriber:02}")
@@ -305,7 +342,16 @@ fn main() -> ExitCode {
         load.pass();
         load.acknowledge();
     }
-    let Work { frames, frame_bytes, writes, written_bytes } = load.work;
-    println!("{} {frames} {frame_bytes} {writes} {written_bytes}", load.delivered);
+    let expected = u64::from(rounds) * u64::from(batch) * MANY;
+    for _ in 0..DRAIN_ROUNDS_MAX {
+        if load.delivered >= expected {
+            break;
+        }
+        load.pass();
+        load.acknowledge();
+    }
+    assert_eq!(load.delivered, expected, "every message is delivered once");
+    let Work { frames, frame_bytes, syncs, written_bytes } = load.work;
+    println!("{} {frames} {frame_bytes} {syncs} {written_bytes}", load.delivered);
     ExitCode::SUCCESS
 }

@@ -15,6 +15,7 @@ Counts the instructions, allocations and I/O per delivered message.
 Usage: ci/count [--check]
 
 Runs the core without sockets under valgrind, so every run gives the same numbers.
+Prints the Markdown table for docs/reference/performance.md.
 
   --check   count only instructions, and fail if they exceed the figures in
             docs/reference/performance.md by more than 10 %, or if the instructions of a
@@ -37,6 +38,11 @@ const FAN_IN: Shape = Shape { argument: "fan-in", label: "fan-in 50:1", rounds: 
 const FAN_OUT: Shape = Shape { argument: "fan-out", label: "fan-out 1:50", rounds: 20 };
 /// Messages that go through the Raft log take valgrind several times as long.
 const DURABLE: Shape = Shape { argument: "kept", label: "50 pairs and a durable session", rounds: 5 };
+const DURABLE_PAIRS: Shape = Shape { argument: "durable-point", label: "durable, 50 pairs", rounds: 5 };
+const DURABLE_ONE_BY_ONE: Shape =
+    Shape { argument: "durable-single", label: "durable, one by one", rounds: 10 };
+const DURABLE_FAN_OUT: Shape =
+    Shape { argument: "durable-fan-out", label: "durable, fan-out 1:50", rounds: 10 };
 
 struct Case {
     nodes: u8,
@@ -44,7 +50,14 @@ struct Case {
     qos: u8,
 }
 
-const CASES: [Case; 12] = [
+impl Case {
+    /// The first two cells of its row in [`PAGE`].
+    fn key(&self) -> [String; 2] {
+        [self.nodes.to_string(), format!("{}, QoS {}", self.shape.label, self.qos)]
+    }
+}
+
+const CASES: [Case; 18] = [
     Case { nodes: 1, shape: PAIRS, qos: 0 },
     Case { nodes: 1, shape: PAIRS, qos: 1 },
     Case { nodes: 1, shape: ONE_BY_ONE, qos: 1 },
@@ -57,12 +70,18 @@ const CASES: [Case; 12] = [
     Case { nodes: 3, shape: ONE_BY_ONE, qos: 1 },
     Case { nodes: 3, shape: FAN_OUT, qos: 1 },
     Case { nodes: 3, shape: DURABLE, qos: 1 },
+    Case { nodes: 1, shape: DURABLE_PAIRS, qos: 1 },
+    Case { nodes: 1, shape: DURABLE_ONE_BY_ONE, qos: 1 },
+    Case { nodes: 1, shape: DURABLE_FAN_OUT, qos: 1 },
+    Case { nodes: 3, shape: DURABLE_PAIRS, qos: 1 },
+    Case { nodes: 3, shape: DURABLE_ONE_BY_ONE, qos: 1 },
+    Case { nodes: 3, shape: DURABLE_FAN_OUT, qos: 1 },
 ];
 
 /// The architectures in which the instructions of every function must grow linearly with the load.
 const LINEAR: [&str; 3] = ["ownership", "centralized", "routes"];
 
-/// Messages, frames, frame bytes, disk writes, written bytes, instructions and allocations.
+/// Messages, frames, frame bytes, syncs, written bytes, instructions and allocations.
 type Counters = [f64; 7];
 
 fn run(args: &[String]) -> Result<()> {
@@ -81,7 +100,7 @@ fn run(args: &[String]) -> Result<()> {
     if check {
         return compare_with_page(&costs).and_then(|()| check_growth());
     }
-    print_table(&costs);
+    print!("{}", table(&costs));
     Ok(())
 }
 
@@ -122,14 +141,24 @@ fn per_message(short: Counters, long: Counters) -> Counters {
     std::array::from_fn(|index| (long[index] - short[index]) / (long[0] - short[0]))
 }
 
-fn print_table(costs: &[Counters]) {
-    println!("a delivered message:                              between nodes       on disks");
-    println!("nodes  shape    QoS  instructions  allocations    frames  bytes    writes  bytes");
-    for (case, [_, frames, sent, writes, written, instructions, allocations]) in CASES.iter().zip(costs) {
-        print!("{:5}  {:<8} {:3}  ", case.nodes, case.shape.argument, case.qos);
-        println!(
-            "{instructions:12.0}  {allocations:11.1}  {frames:8.2}  {sent:5.0}  {writes:8.2}  {written:5.0}"
+fn table(costs: &[Counters]) -> String {
+    let mut out = "| nodes | | instructions | allocations | frames | bytes sent | syncs | bytes written |\n\
+                   | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |\n"
+        .to_owned();
+    for (case, [_, frames, sent, syncs, written, instructions, allocations]) in CASES.iter().zip(costs) {
+        let ([nodes, label], instructions) = (case.key(), with_separators(*instructions as u64));
+        out += &format!(
+            "| {nodes} | {label} | {instructions} | {allocations:.1} | {frames:.2} | {sent:.0} | \
+             {syncs:.3} | {written:.0} |\n"
         );
+    }
+    out
+}
+
+fn with_separators(number: u64) -> String {
+    match number {
+        ..1_000 => number.to_string(),
+        _ => format!("{},{:03}", with_separators(number / 1_000), number % 1_000),
     }
 }
 
@@ -153,7 +182,7 @@ fn compare_with_page(costs: &[Counters]) -> Result<()> {
 }
 
 fn recorded_instructions(page: &str, case: &Case) -> Result<f64> {
-    let key = [case.nodes.to_string(), format!("{}, QoS {}", case.shape.label, case.qos)];
+    let key = case.key();
     let row = page.lines().map(markdown::cells).find(|cells| cells.starts_with(&key));
     row.and_then(|cells| number(cells.get(2)?)).ok_or_else(|| {
         Error::format(PAGE, format!("no row | {} | with a number of instructions", key.join(" | ")))
@@ -188,6 +217,15 @@ mod tests {
         let costs =
             per_message([10.0, 0.0, 0.0, 0.0, 0.0, 1500.0, 25.0], [30.0, 0.0, 0.0, 0.0, 0.0, 2500.0, 35.0]);
         assert_eq!(costs[5..], [50.0, 0.5]);
+    }
+
+    #[test]
+    fn the_printed_table_can_be_checked() {
+        let table = table(&[[1.0, 0.5, 80.0, 0.25, 90.0, 1_002_030.0, 4.0]; CASES.len()]);
+        assert!(table.contains("| 1,002,030 | 4.0 | 0.50 | 80 | 0.250 | 90 |"), "{table}");
+        for case in &CASES {
+            assert_eq!(recorded_instructions(&table, case).unwrap(), 1_002_030.0);
+        }
     }
 
     #[test]
