@@ -19,10 +19,12 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{PublishHead, encode};
 use broker_core::ids::{ConnId, NodeId, PacketId};
+use broker_core::internal::backlog::BacklogOptions;
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::Recovered;
+use broker_core::wal::WalOptions;
 use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup, broker};
 use bytes::{BufMut, Bytes, BytesMut};
 use std::collections::BTreeMap;
@@ -87,7 +89,15 @@ impl Load {
                 wall: WallTime::from_millis(1),
                 cluster: (count > 1).then(|| cluster.clone()),
             };
-            broker::open(setup, Recovered::default(), Instant::ZERO).expect("an empty disk opens")
+            let backlog = BacklogOptions::new(
+                WalOptions::SEGMENT_BYTES,
+                setup.cluster.as_ref().map_or(1, |cluster| cluster.shards),
+            );
+            let mut node =
+                broker::open(setup, Recovered::default(), Instant::ZERO).expect("an empty disk opens");
+            // Segments are sealed as in production. Their writes never complete, so they stay in memory.
+            node.segment_port().expect("a node has a port").connect(backlog, Vec::new());
+            node
         };
         let peers = |node| members.clone().filter(move |peer| *peer != node);
         let inputs = members.clone().map(|node| peers(node).map(|peer| Input::PeerUp { peer }).collect());
