@@ -34,7 +34,7 @@ struct QueueRange {
 impl PushBatch {
     /// Merges a prefix of `frames`, and returns its length. `None` unless that covers several frames.
     pub(super) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
-        let [&Frame::Push { shard, wall, .. }, Frame::Push { .. }, ..] = frames else { return None };
+        let [&Frame::Push { shard, wall, .. }, Frame::Push { .. }, ..] = *frames else { return None };
         let (mut batch, mut bytes) =
             (PushBatch { shard, wall, messages: BTreeMap::new(), queues: Vec::new() }, 0);
         while let Some(Frame::Push { shard, session, wall, first, end, items }) =
