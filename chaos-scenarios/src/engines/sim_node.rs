@@ -3,6 +3,8 @@
 use super::run_context::SharedRunContext;
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
+use broker_core::internal::architecture::ownership::FoundingKey;
+use broker_core::internal::backlog::BacklogOptions;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::{DataId, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
 use broker_core::{Broker, ClusterSetup, Input, Output, Setup};
@@ -50,6 +52,8 @@ pub(super) struct Addresses {
 pub(super) struct SimNode {
     pub(super) spec: NodeSpec,
     cluster: Option<ClusterSetup>,
+    key: FoundingKey,
+    backlog: BacklogOptions,
     /// The disk, the clocks and the randomness.
     pub(super) host: RefCell<SimHost>,
     disk_queue_bytes_max: u64,
@@ -77,6 +81,8 @@ impl SimNode {
         let rng = RngStream::new(scenario.seed, &format!("machine {}", spec.node));
         Rc::new(SimNode {
             cluster: scenario.cluster_setup(spec),
+            key: scenario.founding_key(),
+            backlog: scenario.backlog_options(spec),
             disk_queue_bytes_max: *rng.fork("queue").pick(&DISK_QUEUE_BYTES_MAX),
             host: RefCell::new(SimHost::new(rng, spec.wall_ms)),
             stop: RefCell::new((false, Waker::noop().clone())),
@@ -139,10 +145,9 @@ impl SimNode {
         let records = recovered.records.len() as u64;
         let clock = Clock::start();
         let seed = self.host.borrow_mut().rng.next_u64();
-        let key = run_context.scenario().founding_key();
         let mut broker = broker_core::broker::open_with_key(
             broker_core::FeatureLevel::NEWEST,
-            key,
+            self.key,
             self.setup(run_context, seed),
             recovered,
             clock.now(),
@@ -150,7 +155,7 @@ impl SimNode {
         .map_err(|error| NodeExit::Refused(error.to_string()))?;
         let mut wal = found.repair().map_err(NodeExit::from)?;
         if let Some(port) = broker.segment_port() {
-            port.connect(run_context.scenario().backlog_options(&self.spec), wal.recover_message_segments()?);
+            port.connect(self.backlog, wal.recover_message_segments()?);
         }
         self.record_recovery(run_context, records, wal.report());
         let life = broker.boot_epoch();
