@@ -139,6 +139,7 @@ fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
         | BuggifyPoint::EarlyOutboxRetransmit
         | BuggifyPoint::SmallOutboxWindow
         | BuggifyPoint::SmallPushFrames
+        | BuggifyPoint::ConnectStorm
         | BuggifyPoint::SmallUnloggedBatches
         | BuggifyPoint::EarlyConfirmationTimeout
         | BuggifyPoint::EarlyUnloggedRetry
