@@ -77,6 +77,8 @@ pub trait Admin {
     fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)>;
     /// Closes a client's connection with 0x98 (administrative action). Its session remains.
     fn disconnect(&mut self, now: Instant, conn: ConnId);
+    /// Closes a client's connection with 0x9C (use another server), once its packets are answered.
+    fn redirect(&mut self, now: Instant, conn: ConnId, server_reference: Option<ByteString>);
     /// Closes a banned client's connection: with 0x8A in CONNACK, or with 0x87 if it is connected.
     fn refuse_banned(&mut self, now: Instant, conn: ConnId);
     /// The remote address of a connection, as the driver reported it.

@@ -72,6 +72,12 @@ impl Admin for Node {
         std::mem::take(&mut self.commands.outcomes)
     }
 
+    fn redirect(&mut self, now: Instant, conn: ConnId, server_reference: Option<ByteString>) {
+        self.advance_to(now);
+        self.gateway.redirect(conn, server_reference);
+        self.settle();
+    }
+
     fn refuse_banned(&mut self, now: Instant, conn: ConnId) {
         self.advance_to(now);
         self.gateway.refuse_banned(conn);

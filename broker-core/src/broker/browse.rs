@@ -12,7 +12,9 @@ use crate::gateway::Gateway;
 use crate::message::Message;
 use crate::shard::ShardState;
 use crate::topic::TopicFilter;
-pub use crate::view::entries::{ClientEntry, QueueEntry, SessionEntry};
+pub use crate::view::entries::{
+    ClientEntry, QueueEntry, RECONNECT_TIME_S, ReconnectRisk, RedirectEntry, SessionEntry,
+};
 use crate::view::{ClientView, NodeView};
 
 /// A read-only view of a node. Unless noted, the cost of a method grows with the node's state.
@@ -47,6 +49,11 @@ impl<'n> Browser<'n> {
     /// The connected clients.
     pub fn clients(&self) -> impl Iterator<Item = (ConnId, ClientView)> {
         self.gateway.client_views()
+    }
+
+    /// The connected clients, except those whose connections are about to close.
+    pub fn redirectable(&self) -> impl Iterator<Item = RedirectEntry<'n>> + use<'n> {
+        self.gateway.redirect_entries()
     }
 
     /// The connection of `client`, found by an index.

@@ -10,9 +10,10 @@ use crate::base::lazy_box::LazyBox;
 use crate::base::limits::Limits;
 use crate::base::time::Instant;
 use crate::codec;
-use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, Version};
+use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, QoS, Version};
 use crate::codec::{Dialect, Framer, ReasonCode};
 use crate::topic::TopicName;
+use crate::view::entries::ReconnectRisk;
 use bytestring::ByteString;
 use std::sync::Arc;
 
@@ -44,6 +45,7 @@ pub(crate) struct Attaching {
     /// whether the entry will commit.
     pub(crate) is_will_in_doubt: bool,
     pub(crate) assigned: bool,
+    pub(crate) reconnect_risk: Option<ReconnectRisk>,
     pub(crate) expiry_s: u32,
     pub(crate) keep_alive_s: u16,
     pub(crate) receive_max: u16,
@@ -75,6 +77,8 @@ pub(crate) struct Conn {
     pub(crate) packet_bytes_max: u32,
     /// Whether the connection is in the gateway's `ready` list, scheduled for delivery.
     pub(crate) ready: bool,
+    /// Set if a reconnect could harm the client, which then must not be redirected.
+    pub(crate) reconnect_risk: Option<ReconnectRisk>,
     pub(crate) counters: ConnCounters,
 }
 
@@ -98,6 +102,7 @@ impl Conn {
             pauses: Pauses::default(),
             packet_bytes_max: u32::MAX,
             ready: false,
+            reconnect_risk: None,
             counters: ConnCounters { since: now, ..ConnCounters::default() },
         }
     }
@@ -130,6 +135,13 @@ impl Conn {
         match &self.state {
             ConnState::Open(connected) | ConnState::Frozen(connected) => Some(connected),
             _ => None,
+        }
+    }
+
+    /// Records the QoS of a message to or from the client.
+    pub(crate) fn note_qos(&mut self, qos: QoS) {
+        if qos == QoS::AtMostOnce {
+            self.reconnect_risk.get_or_insert(ReconnectRisk::Qos0);
         }
     }
 

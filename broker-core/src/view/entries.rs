@@ -1,7 +1,7 @@
 //! The entries that the admin API reads from a node. They borrow from its state.
 
 use super::ClientView;
-use crate::base::ids::{NodeId, ShardId};
+use crate::base::ids::{ConnId, NodeId, ShardId};
 use crate::codec::packet::SubscriptionOptions;
 use crate::topic::{TopicFilter, TopicName};
 
@@ -48,4 +48,31 @@ pub struct QueueEntry<'n> {
     pub messages: u64,
     /// Their total size.
     pub bytes: u64,
+}
+
+/// The time that a redirected client has to reconnect, in seconds.
+pub const RECONNECT_TIME_S: u32 = 30;
+
+/// The harm that a reconnect within [`RECONNECT_TIME_S`] can do to a client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReconnectRisk {
+    /// The session can expire, or the client would not resume it.
+    Session,
+    /// The will can be published.
+    Will,
+    /// The connection has carried QoS 0 messages, which are neither queued nor resent.
+    Qos0,
+}
+
+/// A connection that can be redirected to another node.
+#[derive(Clone, Copy, Debug)]
+pub struct RedirectEntry<'n> {
+    /// The connection.
+    pub conn: ConnId,
+    /// The client identifier.
+    pub client: &'n str,
+    /// The remote address.
+    pub address: &'n str,
+    /// The first risk that the gateway has observed.
+    pub risk: Option<ReconnectRisk>,
 }

@@ -1,6 +1,7 @@
 //! The admission policy: validates an authenticated CONNECT against the node's settings and limits,
 //! and assigns client identifiers.
 
+use super::redirect::reconnect_risk;
 use super::refusal::ConnRefusal;
 use crate::auth::{ClientIds, Permissions, ResolvedId};
 use crate::base::limits::Limits;
@@ -141,13 +142,14 @@ impl Admission {
                 ResolvedId::Assigned(prefix) => self.assign_client_id(&prefix),
             };
         }
+        let expiry_max_s = if is_node(&connect.client_id) { NEVER_S } else { limits.session_expiry_max_s };
+        let expiry_s = session_expiry(&connect).min(expiry_max_s);
+        let reconnect_risk = reconnect_risk(&connect, assigned, expiry_s);
         let will_topic = connect.will.as_ref().map(|will| will.topic.owned());
         let will = match connect.will.take() {
             Some(will) => Some(validate_will(will, &connect.client_id, &permissions, limits)?),
             None => None,
         };
-        let expiry_max_s = if is_node(&connect.client_id) { NEVER_S } else { limits.session_expiry_max_s };
-        let expiry_s = session_expiry(&connect).min(expiry_max_s);
         let inflight_max = if is_placeholder { 0 } else { limits.inflight_max };
         let receive_max = connect.properties.receive_max.map_or(u16::MAX, u16::from).min(inflight_max);
         let attaching = Attaching {
@@ -155,6 +157,7 @@ impl Admission {
             will_topic,
             is_will_in_doubt: false,
             assigned,
+            reconnect_risk,
             expiry_s,
             keep_alive_s,
             receive_max,

@@ -207,7 +207,7 @@ impl Gateway {
     }
 
     /// Removes a connection, and proposes the log entry that marks its session as disconnected.
-    fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+    pub(super) fn remove_connection(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
         let Some(conn) = self.conns.remove(id) else { return };
         self.successors.on_changed(id);
         self.shared.timers.clear(TimerKind::ConnectTimeout(id));

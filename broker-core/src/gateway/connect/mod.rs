@@ -11,6 +11,7 @@ pub(super) mod admission;
 mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
+mod redirect;
 pub(super) mod refusal;
 mod restore_fence;
 mod restored;
@@ -378,6 +379,7 @@ impl Gateway {
         }
         if let Some(mut client) = self.client(id) {
             client.conn.state = ConnState::Open(Box::new(connected));
+            client.conn.reconnect_risk = attaching.reconnect_risk;
             client.schedule_delivery();
             client.report_read_rules();
         }

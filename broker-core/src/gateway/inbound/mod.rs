@@ -210,6 +210,7 @@ impl Gateway {
             Some(CloseCause::Lost) => self.remove_lost(id),
             Some(CloseCause::Resend) => self.close_for_resend(id),
             Some(CloseCause::Refuse(reason, why)) => self.refuse_to_serve(id, reason, why),
+            Some(CloseCause::Redirect(server)) => self.close_redirected(id, server.map(|server| *server)),
             None => {}
         }
     }

@@ -9,6 +9,7 @@ use crate::base::lazy_box::{Empty, LazyBox};
 use crate::codec::ReasonCode;
 use crate::codec::packet::Disconnect;
 use crate::gateway::intent::Intent;
+use bytestring::ByteString;
 use std::collections::VecDeque;
 
 /// Reading from a client is paused once this many of its packets are waiting for earlier ones to be
@@ -45,6 +46,8 @@ pub(crate) enum CloseCause {
     Resend,
     /// A publish must be refused, and the refusal cannot be reported in an acknowledgement.
     Refuse(ReasonCode, &'static str),
+    /// The client is sent to another node, with this Server Reference.
+    Redirect(Option<Box<ByteString>>),
 }
 
 impl InboundOrder {

@@ -57,6 +57,7 @@ impl Client<'_> {
     pub(crate) fn on_publish(&mut self, publish: Publish) -> Result<(), ConnRefusal> {
         self.traffic().publishes_received += 1;
         self.conn.counters.messages_received += 1;
+        self.conn.note_qos(publish.qos);
         let (rates, now) = (self.shared.rates, self.shared.now);
         if rates.publishes_per_s > 0 {
             self.connected().cold.rate_limiter.charge_publish(rates, now);

@@ -411,6 +411,7 @@ impl Client<'_> {
         });
         self.traffic().publishes_sent += 1;
         self.conn.counters.messages_sent += 1;
+        self.conn.note_qos(options.qos);
         self.shared.tracer.on_publish(self.conn, Direction::Out, message, (options.qos, options.retain), id);
         // Do not sample retained or retransmitted messages: their latency includes the time for
         // which they were stored before the subscriber subscribed or reconnected.
