@@ -30,6 +30,17 @@ services:
     ports: ["8885:8883"]
     volumes: [".:/etc/quorate:ro", "./secrets:/secrets:ro", "node-3:/data"]
 
+  # One port for all nodes: docs/guide/balancing.md.
+  haproxy:
+    profiles: [load-balancer]
+    image: docker.io/library/haproxy:3.2
+    restart: unless-stopped
+    # The image's default signal waits for all clients to disconnect.
+    stop_signal: SIGTERM
+    cap_drop: [ALL]
+    ports: ["8880:8880"]
+    volumes: ["./haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro"]
+
   prometheus:
     profiles: [monitoring]
     image: docker.io/prom/prometheus:v3.5.0
