@@ -10,6 +10,7 @@
 
 mod access;
 mod access_control;
+mod balancing;
 pub(crate) mod client;
 mod cluster;
 mod merge;
@@ -25,4 +26,5 @@ mod v1;
 
 pub(crate) use access::calls::ReloadFiles;
 pub(crate) use access_control::{Guard, SharedGuard};
+pub(crate) use balancing::ROUND_INTERVAL;
 pub(crate) use server::start;

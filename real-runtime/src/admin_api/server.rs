@@ -53,6 +53,7 @@ pub(crate) fn start<L: Listener<Stream: Stream> + 'static>(
     let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
     let server = Rc::new(Server { cluster, guard, keys, config, extra });
     super::access::start(&server);
+    super::balancing::start(&server);
     let router = Rc::new(Router::new(server.clone()));
     for mut listener in listeners {
         let accept =

@@ -7,6 +7,7 @@
 use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
 use super::sections::backlog::BacklogSection;
+use super::sections::balancing::BalancingOptions;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
 use super::sections::sharding::ShardingOptions;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ pub(crate) struct ExtraOptions {
     pub(crate) admin: AdminOptions,
     pub(crate) backlog: BacklogSection,
     pub(crate) sharding: ShardingOptions,
+    pub(crate) balancing: BalancingOptions,
     pub(crate) webhooks: WebhookOptions,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) email: Option<EmailOptions>,
@@ -27,10 +29,11 @@ pub(crate) struct ExtraOptions {
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] = &["admin", "backlog", "sharding", "webhooks", "email"];
+    const SECTIONS: &[&str] = &["admin", "backlog", "balancing", "sharding", "webhooks", "email"];
 
     /// Rejects contradictory or unsafe values.
     pub(crate) fn check(&self) -> Result<(), InvalidOption> {
+        self.balancing.check()?;
         self.webhooks.check()?;
         self.email.as_ref().map_or(Ok(()), EmailOptions::check)
     }

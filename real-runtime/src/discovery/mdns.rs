@@ -107,7 +107,7 @@ impl Drop for Browser {
 
 /// Starts an mDNS daemon on the interface of `interface_ip`, or on all interfaces if `interface_ip`
 /// is unspecified.
-fn daemon(interface_ip: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
+pub(super) fn daemon(interface_ip: IpAddr) -> mdns_sd::Result<ServiceDaemon> {
     let daemon = ServiceDaemon::new()?;
     let only = match interface_ip {
         interface_ip if interface_ip.is_unspecified() => return Ok(daemon),

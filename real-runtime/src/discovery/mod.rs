@@ -4,8 +4,10 @@
 //! secret, and then supplies the member list. The node connects to those members, and is admitted
 //! once an operator has added it to the cluster.
 
+mod listeners;
 mod mdns;
 
+pub(crate) use listeners::announce_listener;
 pub(crate) use mdns::Announcement;
 
 use crate::admin_client::{AdminError, request_from_any_node};

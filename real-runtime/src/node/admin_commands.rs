@@ -59,6 +59,15 @@ impl<S: Stream> Node<S> {
         }
     }
 
+    /// Closes a client's connection with 0x9C (use another server), once its packets are answered.
+    #[cfg(not(madsim))]
+    pub(crate) fn redirect(&mut self, conn: broker_core::ids::ConnId, server_reference: Option<&str>) {
+        if let Some(admin) = admin::of_mut(&mut *self.broker) {
+            admin.redirect(self.clock.now(), conn, server_reference.map(Into::into));
+            self.schedule_turn();
+        }
+    }
+
     /// Sets whether all clients are refused because a restore is expected.
     #[cfg(not(madsim))]
     pub(crate) fn set_awaiting_restore(&mut self, is_awaiting: bool) {

@@ -21,6 +21,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/clients", "List the connected clients", handlers::clients::list),
         Route::new(Method::GET, "/client", "Get a connected client", handlers::clients::show),
         Route::new(Method::POST, "/clients/kick", "Disconnect clients, keeping their sessions", handlers::clients::kick),
+        Route::new(Method::POST, "/clients/balance", "Run a round of balancing", handlers::clients::balance)
+            .bulk(),
         Route::new(Method::GET, "/sessions", "List the sessions", handlers::sessions::list),
         Route::new(Method::GET, "/session", "Get a session and its first queued messages", handlers::sessions::show),
         Route::new(Method::DELETE, "/session", "Delete a session and its queue, and disconnect its client", handlers::sessions::delete),

@@ -2,6 +2,7 @@
 //! comments become the descriptions in the OpenAPI document.
 
 pub(crate) mod access;
+pub(crate) mod balancing;
 pub(crate) mod clients;
 pub(crate) mod messages;
 pub(crate) mod monitoring;

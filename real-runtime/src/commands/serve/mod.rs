@@ -24,7 +24,7 @@ use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
 use crate::config::{ClusterOptions, Config, DurabilityOption, ExtraOptions, Source};
-use crate::discovery::{Announcement, discover};
+use crate::discovery::{Announcement, announce_listener, discover};
 use crate::error::Failure;
 use crate::node::run::{NodeHandles, RunError, run_node};
 use crate::node::{JoinBundleSource, Membership, Node, SharedNode};
@@ -261,7 +261,11 @@ async fn serve(
     }
     let mut lines = Vec::new();
     for (protocol, listener) in &clients {
-        lines.push(format!("listening {protocol} {}", listen::local_address(listener)?));
+        let address = listen::local_address(listener)?;
+        lines.push(format!("listening {protocol} {address}"));
+        if extra.balancing.announce {
+            spawn_local(announce_listener(node.clone(), config.cluster.clone(), protocol, address));
+        }
     }
     let listeners = clients.into_iter().map(|(_, listener)| listener).collect();
     let (mut peers, mut announcement) = (None, None);

@@ -6,8 +6,8 @@ use super::acl::AclTable;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, backlog, cluster, limits, log, monitoring, net, notifications, protection, proxy,
-    sharding, storage, tls, websocket,
+    admin, alerts, auth, backlog, balancing, cluster, limits, log, monitoring, net, notifications,
+    protection, proxy, sharding, storage, tls, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -34,6 +34,7 @@ const SECTIONS: &[Section] = &[
     limits::SECTION,
     protection::ProtectionOptions::SECTION,
     proxy::ProxyOptions::SECTION,
+    balancing::BalancingOptions::SECTION,
     cluster::ClusterOptions::SECTION,
     AclTable::SECTION,
 ];

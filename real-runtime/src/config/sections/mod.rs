@@ -4,6 +4,7 @@ pub(super) mod admin;
 pub(super) mod alerts;
 pub(super) mod auth;
 pub(super) mod backlog;
+pub(super) mod balancing;
 pub(super) mod cluster;
 pub(super) mod limits;
 pub(super) mod log;

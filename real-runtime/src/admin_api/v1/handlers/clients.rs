@@ -1,5 +1,6 @@
 //! The routes for connected clients.
 
+use crate::admin_api::balancing::{Declaration, run_round};
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
@@ -9,9 +10,11 @@ use crate::admin_api::v1::member::sessions::Lookup;
 use crate::admin_api::v1::page::Pager;
 use crate::admin_types::to_json;
 use crate::admin_types::v1::List;
+use crate::admin_types::v1::balancing::{BalanceReport, BalanceRequest};
 use crate::admin_types::v1::clients::{
     ClientSelector, ClientsQuery, Connection, ConnectionDetails, IdQuery, Kicked,
 };
+use hyper::StatusCode;
 use serde_json::json;
 
 pub(in crate::admin_api::v1) async fn list(
@@ -71,4 +74,25 @@ pub(in crate::admin_api::v1) async fn kick(
     }
     call.audit(json!({ "disconnected": kicked.disconnected }));
     Ok(Json(kicked))
+}
+
+pub(in crate::admin_api::v1) async fn balance(
+    call: Call,
+    (): (),
+    Json(request): Json<BalanceRequest>,
+) -> Result<Json<BalanceReport>, ApiError> {
+    if call.cluster().is_federated() {
+        let message = "clients can be balanced only in the default architecture, which replicates sessions";
+        return Err(ApiError::new(StatusCode::CONFLICT, message));
+    }
+    let addresses = request.addresses.iter().map(|text| text.parse()).collect::<Result<_, _>>();
+    let addresses = addresses.map_err(|error| ApiError::bad_request(format!("an address is {error}")))?;
+    let declaration = Declaration { prefixes: request.prefixes.clone(), addresses };
+    let report = run_round(&call.server, declaration, request.dry_run).await;
+    if report.moved > 0 {
+        call.audit(
+            json!({ "prefixes": request.prefixes, "addresses": request.addresses, "moved": report.moved }),
+        );
+    }
+    Ok(Json(report))
 }

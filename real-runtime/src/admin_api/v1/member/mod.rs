@@ -47,7 +47,7 @@ fn register_read<C: MemberCall>(
     });
 }
 
-fn register_shard_read<R: ShardRead>(
+pub(in crate::admin_api) fn register_shard_read<R: ShardRead>(
     node: &ApiNode,
     read: impl Fn(R, &Browser<'_>) -> Result<R::Output, String> + 'static,
 ) {

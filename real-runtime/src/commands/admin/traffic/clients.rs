@@ -1,5 +1,6 @@
-//! `quorate clients`: lists, shows, disconnects and bans the clients of all nodes.
+//! `quorate clients`: lists, shows, balances, disconnects and bans the clients of all nodes.
 
+use super::balance;
 use super::listing::{self, INCOMPLETE, counted, duration, id_arg, limit_arg, option, or_dash, print_list};
 use crate::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, IdQuery, Kicked};
 use crate::commands::admin::access::bans;
@@ -25,12 +26,15 @@ pub(in crate::commands) fn command() -> Command {
         address(),
         limit_arg(),
     ]);
-    listing::parent("clients", "List, show, disconnect or ban the clients of all nodes").subcommands([
-        list,
-        Command::new("show").about("Show a connected client and its subscriptions").arg(id_arg()),
-        kick,
-        bans::ban_command("ban"),
-    ])
+    listing::parent("clients", "List, show, balance, disconnect or ban the clients of all nodes").subcommands(
+        [
+            list,
+            Command::new("show").about("Show a connected client and its subscriptions").arg(id_arg()),
+            kick,
+            balance::command(),
+            bans::ban_command("ban"),
+        ],
+    )
 }
 
 /// Runs the subcommand with its parsed arguments.
@@ -39,6 +43,7 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         ("list", matches) => list(matches),
         ("show", matches) => show(matches),
         ("kick", matches) => kick(matches),
+        ("balance", matches) => balance::execute(matches),
         ("ban", matches) => bans::ban(matches),
         (name, _) => unreachable!("the subcommand `{name}` is defined but not dispatched"),
     }

@@ -1,5 +1,6 @@
 //! The commands for clients, sessions and messages.
 
+mod balance;
 pub(in crate::commands) mod clients;
 mod listing;
 pub(in crate::commands) mod publish;
