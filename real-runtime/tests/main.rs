@@ -6,6 +6,7 @@ mod access;
 mod addresses;
 mod administration;
 mod alerts;
+mod balancing;
 mod checking;
 mod encrypted;
 mod events;

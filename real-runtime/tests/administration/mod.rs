@@ -1,5 +1,5 @@
 //! Tests the HTTP API and the commands for clients, sessions and messages, on real nodes.
 
 mod commands;
-mod nodes;
+pub(crate) mod nodes;
 mod routes;

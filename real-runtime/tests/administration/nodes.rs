@@ -120,7 +120,7 @@ impl Node {
 
 /// Polls until `is_done` accepts the result, and returns that result.
 #[track_caller]
-pub(super) fn eventually<T: Debug>(mut poll: impl FnMut() -> T, is_done: impl Fn(&T) -> bool) -> T {
+pub(crate) fn eventually<T: Debug>(mut poll: impl FnMut() -> T, is_done: impl Fn(&T) -> bool) -> T {
     let started = Instant::now();
     loop {
         let result = poll();
