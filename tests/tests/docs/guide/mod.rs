@@ -44,6 +44,7 @@ macro_rules! pages {
 pages! {
     administration: "administration.md",
     backup: "backup.md",
+    balancing: "balancing.md",
     bench: "bench.md",
     chaos: "chaos.md",
     deployment: "deployment.md",
@@ -169,6 +170,9 @@ fn run_page(name: &str, page: &Page) {
 
 fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     let words = step.words();
+    if words.contains(&"fastest.py") && shell.run("/usr/bin/python3 -c 'import zeroconf'").0 != 0 {
+        return Some("python3-zeroconf");
+    }
     let needed = EXTERNAL_PROGRAMS.iter().filter(|(word, _)| words.contains(word));
     needed.map(|(_, program)| *program).find(|program| shell.run(&format!("command -v {program}")).0 != 0)
 }
