@@ -270,7 +270,7 @@ pub enum Event {
         file: String,
     },
     /// A peer was founded with another shard key. The link is not used.
-    OtherShardKey {
+    ShardKeyMismatch {
         /// The peer.
         peer: NodeId,
         /// The number of topic levels in this node's key; 0 is the whole topic.

@@ -37,6 +37,8 @@ pub(crate) enum NodeEvent {
     SnapshotDone,
     /// The queued requests for message segments have been executed.
     SegmentsDone,
+    /// The reads among them have been executed.
+    SegmentsRead,
     /// The credentials of this connection have been verified.
     Authenticated(ConnId),
 }

@@ -10,6 +10,7 @@ mod health;
 mod permissions;
 mod process;
 mod protection;
+mod segment_io;
 
 pub(crate) use context::NodeContext;
 pub(crate) use directory_copy::DirectoryCopy;

@@ -63,6 +63,9 @@ pub(super) fn confirm_publish(
         _ => return,
     };
     if let Some(receipt) = receipt {
+        if matches!(verdict, Verdict::QueueFull) {
+            gateway.on_queue_full(receipt.conn());
+        }
         gateway.confirm(receipt, committed, Answer::Reason(reason));
     }
 }

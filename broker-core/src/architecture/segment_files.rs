@@ -68,8 +68,8 @@ pub(super) struct SegmentFiles {
     compactions: BTreeSet<SegmentId>,
     /// The policy that this node has last proposed for each shard, and in which term.
     proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
-    swept: Option<SegmentId>,
-    scrubbed: Option<SegmentId>,
+    sweep_cursor: Option<SegmentId>,
+    scrub_cursor: Option<SegmentId>,
     sweep_at: Instant,
     scrub_at: Instant,
     retry_at: Instant,
@@ -210,9 +210,9 @@ impl SegmentFiles {
         let compactions_max = if is_disk_full { 1 } else { COMPACTIONS_MAX };
         let mut garbage = Vec::new();
         for (nth, (id, file)) in
-            self.files.range_mut(after(self.swept.take())).take(SWEEP_FILES_MAX).enumerate()
+            self.files.range_mut(after(self.sweep_cursor.take())).take(SWEEP_FILES_MAX).enumerate()
         {
-            self.swept = (nth + 1 == SWEEP_FILES_MAX).then_some(*id);
+            self.sweep_cursor = (nth + 1 == SWEEP_FILES_MAX).then_some(*id);
             let before = std::mem::take(file);
             match usage(*id) {
                 Usage::Garbage => {
@@ -240,6 +240,11 @@ impl SegmentFiles {
     /// bound on its size.
     pub(super) fn next_compaction(&mut self, segments: &Segments) -> Option<(BacklogOp, u64)> {
         let segment = self.compactions.iter().find_map(|id| segments.get(*id))?;
+        // A segment from a policy with larger sizes may not fit into the cache until it has shrunk further.
+        if segment.live_weight > segments.cache_bytes_max() / 2 {
+            self.compactions.remove(&segment.id);
+            return None;
+        }
         let messages = segments.collect(segment)?;
         self.compactions.remove(&segment.id);
         marker!(MessageSegmentCompacting);
@@ -320,9 +325,9 @@ impl SegmentFiles {
     fn scrub(&mut self, now: Instant) {
         if now >= self.scrub_at {
             self.scrub_at = now + SCRUB_INTERVAL;
-            self.scrubbed = self.files.range(after(self.scrubbed)).next().map(|(id, _)| *id);
+            self.scrub_cursor = self.files.range(after(self.scrub_cursor)).next().map(|(id, _)| *id);
             // A restarted replica may refer to deleted files until it has caught up.
-            if let Some(id) = self.scrubbed.filter(|id| self.damaged.get(id) != Some(&false)) {
+            if let Some(id) = self.scrub_cursor.filter(|id| self.damaged.get(id) != Some(&false)) {
                 self.read(id.whole());
             }
         }

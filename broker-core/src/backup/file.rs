@@ -18,18 +18,18 @@ use serde::{Deserialize, Serialize};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 
 /// The format version that this build writes, and the newest that it reads.
-pub const VERSION: u32 = 1;
+pub const VERSION: u32 = 2;
 
 const MAGIC: &[u8; 8] = b"QUORABAK";
 const PREAMBLE_BYTES: usize = 16;
 const BLOCK_HEADER_BYTES: usize = 12;
 
-/// A block of the file. The blocks appear in the order of these variants.
+/// A block of the file. Except for the shard key, the blocks appear in the order of these variants.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Block {
     /// The first block.
     Header(Header),
-    /// The second block: users, access rules and other settings.
+    /// Users, access rules and other settings.
     Settings(SettingsEntries),
     /// Any number of blocks of records. All sessions and wills precede the other records.
     Records(Vec<Record>),
@@ -40,6 +40,8 @@ pub enum Block {
         /// Sentences on data that is missing or may be stale.
         warnings: Vec<String>,
     },
+    /// From version 2 on, between the header and the settings: the levels of the source's shard key.
+    ShardKey(u8),
 }
 
 /// A position in a file being written, to which the writer can return.
@@ -66,7 +68,9 @@ impl<W: Write + Seek> Writer<W> {
         out.write_all(&preamble)?;
         let at = Checkpoint { offset: PREAMBLE_BYTES as u64, ..Checkpoint::default() };
         let mut writer = Writer { out, header: header.clone(), settings: settings.clone(), at };
+        let shard_key = Block::ShardKey(header.key_levels);
         writer.write(&Block::Header(header))?;
+        writer.write(&shard_key)?;
         writer.write(&Block::Settings(settings))?;
         Ok(writer)
     }
@@ -164,11 +168,13 @@ impl<R: Read> Reader<R> {
             is_past_sessions: false,
             warnings: None,
         };
-        match (reader.read_block()?, reader.read_block()?) {
-            (Block::Header(header), Block::Settings(settings))
+        let header = reader.read_block()?;
+        let shard_key = if version == 1 { Block::ShardKey(0) } else { reader.read_block()? };
+        match (header, shard_key, reader.read_block()?) {
+            (Block::Header(header), Block::ShardKey(key_levels), Block::Settings(settings))
                 if (1..=SHARDS_MAX).contains(&header.shards) =>
             {
-                Ok(Reader { header, settings, ..reader })
+                Ok(Reader { header: Header { key_levels, ..header }, settings, ..reader })
             }
             _ => Err(reader.damaged("the header is invalid")),
         }
@@ -213,7 +219,9 @@ impl<R: Read> Reader<R> {
                 self.warnings = Some(warnings);
                 Ok(None)
             }
-            Block::Header(_) | Block::Settings(_) => Err(self.damaged("a block is out of order")),
+            Block::Header(_) | Block::ShardKey(_) | Block::Settings(_) => {
+                Err(self.damaged("a block is out of order"))
+            }
         }
     }
 

@@ -18,6 +18,8 @@ pub struct Header {
     /// The source's number of shards, on which its packet identifiers depend.
     pub shards: u16,
     /// The number of topic levels in the shard key, or 0 for the whole topic.
+    /// The file has it in a block of its own.
+    #[serde(skip)]
     pub key_levels: u8,
     /// A description of the source.
     pub source: String,

@@ -110,6 +110,11 @@ impl Admin for Node {
 impl Node {
     /// Submits the requests of a command, and returns their number.
     fn start(&mut self, number: u64, command: Command) -> Result<usize, AdminError> {
+        // A joining node learns the shard key with its first directory.
+        let is_joining = self.routing.directory().is_some_and(|directory| directory.version() == 0);
+        if is_joining && matches!(command, Command::Publish(_) | Command::Backup(_)) {
+            return Err(AdminError::Unavailable);
+        }
         let backend: &mut dyn AdminBackend = self.routing.admin_mut().expect(HAS_BACKEND);
         let placement = backend.placement();
         let to_shard = |shard, op| Request::Shard(shard, Op::Admin(Box::new(op)));

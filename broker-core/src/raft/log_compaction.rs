@@ -80,4 +80,25 @@ impl RaftGroup {
         });
         responsive.map(|progress| Index(progress.matched.max(progress.pending_snapshot) + 1)).min()
     }
+
+    /// Keeps more entries from the start of a snapshot transfer with segments until the follower has caught
+    /// up. Otherwise a busy log would outrun every transfer. Call this on each tick.
+    pub(crate) fn retain_for_catch_up(&mut self, has_segments: bool) {
+        let is_active = !self.sending.is_empty() || self.raw.store().catch_up_from.is_some();
+        let mut from = None;
+        if has_segments && is_active && self.is_leader() {
+            let first = self.raw.raft.raft_log.first_index();
+            let near = self.applied().0.saturating_sub(self.setup.limits.kept_entries_max as u64 / 8);
+            let needs = self.raw.raft.prs().iter().map(|(_, progress)| match progress.state {
+                ProgressState::Snapshot => progress.pending_snapshot + 1,
+                ProgressState::Probe => progress.next_idx,
+                ProgressState::Replicate => progress.matched + 1,
+            });
+            from = needs
+                .filter(|next| *next >= first && (*next < near || !self.sending.is_empty()))
+                .min()
+                .map(Index);
+        }
+        self.raw.mut_store().catch_up_from = from;
+    }
 }

@@ -28,6 +28,9 @@ const ENTRY_BYTES: usize = size_of::<Entry>() + 32;
 /// The entry buffer is not shrunk while its capacity is at most this.
 const CAPACITY_MIN: usize = 64;
 
+/// The factor by which the limits grow for entries that a follower needs after a transfer of segments.
+const CATCH_UP_FACTOR: usize = 8;
+
 /// A snapshot prepared for lagging followers, with its log position.
 #[derive(Clone, Debug)]
 pub(super) struct PreparedSnapshot {
@@ -69,6 +72,8 @@ pub(super) struct GroupLog {
     pinned_after: Option<Index>,
     /// Ticks since a transfer last used `prepared`.
     idle_ticks: u32,
+    /// The first entry that such a follower needs.
+    pub(super) catch_up_from: Option<Index>,
     /// Whether a follower needs a snapshot and no suitable one is cached.
     wanted: Cell<bool>,
 }
@@ -88,6 +93,7 @@ impl GroupLog {
             prepared: None,
             pinned_after: None,
             idle_ticks: 0,
+            catch_up_from: None,
             wanted: Cell::new(false),
         };
         let first = log.base.index.0 + 1;
@@ -137,8 +143,11 @@ impl GroupLog {
             let is_needed = self.oldest_needed.is_some_and(|oldest_needed| oldest_needed.0 <= first.index);
             let is_over_budget =
                 !is_needed && self.bytes + self.entries.len() * ENTRY_BYTES > self.budget_bytes;
+            let is_catching_up = self.catch_up_from.is_some_and(|from| from.0 <= first.index)
+                && applied_entries / CATCH_UP_FACTOR as u64 <= limits.kept_entries_max as u64
+                && self.bytes / CATCH_UP_FACTOR <= limits.kept_bytes_max;
             let is_pinned = self.pinned_after.is_some_and(|base| base.0 < first.index);
-            if applied_entries == 0 || is_pinned || !(too_many || is_over_budget) {
+            if applied_entries == 0 || is_pinned || is_catching_up || !(too_many || is_over_budget) {
                 return;
             }
             self.bytes -= first.data.len();

@@ -32,7 +32,7 @@ struct DeferredSnapshot {
 }
 
 impl RaftGroup {
-    /// Rejects received snapshots that fail `is_valid`, before they replace the replica's state.
+    /// Rejects received snapshots that fail `validate`, before they replace the replica's state.
     /// For a valid snapshot, the check returns its segments in ascending order.
     pub(crate) fn validate_snapshots(
         &mut self,

@@ -374,7 +374,10 @@ impl Participants {
         let limits = if recipient.group.is_some() { *limits } else { overflow::limits(messages, limits) };
         let (count, bytes) = participant.queue.backlog();
         let is_full = count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max;
-        if is_full && !overflow::drop_oldest(participant, message.size(), messages, &limits, effects) {
+        if is_full
+            && (recipient.group.is_some()
+                || !overflow::drop_oldest(participant, message.size(), messages, &limits, effects))
+        {
             let client_id = Some(participant.client_id.clone());
             effects.push(Effect::Dropped { client_id, message, reason: DropReason::QueueFull });
             return true;

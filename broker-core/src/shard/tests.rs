@@ -158,6 +158,7 @@ fn op_and_verdict_encodings_are_stable() {
         ("AskTaken", Op::AskTaken { session, id: PacketId::new(7).expect("not zero") }),
         ("SetReadRules", Op::SetReadRules { session, rules: read_rules(), is_joining: true }),
         ("Declined", Op::Progress { session, steps: vec![(Position(7), DeliveryStep::Declined)] }),
+        ("ProgressBatch", Op::ProgressBatch(vec![(session, vec![(Position(7), DeliveryStep::Done)])])),
     ];
     check_golden_nested("Op", &new);
     check_golden_nested(
@@ -165,6 +166,10 @@ fn op_and_verdict_encodings_are_stable() {
         &[("ReadRules", PeerOp::ReadRules { incarnation: session.incarnation, rules: read_rules() })],
     );
     check_golden_nested("Verdict", &[("NotOwner", Verdict::NotOwner { owner: Owner::Anonymous })]);
+    check_golden_nested(
+        "Verdict",
+        &[("QueueFull", Verdict::QueueFull), ("PartlyFenced", Verdict::PartlyFenced(vec![session]))],
+    );
     check_golden_nested::<Slot>("Slot", &[]);
     check_golden_nested::<CachedResponse>("Answered", &[]);
 }

@@ -70,7 +70,7 @@ impl Extent {
     }
 }
 
-/// A request to the driver. The requests for one segment must be executed in order.
+/// A request to the driver. Requests are executed in order, except that reads may overtake.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SegmentRequest {
     /// Creates or replaces a file, atomically and durably.

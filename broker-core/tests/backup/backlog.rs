@@ -2,8 +2,8 @@
 
 use super::salvage::rescue;
 use super::testbed::{SINGLE, Shape, THREE, Testbed, id, message, payload};
-use broker_core::codec::packet::{Publish, QoS};
-use broker_core::codec::{Packet, ReasonCode};
+use broker_core::codec::packet::{Connect, Publish, QoS};
+use broker_core::codec::{Packet, ReasonCode, Version};
 use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::Command;
@@ -53,6 +53,7 @@ fn queue_grows_beyond_its_limit_on_disk_and_its_files_are_deleted_after_delivery
     for shape in [SINGLE, THREE] {
         let (mut lab, sensor) = lab(shape, Overflow::DropNewest);
         publish(&mut lab, sensor, 0..1_600);
+        lab.advance(WAIT);
         let snapshots = lab.disk(1).0.iter().rfind(|(name, _)| name.starts_with("snapshot-"));
         assert!(!String::from_utf8_lossy(snapshots.expect("a snapshot").1).contains("reading 0100"));
         lab.restart();
@@ -165,10 +166,32 @@ fn leader_repairs_a_corrupt_page_during_delivery() {
 fn single_node_stops_at_a_corrupt_page_and_a_salvage_loses_only_that_page() {
     let (mut lab, sensor) = lab(SINGLE, Overflow::DropNewest);
     publish(&mut lab, sensor, 0..200);
+    // Until a snapshot replaces them, the WAL records are a second copy.
+    lab.advance(WAIT);
     corrupt(&mut lab, 1, "reading 0020");
     assert_eq!(logged(&mut lab), readings(0..20));
     assert_eq!(lab.events.iter().filter(|event| matches!(event, Event::SegmentDamaged { .. })).count(), 1);
     let (mut target, warnings) = rescue(&[lab.kill(1)]).expect("salvaged");
     assert!(warnings.contains("MISSING: 1 queued messages"), "{warnings}");
     assert_eq!(logged(&mut target), readings(21..200));
+}
+
+#[test]
+fn refused_publish_of_mqtt_3_is_not_acknowledged() {
+    for shape in [SINGLE, THREE] {
+        let (mut lab, _) = lab(shape, Overflow::Refuse);
+        lab.set_free_space(1 << 29);
+        lab.version = Version::V3;
+        let (sensor, ..) = lab.connect_with(Connect::new(Version::V3, "old"));
+        publish(&mut lab, sensor, 0..LIMIT);
+        lab.send(
+            sensor,
+            Packet::Publish(Publish {
+                qos: QoS::AtLeastOnce,
+                id: Some(id(1)),
+                ..message("lab/heat", "excess")
+            }),
+        );
+        assert_eq!(lab.next(sensor), None);
+    }
 }

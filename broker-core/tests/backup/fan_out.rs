@@ -10,7 +10,8 @@ fn frames(subscribers: usize) -> usize {
     let sirens: Vec<_> = (0..subscribers).map(|n| lab.connect(&format!("siren{n}"), false)).collect();
     sirens.iter().for_each(|siren| lab.subscribe(*siren, "alarm"));
     let control = lab.connect("control", false);
-    lab.advance(Duration::from_secs(3));
+    // Leadership is balanced in the meantime.
+    lab.advance(Duration::from_secs(30));
     lab.frame_count = 0;
     lab.publish(control, message("alarm", "fire"));
     for siren in sirens {

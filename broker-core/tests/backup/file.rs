@@ -22,11 +22,11 @@ fn every_truncation_and_every_changed_byte_is_refused() {
 fn unusable_file_changes_nothing() {
     let file = lab(SINGLE).backup();
     let mut newer = file.clone();
-    newer[8] = 2;
+    newer[8] = 3;
     let crc = crc32c::crc32c(&newer[..12]);
     newer[12..16].copy_from_slice(&crc.to_le_bytes());
     let mut target = Testbed::new(THREE);
-    assert!(matches!(target.restore(&newer), Err(BackupError::NewerFormat(2))));
+    assert!(matches!(target.restore(&newer), Err(BackupError::NewerFormat(3))));
     assert!(matches!(target.restore(&file[..file.len() - 1]), Err(BackupError::Truncated)));
     assert!(matches!(target.restore(b""), Err(BackupError::NotABackup)));
     assert!(!target.restore(&file).expect("the target is still empty").is_resumed);

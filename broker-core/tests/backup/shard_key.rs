@@ -62,7 +62,9 @@ fn founder_with_another_key_is_refused_until_its_configuration_is_corrected() {
         lab.start(node, MemoryDisk::default());
     }
     lab.advance(WAIT);
-    assert!(lab.events.iter().any(|event| matches!(event, Event::OtherShardKey { own: 3, theirs: 2, .. })));
+    assert!(
+        lab.events.iter().any(|event| matches!(event, Event::ShardKeyMismatch { own: 3, theirs: 2, .. }))
+    );
     assert!(lab.why_unready().is_some());
     for _ in 0..2 {
         lab.restart();

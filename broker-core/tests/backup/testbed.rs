@@ -46,6 +46,8 @@ pub(super) struct Testbed {
     now: Instant,
     pub(super) start: WallTime,
     pub(super) limits: Limits,
+    /// The protocol of all packets from now on.
+    pub(super) version: Version,
     pub(super) key: FoundingKey,
     /// The number of frames that nodes have received.
     pub(super) frame_count: usize,
@@ -75,6 +77,7 @@ impl Testbed {
             now: Instant::ZERO,
             start: START,
             limits: Limits::default(),
+            version: Version::V5,
             key: FoundingKey::DEFAULT,
             frame_count: 0,
             groups: GroupLimits::default(),
@@ -169,6 +172,7 @@ impl Testbed {
         while let Some((from, to, frame)) = self.frames.pop_front() {
             if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
                 self.frame_count += 1;
+
                 self.input(to, Input::PeerFrame { peer: from, frame });
             }
         }
@@ -279,7 +283,7 @@ impl Testbed {
     #[expect(clippy::needless_pass_by_value, reason = "callers build the packet in place")]
     pub(super) fn send(&mut self, conn: ConnId, packet: Packet) {
         let mut bytes = BytesMut::new();
-        encode(Version::V5, &packet, &mut bytes);
+        encode(self.version, &packet, &mut bytes);
         self.input(self.received[&conn].0, Input::ClientBytes { conn, bytes: bytes.freeze() });
         self.settle();
     }
@@ -289,7 +293,7 @@ impl Testbed {
         for _ in 0..10 {
             let framer = &mut self.received.get_mut(&conn).expect("the connection was opened").1;
             if let Some(frame) = framer.next_frame().expect("the broker frames its packets") {
-                return Some(decode(Version::V5, frame).expect("the broker's packets are valid"));
+                return Some(decode(self.version, frame).expect("the broker's packets are valid"));
             }
             self.advance(TICK);
         }

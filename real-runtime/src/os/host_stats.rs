@@ -2,8 +2,11 @@
 
 use rustix::time::{ClockId, clock_gettime};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
+use std::path::PathBuf;
+use std::sync::{Mutex, PoisonError};
 
 /// A sample of memory, CPU and disk usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -59,15 +62,34 @@ pub(crate) fn memory_bytes() -> Option<u64> {
     Some(pages * rustix::param::page_size() as u64)
 }
 
+/// The size of the data directory. A large backlog has too many files to visit on the event loop, so a
+/// thread measures it, and the result is that of the previous measurement.
 fn dir_bytes(data: &Path) -> Option<u64> {
-    let files = fs::read_dir(data).ok()?.filter_map(Result::ok);
-    Some(
-        files
-            .filter_map(|file| file.metadata().ok())
-            .filter(fs::Metadata::is_file)
-            .map(|file| file.len())
-            .sum(),
-    )
+    const INLINE_FILES_MAX: usize = 256;
+    const INTERVAL: std::time::Duration = std::time::Duration::from_secs(5);
+    type Measurement = (Option<std::time::Instant>, Option<u64>);
+    static MEASURED: Mutex<BTreeMap<PathBuf, Measurement>> = Mutex::new(BTreeMap::new());
+    let measured = || MEASURED.lock().unwrap_or_else(PoisonError::into_inner);
+
+    if fs::read_dir(data).ok()?.nth(INLINE_FILES_MAX).is_none() {
+        return sum_file_sizes(data);
+    }
+    let (mut all, data) = (measured(), data.to_owned());
+    let (began, bytes) = all.entry(data.clone()).or_default();
+    if began.is_none_or(|began| began.elapsed() >= INTERVAL) {
+        *began = Some(std::time::Instant::now());
+        let measure = move || {
+            let bytes = sum_file_sizes(&data);
+            measured().entry(data).or_default().1 = bytes;
+        };
+        std::thread::Builder::new().name("data-size".to_owned()).spawn(measure).ok()?;
+    }
+    *bytes
+}
+
+fn sum_file_sizes(dir: &Path) -> Option<u64> {
+    let files = fs::read_dir(dir).ok()?.filter_map(|file| file.ok()?.metadata().ok());
+    Some(files.filter(fs::Metadata::is_file).map(|file| file.len()).sum())
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use super::group_commit::{GroupCommit, Next};
 use super::health::HealthSampler;
 use super::permissions::Permissions;
 use super::protection::Protection;
+use super::segment_io::SegmentIo;
 use crate::backup::Response;
 use crate::context::{NodeEvent, SimContext};
 use crate::history::What;
@@ -17,7 +18,6 @@ use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
-use broker_core::internal::backlog::SegmentRequest;
 use broker_core::internal::backup::BackupRequest;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
@@ -42,8 +42,7 @@ pub(crate) struct Process {
     commit: GroupCommit,
     /// The snapshot that is being written.
     snapshot: Option<Snapshot>,
-    /// The requests for message segments that the disk is working on.
-    segment_requests: Vec<SegmentRequest>,
+    segment_io: SegmentIo,
     /// The credentials that are being verified.
     authenticating: BTreeMap<ConnId, Credentials>,
     enhanced_auth: EnhancedAuth,
@@ -123,7 +122,7 @@ impl Process {
             space_check_scheduled: false,
             commit: GroupCommit::default(),
             snapshot: None,
-            segment_requests: Vec::new(),
+            segment_io: SegmentIo::default(),
             authenticating: BTreeMap::new(),
             enhanced_auth: EnhancedAuth::default(),
             permissions: Permissions::default(),
@@ -191,7 +190,11 @@ impl Process {
                 self.append(cx, true)?;
             }
             NodeEvent::SnapshotDone => self.snapshot_done(cx)?,
-            NodeEvent::SegmentsDone => self.segments_done(cx)?,
+            NodeEvent::SegmentsDone | NodeEvent::SegmentsRead => {
+                let port = self.broker.segment_port().expect("the requests came from this port");
+                let only_reads = matches!(event, NodeEvent::SegmentsRead);
+                self.segment_io.complete(cx, only_reads, &mut self.wal, port).map_err(wal_error)?;
+            }
             NodeEvent::Authenticated(conn) => {
                 if let Some(answer) = self.enhanced_auth.finish_step(conn) {
                     guarded(|| self.broker.answer_auth(cx.local_now(), conn, answer))?;
@@ -267,7 +270,9 @@ impl Process {
             cx.schedule_in(duration, NodeEvent::Authenticated(request.conn));
             self.enhanced_auth.begin_step(request);
         }
-        self.queue_segment_requests(cx);
+        if let Some(port) = self.broker.segment_port() {
+            self.segment_io.submit(cx, port);
+        }
         self.record_directory(cx);
         guarded(|| self.health.sample(&*self.broker, cx.context))?;
         self.report_disk_space(now)?;
@@ -412,28 +417,6 @@ impl Process {
                 self.inbox.push_back(Input::SnapshotStored { upto });
             }
             _ => guarded(|| self.broker.snapshot_given_up(now, upto))?,
-        }
-        Ok(())
-    }
-
-    fn queue_segment_requests(&mut self, cx: &mut NodeContext<'_>) {
-        let Some(port) = self.broker.segment_port().filter(|port| !port.requests.is_empty()) else {
-            return;
-        };
-        if self.segment_requests.is_empty() {
-            // A simulated page is far smaller than a real one, so its read is given a fraction of the time.
-            let only_reads = port.requests.iter().all(|request| matches!(request, SegmentRequest::Read(_)));
-            let duration = cx.sync_time() / if only_reads { 16 } else { 1 };
-            cx.schedule_in(duration, NodeEvent::SegmentsDone);
-        }
-        self.segment_requests.append(&mut port.requests);
-    }
-
-    fn segments_done(&mut self, cx: &mut NodeContext<'_>) -> Result<(), Exit> {
-        cx.context.trace("segments", &[cx.index(), self.segment_requests.len() as u64], b"");
-        let port = self.broker.segment_port().expect("the requests came from this port");
-        for request in self.segment_requests.drain(..) {
-            port.completions.extend(self.wal.execute(request).map_err(wal_error)?);
         }
         Ok(())
     }

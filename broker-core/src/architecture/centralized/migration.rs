@@ -57,7 +57,7 @@ impl Centralized {
                     is_last = false;
                     break;
                 }
-                if self.state.load_if_sealed(session.incarnation, position) {
+                if self.state.request_if_uncached(session.incarnation, position) {
                     return (!chunk.slots.is_empty()).then_some((chunk, false));
                 }
                 let message_of = |queued: &Queued| self.state.message_in_memory(queued.offset);

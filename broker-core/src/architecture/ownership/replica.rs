@@ -414,6 +414,7 @@ impl ShardReplica {
         // A leader's log compaction also depends on the progress of its followers.
         if self.group.applied() != self.compacted_at || self.leader.is_some() {
             self.compacted_at = self.group.applied();
+            self.group.get_mut_untracked().retain_for_catch_up(!self.state.segments().is_empty());
             self.group.get_mut_untracked().compact_log(self.state.size());
         }
         let time = self.time(gateway.now(), gateway.wall());

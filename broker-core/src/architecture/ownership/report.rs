@@ -46,6 +46,9 @@ impl Ownership {
 
     /// Publishes the node's `$SYS` statistics.
     pub fn report(&mut self, messages: Vec<Message>, gateway: &Gateway) {
-        self.shard_client.report(messages, gateway.now());
+        // A joining node cannot map topics to shards yet.
+        if self.known_key_levels().is_some() {
+            self.shard_client.report(messages, gateway.now());
+        }
     }
 }

@@ -46,8 +46,11 @@ pub(crate) fn hold<T: Debug>(
     let line = |(name, value): &(&str, T)| {
         format!("{kind}\t{name}\t{}\t{}", hex_of(&encode(value)), debug_with_original_names(value))
     };
-    let is_stored =
-        |line: &String| GOLDEN_FILES[1..].iter().flat_map(|file| file.lines()).any(|stored| stored == line);
+    // The `Debug` text was compared above, where it may have gained fields.
+    let key = |line: &str| line.rsplit_once('\t').map(|(key, _)| key.to_owned());
+    let is_stored = |line: &String| {
+        GOLDEN_FILES[1..].iter().flat_map(|file| file.lines()).any(|stored| key(stored) == key(line))
+    };
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),

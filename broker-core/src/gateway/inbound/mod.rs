@@ -324,4 +324,13 @@ impl Gateway {
             }
         }
     }
+
+    /// Records that a full queue has refused a publish. Closes the connection if its acknowledgement cannot
+    /// carry an error, because the publisher would consider the message accepted.
+    pub(crate) fn on_queue_full(&mut self, conn: ConnId) {
+        self.limit_reached("queue_messages_max or queue_bytes_max", conn);
+        if !self.can_refuse_in_ack(conn) {
+            self.refuse_to_serve(conn, ReasonCode::QuotaExceeded, "a subscriber's queue is full");
+        }
+    }
 }

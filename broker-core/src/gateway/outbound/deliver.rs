@@ -185,7 +185,7 @@ impl Client<'_> {
         self.propose_progress_if_needed(ShardId(0), participant);
         let connected = self.connected();
         if let Some(cursor) = connected.cursors.get_mut(ShardId(0)) {
-            state.load_if_sealed(connected.session.incarnation, cursor.window.next());
+            state.request_if_uncached(connected.session.incarnation, cursor.window.next());
         }
         Ok(())
     }

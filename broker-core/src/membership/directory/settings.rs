@@ -38,7 +38,12 @@ mod tests {
         directory.apply(&op).expect("valid");
         assert_eq!(directory.settings().revision(), 1);
         let decode = |bytes: &bytes::Bytes| Directory::decode(bytes).ok();
-        check_golden_bytes("Directory", decode, Directory::encode, &[("settings changed", directory)]);
+        check_golden_bytes(
+            "Directory",
+            decode,
+            Directory::encode,
+            &[("shard key", directory.clone().with_key_levels(2)), ("settings changed", directory)],
+        );
         check_golden_nested("MetaOp", &[("Settings", op)]);
     }
 }

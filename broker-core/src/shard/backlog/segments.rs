@@ -261,7 +261,7 @@ impl Segments {
         self.cache.trim(self.cache_bytes_max());
     }
 
-    fn cache_bytes_max(&self) -> u64 {
+    pub(crate) fn cache_bytes_max(&self) -> u64 {
         self.policy.map_or(0, |policy| policy.memory_bytes.into())
     }
 }

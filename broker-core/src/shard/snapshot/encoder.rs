@@ -25,6 +25,9 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// memory lookup.
 const ITEM_BYTES: usize = 64;
 
+/// The number of a queue's slots, or blocks of slots, that are encoded together.
+const ELEMENTS_PER_ITEM: usize = 128;
+
 /// A snapshot being encoded. Call [`ShardSnapshotEncoder::encode_step`] until it returns true, then take the
 /// result with [`ShardSnapshotEncoder::into_chunks`].
 pub struct ShardSnapshotEncoder {
@@ -151,7 +154,7 @@ impl ShardSnapshotEncoder {
     }
 
     /// Adds the per-session state of the shard's topics as the next section to encode. A session's
-    /// message queue can be long, so it is encoded element by element.
+    /// message queue can be long, so it is encoded in several steps.
     pub(in crate::shard) fn participants(
         &mut self,
         len: usize,
@@ -169,12 +172,15 @@ impl ShardSnapshotEncoder {
                 });
                 return current.is_some();
             };
-            match elements.next() {
-                Some(element) => format::append(&element, out),
-                None => {
-                    format::append(&participant.queue.after_slots(), out);
-                    current = None;
-                }
+            if elements
+                .by_ref()
+                .take(ELEMENTS_PER_ITEM)
+                .inspect(|element| format::append(element, out))
+                .count()
+                == 0
+            {
+                format::append(&participant.queue.after_slots(), out);
+                current = None;
             }
             true
         }));

@@ -42,7 +42,7 @@ impl ShardState {
 
     /// If the message at `position` of a session's queue is not loaded, requests it and its successors, and
     /// returns true. The session is woken when the message arrives.
-    pub(crate) fn load_if_sealed(&self, session: Incarnation, position: Position) -> bool {
+    pub(crate) fn request_if_uncached(&self, session: Incarnation, position: Position) -> bool {
         if self.segments().is_empty() {
             return false;
         }

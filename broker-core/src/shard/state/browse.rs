@@ -35,13 +35,14 @@ impl ShardState {
         })
     }
 
+    /// The messages queued for `client`, oldest first.
     ///
     /// The list ends before the first message that is only on disk, and requests it for the next call.
     pub(crate) fn queued_for<'s>(&'s self, client: &str) -> impl Iterator<Item = (&'s Message, QoS)> {
         let own = self.participants().filter(move |(_, participant)| *participant.client_id == *client);
         let slots = own.flat_map(move |(session, participant)| {
             let slots = participant.queue.scan(participant.queue.base());
-            slots.take_while(move |(position, _)| !self.load_if_sealed(session, *position))
+            slots.take_while(move |(position, _)| !self.request_if_uncached(session, *position))
         });
         slots.filter_map(|(_, slot)| match slot {
             Slot::Waiting(queued) => Some((&**self.topics.messages.loaded(queued.offset)?, queued.qos)),

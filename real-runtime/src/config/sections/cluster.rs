@@ -81,8 +81,8 @@ section! {
         #[serde(default)]
         pub architecture: ArchitectureOption,
         /// For "flooding" and "routes": the handling of messages for an unreachable member.
-        /// "durable": they are queued on disk, within `limits.queue_messages_max` and
-        /// `limits.queue_bytes_max`. "memory": they are lost for that member's clients.
+        /// "durable": they are queued on disk, within the bounds of `[backlog]`.
+        /// "memory": they are lost for that member's clients.
         #[serde(default)]
         pub forward: Forward,
         /// For "flooding", "routes" and "tree": a member's behaviour while any other member is

@@ -13,9 +13,9 @@ section! {
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub(crate) struct ShardingOptions {
-        /// The number of leading topic levels that select a topic's shard; 2 if unset. Topics that agree
-        /// in them keep their order, and share one leader's capacity. 0 uses the whole topic, like
-        /// clusters of older versions.
+        /// The number of leading topic levels that select a topic's shard; 2 if unset. One
+        /// connection's messages with the same key and QoS stay in order, and all messages with one key
+        /// share a leader's capacity. 0 uses the whole topic, like clusters of older versions.
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "2"]
         pub(crate) key_levels: Option<u8> = None,

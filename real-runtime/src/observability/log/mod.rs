@@ -216,10 +216,10 @@ impl EventLog {
                     shard = shard.0, "removed a shard replica from this node"
                 );
             }
-            Event::OtherShardKey { peer, own, theirs } => {
+            Event::ShardKeyMismatch { peer, own, theirs } => {
                 if let Some(suppressed) = self.topology_mismatch.admit(now, ()) {
                     error!(
-                        name: "other_shard_key", target: "peers",
+                        name: "shard_key_mismatch", target: "peers",
                         suppressed,
                         "node {peer} uses `sharding.key_levels = {theirs}`, and this node uses {own}; set the \
                          cluster's value on the node that has not served yet, and restart it"
@@ -276,7 +276,8 @@ impl EventLog {
                         name: "peer_program_too_old", target: "peers",
                         peer = peer.0, suppressed,
                         "node {peer} runs an outdated release: the cluster uses feature level {level}, but \
-                         that node supports only up to {newest}; upgrade that node"
+                         that node supports only up to {newest}; upgrade that node, or, if this is a new founder \
+                         among older ones, set `sharding.key_levels = 0` here"
                     );
                 }
             }

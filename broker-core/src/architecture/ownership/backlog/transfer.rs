@@ -33,7 +33,7 @@ struct Download {
     wanted: BTreeSet<SegmentId>,
     obsolete: BTreeSet<SegmentId>,
     /// The request in flight.
-    asked: Option<(SegmentId, NodeId)>,
+    in_flight: Option<(SegmentId, NodeId)>,
     /// The number of failed requests, which selects the next peer and segment.
     failures: usize,
     /// The earliest time of the next request.
@@ -71,13 +71,18 @@ impl Ownership {
         };
         let fits = self.has_space_for_segment(id);
         let Some(download) = self.segment_transfers.downloads.get_mut(&id.shard) else { return };
-        let is_awaited = download.asked.take_if(|asked| *asked == (id, from)).is_some();
+        let is_awaited = download.in_flight.take_if(|request| *request == (id, from)).is_some();
         if is_awaited {
             download.next_at = now;
         }
         match frame {
             _ if !download.wanted.contains(&id) => {}
-            SegmentFrame::File(..) if !fits => download.next_at = now + RETRY_INTERVAL,
+            SegmentFrame::File(..) if !fits => {
+                download.next_at = now + RETRY_INTERVAL;
+                if download.snapshot.is_some() {
+                    self.report_stalled(id.shard);
+                }
+            }
             SegmentFrame::File(_, bytes) if id.whole().matches(&bytes) => {
                 marker!(MessageSegmentFetched);
                 self.segment_files.write(id, bytes);
@@ -96,12 +101,13 @@ impl Ownership {
         }
     }
 
-    /// A repair, and a replica without which the shard has no quorum, may use the disk's reserve.
+    /// A repair, and a replica without which the shard has no quorum, may use half of the disk's reserve.
     fn has_space_for_segment(&self, id: SegmentId) -> bool {
         let is_urgent =
             self.segment_files.damaged().any(|damaged| damaged == id) || self.is_needed_for_quorum(id.shard);
+        let space = self.disk_quota.space();
         let free_bytes =
-            if is_urgent { self.disk_quota.for_clients(0) } else { self.disk_quota.space().unreserved() };
+            if is_urgent { space.bytes.saturating_sub(space.reserve / 2) } else { space.unreserved() };
         self.segment_files.can_write(id, free_bytes)
     }
 
@@ -196,12 +202,12 @@ impl Ownership {
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let is_link_lost = download.asked.is_some_and(|(_, peer)| !self.up.contains(&peer));
+        let is_link_lost = download.in_flight.is_some_and(|(_, peer)| !self.up.contains(&peer));
         let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at || is_link_lost)
         else {
             return;
         };
-        download.failures += usize::from(download.asked.take().is_some());
+        download.failures += usize::from(download.in_flight.take().is_some());
         let (files, group) = (&self.segment_files, replica.group());
         let leader = if let Role::Follower { leader, .. } = group.role() { leader } else { None };
         let mut peers: Vec<NodeId> = self.up.iter().copied().collect();
@@ -215,7 +221,7 @@ impl Ownership {
             return;
         }
         let to = peers[download.failures % peers.len()];
-        (download.asked, download.next_at) = (Some((id, to)), now + FETCH_TIMEOUT);
+        (download.in_flight, download.next_at) = (Some((id, to)), now + FETCH_TIMEOUT);
         send(to, SegmentFrame::Fetch(id, download.snapshot.unwrap_or(group.applied())), out);
     }
 }

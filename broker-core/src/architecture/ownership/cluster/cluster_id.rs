@@ -168,8 +168,8 @@ impl Ownership {
             && now < self.founding.until
             && self.directory.members().keys().any(is_missing)
             && self.is_empty();
-        // A peer of an older version may hold this cluster's data, but cannot report that to a founder whose
-        // shard key it does not know.
+        // A peer of an older version may hold this cluster's data, but cannot fence a founder with a
+        // shard key, because the check of the feature level fails first.
         let may_be_upgrade = self.directory.version() == 1 && self.has_outdated_peer() && self.is_empty();
         is_in_grace || may_be_upgrade || self.fenced_by.is_some()
     }

@@ -68,8 +68,23 @@ impl Ownership {
         gateway: &mut Gateway,
     ) {
         if let Some(own) = self.known_key_levels().filter(|own| *own != theirs) {
-            gateway.event(Event::OtherShardKey { peer, own, theirs });
+            gateway.event(Event::ShardKeyMismatch { peer, own, theirs });
             self.exclude(peer);
         }
+    }
+
+    /// Whether `theirs` is the first directory of a founder with other shard or replica counts. No later
+    /// version need follow that would reveal the difference.
+    pub(in crate::architecture::ownership) fn is_founded_differently(
+        &self,
+        theirs: &Directory,
+        gateway: &mut Gateway,
+    ) -> bool {
+        let (cluster, own) = (theirs.shape(), self.directory.shape());
+        let differs = (theirs.version(), self.directory.version()) == (1, 1) && cluster != own;
+        if differs {
+            gateway.event(Event::OtherShape { cluster, own });
+        }
+        differs
     }
 }

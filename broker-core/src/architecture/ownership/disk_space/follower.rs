@@ -125,4 +125,12 @@ impl Ownership {
         };
         self.directory.level() < FeatureLevel::THIRD || !has_quorum
     }
+
+    /// Tells the other replicas of `shard` not to count on this one, until it stores entries again.
+    pub(in crate::architecture::ownership) fn report_stalled(&mut self, shard: ShardId) {
+        self.disks
+            .own
+            .stalled
+            .extend(self.replicas.get(shard).map(|replica| (shard, replica.state.disk_bytes())));
+    }
 }

@@ -136,7 +136,7 @@ impl ShardLeader {
             });
         }
         if next < end {
-            state.load_if_sealed(session.incarnation, next);
+            state.request_if_uncached(session.incarnation, next);
         }
         feed.next = Some(next);
         self.flush_reconnect_buffer(session, to, linked, now, out);

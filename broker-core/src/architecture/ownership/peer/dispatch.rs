@@ -105,8 +105,8 @@ impl Ownership {
     /// peers are encoded by reference instead of being moved out of the buffer.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
-        let has_batches = self.directory.level() >= FeatureLevel::THIRD;
-        let merges = has_batches
+        let supports_batches = self.directory.level() >= FeatureLevel::THIRD;
+        let merges_pushes = supports_batches
             && frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
         let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();
         for OutgoingFrame { to, frame } in &*frames {
@@ -116,12 +116,12 @@ impl Ownership {
                 frame
             }));
             probe!(frame_above_level(*to, frame, self.peer_levels.get(to).copied(), self.directory.level()));
-            if has_batches {
+            if supports_batches {
                 self.piggyback.pacer.observe(frame, gateway.now());
             }
             if *to == self.node {
                 has_loopback = true;
-            } else if self.up.contains(to) && merges {
+            } else if self.up.contains(to) && merges_pushes {
                 by_peer.entry(*to).or_default().push(frame);
             } else if self.up.contains(to) {
                 self.piggyback.send(*to, frame, gateway);
@@ -313,6 +313,7 @@ impl Ownership {
             }
             Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
             Frame::Cluster(directory) => match Directory::decode(&directory) {
+                Ok(directory) if self.is_founded_differently(&directory, gateway) => self.exclude(from),
                 Ok(directory) if is_valid_directory(&directory) => {
                     self.on_directory(directory, gateway, &mut out);
                 }

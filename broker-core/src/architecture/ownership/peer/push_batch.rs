@@ -40,18 +40,17 @@ impl PushBatch {
         while let Some(Frame::Push { shard, session, wall, first, end, items }) =
             frames.get(batch.queues.len())
             && (*shard, *wall) == (batch.shard, batch.wall)
-            && bytes < PUSH_BYTES
         {
-            bytes += ITEM_BYTES * (1 + items.len() as u64);
+            // The first push is not counted, so that the subscribers of a large message still share it.
+            if !batch.queues.is_empty() {
+                bytes += ITEM_BYTES + items.iter().map(|item| batch.added_bytes(item)).sum::<u64>();
+            }
+            if bytes > PUSH_BYTES {
+                break;
+            }
             let slots = items.iter().map(|item| match item {
                 Pushed::Message { queued, message } => {
-                    // The first push is not counted, so that the subscribers of a large message still share it.
-                    if batch.messages.insert(queued.offset, message.clone()).is_none()
-                        && !batch.queues.is_empty()
-                    {
-                        bytes += message.size();
-                    }
-                    bytes += queued.group.as_ref().map_or(0, |group| group.as_str().len() as u64);
+                    batch.messages.insert(queued.offset, message.clone());
                     Slot::Waiting(queued.clone())
                 }
                 Pushed::Release => Slot::Received,
@@ -61,6 +60,12 @@ impl PushBatch {
             batch.queues.push(range);
         }
         (batch.queues.len() > 1).then(|| (batch.queues.len(), Frame::PushBatch(Box::new(batch))))
+    }
+
+    fn added_bytes(&self, item: &Pushed) -> u64 {
+        let Pushed::Message { queued, message } = item else { return ITEM_BYTES };
+        let group = queued.group.as_ref().map_or(0, |group| group.as_str().len() as u64);
+        ITEM_BYTES + group + if self.messages.contains_key(&queued.offset) { 0 } else { message.size() }
     }
 
     /// The original frames. `None` if a slot's message is missing.

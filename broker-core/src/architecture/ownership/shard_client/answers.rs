@@ -38,7 +38,10 @@ impl ShardClient {
         }
         let Some((ticket, committed)) = stream.requests.on_answer(sequence) else { return };
         self.admission.on_dequeued(shard, sequence);
-        self.yields.on_answer(ticket.of_session());
+        self.yields.on_answer(ticket.sessions());
+        if let (OnAnswer::Publish { conn, .. }, Verdict::QueueFull) = (&ticket, &verdict) {
+            gateway.on_queue_full(*conn);
+        }
         self.on_verdict(ticket, committed, verdict, shard, gateway, out);
     }
 
@@ -115,8 +118,7 @@ impl ShardClient {
                     self.on_hub_subscription_answered(shard, out);
                 }
             }
-            OnAnswer::ProgressBatch(sessions) => {
-                sessions.into_iter().for_each(|session| self.yields.on_answer(Some(session)));
+            OnAnswer::ProgressBatch(_) => {
                 if let Verdict::PartlyFenced(fenced) = verdict {
                     fenced.into_iter().for_each(|session| self.evict(session, gateway));
                 }

@@ -33,7 +33,7 @@ impl ShardClient {
             .try_for_each(|(shard, stream)| self.audit_stream(shard, stream))?;
         self.admission.audit(|conn| self.clients.get(&conn).is_some_and(|client| !client.acks.is_empty()))?;
         let tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
-        self.yields.audit(tickets.filter_map(OnAnswer::of_session), |session| self.has(session))
+        self.yields.audit(tickets.flat_map(OnAnswer::sessions).copied(), |session| self.has(session))
     }
 
     fn audit_client(

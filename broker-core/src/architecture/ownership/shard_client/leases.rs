@@ -92,7 +92,7 @@ impl ShardClient {
         lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
         self.admission.on_stream_restart(shard);
         for ticket in self.stream(shard).start_next_generation() {
-            self.yields.on_answer(ticket.of_session());
+            self.yields.on_answer(ticket.sessions());
             match ticket {
                 OnAnswer::Silent | OnAnswer::Report => {}
                 OnAnswer::Admin { number } => self.admin_responses.push((number, Err(AdminError::Undecided))),
@@ -107,10 +107,7 @@ impl ShardClient {
                 OnAnswer::Part { gather, .. } => lost.extend(self.gathers.abandon(gather)),
                 OnAnswer::Progress { session, .. } => lost.extend(self.conns.get(&session.incarnation)),
                 OnAnswer::ProgressBatch(sessions) => {
-                    for session in sessions {
-                        self.yields.on_answer(Some(session));
-                        lost.extend(self.conns.get(&session.incarnation));
-                    }
+                    lost.extend(sessions.iter().filter_map(|session| self.conns.get(&session.incarnation)));
                 }
                 OnAnswer::Detach { receipt: None, .. } => {}
             }

@@ -146,7 +146,7 @@ impl ShardClient {
     }
 
     fn request(&mut self, shard: ShardId, op: Op, ticket: OnAnswer, now: Instant) {
-        self.yields.on_request(ticket.of_session());
+        self.yields.on_request(ticket.sessions());
         let bytes = op.publish().map(|publish| admission::bytes_of(&publish.message));
         let sequence = self.stream(shard).request(op, ticket, now);
         if let Some(bytes) = bytes {

@@ -36,7 +36,7 @@ impl ShardClient {
             {
                 batch.push((session, steps));
                 sessions.push(session);
-                return self.yields.on_request(Some(session));
+                return self.yields.on_request(&[session]);
             }
         }
         self.request(shard, Op::Progress { session, steps }, OnAnswer::Progress { session, receipt }, now);

@@ -32,21 +32,21 @@ impl Yields {
 
     /// Counts an unanswered progress or detach request of the connection `session`. In a takeover,
     /// the connection is reported as closed only when this count is zero. Does nothing for `None`.
-    pub(super) fn on_request(&mut self, session: Option<Attachment>) {
-        if let Some(session) = session {
+    pub(super) fn on_request(&mut self, sessions: &[Attachment]) {
+        for &session in sessions {
             *self.unanswered.entry(session).or_default() += 1;
         }
     }
 
     /// Records that a request counted by [`Yields::on_request`] was answered or abandoned.
-    pub(super) fn on_answer(&mut self, session: Option<Attachment>) {
-        let Some(Entry::Occupied(mut count)) = session.map(|session| self.unanswered.entry(session)) else {
-            return;
-        };
-        *count.get_mut() -= 1;
-        if *count.get() == 0 {
-            let (session, _) = count.remove_entry();
-            self.note_changed(session);
+    pub(super) fn on_answer(&mut self, sessions: &[Attachment]) {
+        for session in sessions {
+            let Entry::Occupied(mut count) = self.unanswered.entry(*session) else { continue };
+            *count.get_mut() -= 1;
+            if *count.get() == 0 {
+                let (session, _) = count.remove_entry();
+                self.note_changed(session);
+            }
         }
     }
 
@@ -149,21 +149,22 @@ impl ShardClient {
 }
 
 impl OnAnswer {
-    /// The connection that made this request, if it is a progress or detach request. A takeover of
-    /// the connection's session waits until such requests are answered.
-    pub(super) fn of_session(&self) -> Option<Attachment> {
+    /// The connections that made this request, if it is a progress or detach request. A takeover of
+    /// a connection's session waits until such requests are answered.
+    pub(super) fn sessions(&self) -> &[Attachment] {
         match self {
-            OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => Some(*session),
-            // The connections of a batch are counted one by one.
-            OnAnswer::ProgressBatch(_)
-            | OnAnswer::Silent
+            OnAnswer::Progress { session, .. } | OnAnswer::Detach { session, .. } => {
+                std::slice::from_ref(session)
+            }
+            OnAnswer::ProgressBatch(sessions) => sessions,
+            OnAnswer::Silent
             | OnAnswer::Report
             | OnAnswer::Admin { .. }
             | OnAnswer::Attach { .. }
             | OnAnswer::Publish { .. }
             | OnAnswer::Refusal { .. }
             | OnAnswer::Touch { .. }
-            | OnAnswer::Part { .. } => None,
+            | OnAnswer::Part { .. } => &[],
         }
     }
 }
@@ -191,15 +192,15 @@ mod tests {
             (1..=100).map(|number| Attachment { incarnation: Incarnation(number), epoch: Epoch(1) });
         let mut yields = Yields::default();
         for session in sessions.clone() {
-            yields.on_request(Some(session));
-            yields.on_request(Some(session));
+            yields.on_request(&[session]);
+            yields.on_request(&[session]);
             yields.ask(session, NodeId(2));
             assert_eq!((yields.take_changed(), yields.finish(session)), (vec![session], vec![]));
         }
         for session in sessions {
-            yields.on_answer(Some(session));
+            yields.on_answer(&[session]);
             assert!(!yields.has_changed(), "one request is still unanswered");
-            yields.on_answer(Some(session));
+            yields.on_answer(&[session]);
             assert_eq!((yields.take_changed(), yields.finish(session)), (vec![session], vec![NodeId(2)]));
         }
     }

@@ -124,3 +124,31 @@ fn older_binary_decodes_introduction_but_not_newer_frames() {
     longer.push(0);
     assert!(Frame::decode(FeatureLevel::NEWEST, &longer).is_err(), "trailing bytes are rejected");
 }
+
+#[test]
+fn encodings_of_batches_and_segments_are_stable() {
+    use super::{Position, PushBatch, SegmentFrame};
+    use crate::base::ids::{Index, Offset};
+    use crate::wal::message_files::SegmentId;
+
+    let push = |session| Frame::Push {
+        shard: SHARD,
+        session: Attachment { incarnation: Incarnation(session), epoch: Epoch(1) },
+        wall: WallTime::from_millis(5),
+        first: Position(2),
+        end: Position(9),
+        items: vec![Pushed::Release],
+    };
+    let id = SegmentId { shard: SHARD, first: Offset(3), len: 1, checksum: 7 };
+    let segment = |frame| Frame::Segment(Box::new(frame));
+    let new = [
+        ("Fetch", segment(SegmentFrame::Fetch(id, Index(4)))),
+        ("File", segment(SegmentFrame::File(id, Bytes::from_static(b"x")))),
+        ("Obsolete", segment(SegmentFrame::Obsolete(id))),
+        ("Unavailable", segment(SegmentFrame::Unavailable(id))),
+        ("ShardKey", Frame::ShardKey(2)),
+        ("PushBatch", PushBatch::merge(&[&push(1), &push(2)]).expect("two pushes merge").1),
+        ("Batch", Frame::Batch(vec![push(1).encode()])),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+}
