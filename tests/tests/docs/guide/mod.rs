@@ -43,6 +43,7 @@ macro_rules! pages {
 
 pages! {
     administration: "administration.md",
+    backlog: "backlog.md",
     backup: "backup.md",
     balancing: "balancing.md",
     bench: "bench.md",
@@ -53,6 +54,7 @@ pages! {
     recovery: "recovery.md",
     security: "security.md",
     site_model: "site-model.md",
+    topics: "topics.md",
     torture: "torture.md",
 }
 
