@@ -31,7 +31,9 @@ pub mod gateway {
 /// Read-only access to the internals of a node, for the simulator's state monitor.
 pub mod inspect {
     pub use crate::architecture::inspect::{Inspect, LeaderView, ReplicaView, StateView, StreamView};
-    pub use crate::architecture::ownership::inspect::{apply_meta_entry, raft_claim, restore_meta};
+    pub use crate::architecture::ownership::inspect::{
+        apply_meta_entry, batched_frames, raft_claim, restore_meta,
+    };
     pub use crate::gateway::inspect::QueueView;
     pub use crate::raft::{RaftClaim, RaftView};
     pub use crate::replication::node_log::inspect::{

@@ -1,6 +1,7 @@
 //! Seeded bugs that wrap the core and can be enabled at run time, to demonstrate how a bug is found and
 //! explained. Seeded bugs inside the core are the patches in `chaos-scenarios/mistakes`.
 
+use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Federation, Input, Output, RoutingPolicy, Setup};
@@ -46,6 +47,17 @@ impl Opener for SeededBug {
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
         Ok(self.wrap(Production.open_as(program, setup, recovered, now)?, now))
+    }
+
+    fn open_with_key(
+        &self,
+        program: FeatureLevel,
+        key: FoundingKey,
+        setup: Setup,
+        recovered: Recovered,
+        now: Instant,
+    ) -> Result<Box<dyn Broker>, String> {
+        Ok(self.wrap(Production.open_with_key(program, key, setup, recovered, now)?, now))
     }
 
     fn open_federated(

@@ -56,7 +56,14 @@ fn bit_rot_is_detected_or_harmless() {
     let (mut refused, mut recovered) = (0, 0);
     for seed in 0..40 {
         let (_, outcome) = run_with_fault(seed, 3_000, 3_200, FaultKind::BitRot { node: NODE, bits: 3 });
-        match count(&outcome.history, |what| matches!(what, What::NodeRefused { .. })) {
+        // Damage to the log is found at startup, and damage to a message segment when it is read.
+        let is_detection = |what: &What| {
+            matches!(
+                what,
+                What::NodeRefused { .. } | What::Broker { event: Event::SegmentDamaged { .. }, .. }
+            )
+        };
+        match count(&outcome.history, is_detection) {
             0 => {
                 recovered += 1;
                 assert!(ends_quiescent(&outcome.history), "seed {seed}");

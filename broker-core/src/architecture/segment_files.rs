@@ -240,7 +240,7 @@ impl SegmentFiles {
     /// bound on its size.
     pub(super) fn next_compaction(&mut self, segments: &Segments) -> Option<(BacklogOp, u64)> {
         let segment = self.compactions.iter().find_map(|id| segments.get(*id))?;
-        // A segment from a policy with larger sizes may not fit into the cache until it has shrunk further.
+        // Large messages may not fit into the cache together.
         if segment.live_weight > segments.cache_bytes_max() / 2 {
             self.compactions.remove(&segment.id);
             return None;

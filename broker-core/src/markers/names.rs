@@ -263,5 +263,7 @@ named_enum! {
         SnapshotDuringChange = "snapshot-during-change",
         /// A node paces its links as if many clients were connecting.
         ConnectStorm = "connect-storm",
+        /// A shard evicts the cached pages of its message segments.
+        EvictPages = "evict-pages",
     }
 }

@@ -1,7 +1,7 @@
 //! Receives a snapshot from the leader in pieces, and installs it once it is complete.
 
 use super::group::RaftGroup;
-use super::snapshot_transfer::SnapshotReceiver;
+use super::snapshot_transfer::{DeferredSnapshot, SnapshotReceiver};
 use super::validate::StepError;
 use super::wire::{Wire, snapshot_to_raft};
 use crate::base::ids::{Index, NodeId, Term};
@@ -9,27 +9,6 @@ use crate::replication::node_log::NodeLog;
 use crate::replication::replica::SnapshotMeta;
 use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
-
-/// The snapshot that a follower is receiving.
-#[derive(Default)]
-pub(super) struct IncomingSnapshot {
-    pub(super) partial: Option<SnapshotReceiver>,
-    deferred: Option<DeferredSnapshot>,
-    /// The index and the segments of the last complete snapshot.
-    segments: (Index, Vec<SegmentId>),
-}
-
-/// A complete snapshot whose message segments may not be on this node's disk yet.
-///
-/// Installing it would tell the leader that this replica holds those messages. So the last piece stays
-/// unacknowledged until the segments are durable.
-struct DeferredSnapshot {
-    from: NodeId,
-    term: Term,
-    base: SnapshotMeta,
-    count: u32,
-    chunks: Vec<Bytes>,
-}
 
 impl RaftGroup {
     /// Rejects received snapshots that fail `validate`, before they replace the replica's state.

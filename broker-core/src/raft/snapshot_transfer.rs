@@ -9,6 +9,7 @@ use super::log_storage::PreparedSnapshot;
 use super::wire::Wire;
 use crate::base::ids::{Index, NodeId, Term};
 use crate::replication::replica::SnapshotMeta;
+use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -205,6 +206,27 @@ impl SnapshotReceiver {
             Err(Box::new(self))
         }
     }
+}
+
+/// The snapshot that a follower is receiving.
+#[derive(Default)]
+pub(super) struct IncomingSnapshot {
+    pub(super) partial: Option<SnapshotReceiver>,
+    pub(super) deferred: Option<DeferredSnapshot>,
+    /// The index and the segments of the last complete snapshot.
+    pub(super) segments: (Index, Vec<SegmentId>),
+}
+
+/// A complete snapshot whose message segments may not be on this node's disk yet.
+///
+/// Installing it would tell the leader that this replica holds those messages. So the last piece stays
+/// unacknowledged until the segments are durable.
+pub(super) struct DeferredSnapshot {
+    pub(super) from: NodeId,
+    pub(super) term: Term,
+    pub(super) base: SnapshotMeta,
+    pub(super) count: u32,
+    pub(super) chunks: Vec<Bytes>,
 }
 
 fn u32_of(number: usize) -> u32 {

@@ -8,10 +8,8 @@
 
 use super::backlog::segment::Segment;
 use super::backlog::segments::Segments;
-use super::backlog::weight;
-use super::snapshot::encoder::ShardSnapshotEncoder;
+use super::backlog::{StoredMessage, weight};
 use crate::base::backlog_policy::BacklogPolicy;
-use crate::base::format;
 use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::message::Message;
@@ -25,12 +23,6 @@ use std::rc::Rc;
 
 /// Bounds the pause while a backlog from an older version is sealed.
 const SEALS_PER_ENTRY_MAX: usize = 8;
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct StoredMessage {
-    pub(super) message: Rc<Message>,
-    pub(super) references: u32,
-}
 
 /// Reference-counted messages by offset. Offsets are never reused.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -50,7 +42,7 @@ pub(super) struct MessageStore {
     pub(super) segments: Segments,
 }
 
-/// The section of a snapshot that [`MessageStore::freeze_backlog`] writes.
+/// The section of a snapshot with the sealable messages.
 #[derive(Deserialize)]
 pub(super) struct BacklogSnapshot {
     policy: BacklogPolicy,
@@ -207,13 +199,8 @@ impl MessageStore {
         }
     }
 
-    /// Appends the [`BacklogSnapshot`], if segments are enabled.
-    pub(super) fn freeze_backlog(&self, encoder: &mut ShardSnapshotEncoder, includes_unwritten: bool) {
-        let Segments { policy: Some(policy), by_last, unwritten, .. } = &self.segments else { return };
-        encoder.value(*policy);
-        encoder.map(&self.unsealed);
-        encoder.each(by_last.len(), by_last.walk(), |_, segment, out| format::append(segment, out));
-        if includes_unwritten { encoder.map(unwritten) } else { encoder.value(0_usize) }
+    pub(super) fn unsealed(&self) -> &SharedMap<Offset, StoredMessage> {
+        &self.unsealed
     }
 
     /// Adds the messages of a [`BacklogSnapshot`]. `None` if it is inconsistent.

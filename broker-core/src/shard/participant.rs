@@ -1,7 +1,8 @@
 //! The state that a topic's shard holds for a session that subscribes to its topics or publishes
 //! QoS 2 messages to them.
 
-use super::backlog::overflow;
+pub(super) mod overflow;
+
 use super::by_session::BySession;
 use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
 use super::entry::{Attachment, QueueLimits};

@@ -8,11 +8,13 @@
 //!       │ may have been sent (DUP=1)  │ never sent (DUP=0)
 //! ```
 
-use super::backlog::slots::Slots;
+pub(super) mod slots;
+
 use crate::base::ids::{Offset, Position};
 use crate::codec::packet::QoS;
 use crate::topic::TopicFilter;
 use serde::{Deserialize, Serialize};
+use slots::Slots;
 use std::rc::Rc;
 
 /// A message queued for one session.

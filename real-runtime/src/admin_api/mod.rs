@@ -13,6 +13,7 @@ mod access_control;
 mod balancing;
 pub(crate) mod client;
 mod cluster;
+mod member_handlers;
 mod merge;
 mod overview;
 mod response;

@@ -4,9 +4,9 @@ mod device;
 
 use crate::administration::nodes::eventually;
 use crate::support::{Ended, LONG, Running, free_address, quorate, run};
+use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, Publish, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, Version};
-use broker_core::topic::TopicName;
 use device::{Device, Link, durable};
 use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent};
 use serde_json::{Value, json};

@@ -262,10 +262,12 @@ impl Cluster {
     /// Checks a frame or a snapshot that `node` emits.
     pub(super) fn on_output(&mut self, node: NodeId, output: &Output) -> Checked {
         match output {
-            Output::SendPeer { peer, frame } => match inspect::raft_claim(frame) {
-                Some((group, term, claim)) => self.check_claim(node, *peer, group, term, claim),
-                None => Ok(()),
-            },
+            Output::SendPeer { peer, frame } => {
+                let (batch, single) = (inspect::batched_frames(frame), [&frame[..]]);
+                let mut claims =
+                    batch.as_deref().unwrap_or(&single).iter().filter_map(|frame| inspect::raft_claim(frame));
+                claims.try_for_each(|(group, term, claim)| self.check_claim(node, *peer, group, term, claim))
+            }
             Output::Snapshot(snapshot) => self.check_snapshot(node, snapshot),
             _ => Ok(()),
         }

@@ -121,6 +121,7 @@ pub(super) fn add_conditions(scenario: &mut Scenario, policy: &Policy, until: In
 fn period(point: BuggifyPoint, scenario: &Scenario) -> Option<(u64, u64)> {
     let migrates = matches!(scenario.architecture, Architecture::Federated(federation) if federation.policy == RoutingPolicy::Routes);
     let (exists, range) = match point {
+        BuggifyPoint::EvictPages => (true, (8, 64)),
         BuggifyPoint::EarlySnapshot => (true, (50, 800)),
         BuggifyPoint::SlowSnapshotEncoding | BuggifyPoint::EarlyProgress => (true, (1, 4)),
         BuggifyPoint::SmallMigrationChunks => (migrates, (1, 8)),

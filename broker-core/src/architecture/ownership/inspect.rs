@@ -99,6 +99,14 @@ pub fn raft_claim(frame: &[u8]) -> Option<(ShardId, Term, RaftClaim)> {
     raft::claim_of(message).map(|(term, claim)| (group, term, claim))
 }
 
+/// The frames within an encoded frame, if it is a batch.
+pub fn batched_frames(frame: &[u8]) -> Option<Vec<&[u8]>> {
+    /// The variant index of `Frame::Batch`, which the golden files fix.
+    const BATCH_FRAME: u8 = 0x35;
+    let [_version, BATCH_FRAME, frames @ ..] = frame else { return None };
+    postcard::from_bytes(frames).ok()
+}
+
 /// Applies an encoded entry of the meta group, and returns whether the directory accepted it.
 ///
 /// # Errors

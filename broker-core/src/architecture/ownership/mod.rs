@@ -113,6 +113,8 @@ pub struct Ownership {
     /// The random cluster ID that this node proposes as leader of the meta group.
     identity_candidate: u64,
     founding: FoundingGrace,
+    /// Whether this start has founded the cluster above level 1, and has not reported that level yet.
+    owes_level_event: bool,
     /// The peer that reported that this node has lost its data. While set, the node refuses clients
     /// and takes no part in the cluster. See [`Ownership::fence_if_empty`].
     fenced_by: Option<NodeId>,
@@ -273,6 +275,7 @@ impl Ownership {
             if !self.is_stopping() {
                 self.reconfigure_groups(&mut out);
             }
+            self.report_founding_level(gateway);
             self.help_stalled_followers();
             self.balance(elapsed.ticks);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);

@@ -158,6 +158,7 @@ impl Ownership {
         // The boot epoch of this start is not in the log yet: it is recorded below, after new
         // replicas are created. So add 1 to the previous epoch.
         let shard_client = ShardClient::new(node, log.boot_epoch() + 1, placement, directory.level());
+        let owes_level_event = begins && directory.level() > FeatureLevel::FIRST;
         let mut ownership = Ownership {
             node,
             max_level,
@@ -182,6 +183,7 @@ impl Ownership {
             introduction: Introduction { folder: 0, life: 0, start: 0 },
             identity_candidate: Rng::from_seed(seed).fork("cluster identity").next_u64(),
             founding: FoundingGrace::new(now),
+            owes_level_event,
             fenced_by,
             handshakes: BTreeMap::new(),
             up: BTreeSet::new(),

@@ -3,11 +3,9 @@
 //! Sealing messages into a segment is deterministic, and applying an entry never needs the content
 //! of a sealed message. So replicas agree, whichever segments they have written or cached.
 
-pub(super) mod overflow;
 mod page_cache;
 pub(crate) mod segment;
 pub(crate) mod segments;
-pub(super) mod slots;
 #[cfg(test)]
 mod tests;
 
@@ -17,6 +15,13 @@ use crate::message::Message;
 use crate::wal::message_files::SegmentId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
+
+/// A message in memory, with the number of queues and retained topics that refer to it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct StoredMessage {
+    pub(super) message: Rc<Message>,
+    pub(super) references: u32,
+}
 
 /// Messages with their offsets, in ascending order.
 pub(crate) type Messages = Vec<(Offset, Rc<Message>)>;

@@ -3,11 +3,10 @@
 //! A file is [`HEADER`], followed by pages. A page is a sequence of postcard-encoded pairs of an
 //! offset and a message. It is the unit of reading and of checksums.
 
-use super::{Messages, weight};
+use super::{Messages, StoredMessage, weight};
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset, ShardId};
 use crate::message::Message;
-use crate::shard::message_store::StoredMessage;
 use crate::wal::message_files::{Extent, SegmentId};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

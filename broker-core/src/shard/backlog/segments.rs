@@ -2,12 +2,11 @@
 
 use super::page_cache::PageCache;
 use super::segment::{Page, Segment, decode_page};
-use super::{Lookup, Messages, weight};
+use super::{Lookup, Messages, StoredMessage, weight};
 use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::message::Message;
-use crate::shard::message_store::StoredMessage;
 use crate::wal::message_files::{Extent, SegmentId};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -20,6 +19,9 @@ pub(in crate::shard) const READ_AHEAD: usize = 1_024;
 
 /// One cache miss requests at most the size of the cache divided by this number.
 const READ_AHEAD_SHARE: u64 = 4;
+
+/// The smallest cache. It holds a useful read-ahead.
+const CACHE_BYTES_MIN: u32 = 1 << 20;
 
 /// The segments of a shard. Comparisons ignore the node-local fields.
 #[derive(Clone, Default)]
@@ -258,11 +260,11 @@ impl Segments {
 
     /// Evicts pages. The readers of all loaded pages must have run since they were woken.
     pub(crate) fn trim_cache(&mut self) {
-        self.cache.trim(self.cache_bytes_max());
+        self.cache.trim(if buggify!(EvictPages) { 0 } else { self.cache_bytes_max() });
     }
 
     pub(crate) fn cache_bytes_max(&self) -> u64 {
-        self.policy.map_or(0, |policy| policy.memory_bytes.into())
+        self.policy.map_or(0, |policy| policy.memory_bytes.max(CACHE_BYTES_MIN).into())
     }
 }
 

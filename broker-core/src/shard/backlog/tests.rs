@@ -1,7 +1,6 @@
 //! Tests of packed queues, and of the formats of message segments.
 
 use super::BacklogOp;
-use super::slots::Slots;
 use crate::base::backlog_policy::{BacklogPolicy, Overflow};
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
@@ -9,6 +8,7 @@ use crate::base::ids::{Offset, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
+use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::tests::{attach_as, message};
 use crate::shard::{Entry, Op, ShardState, Verdict};

@@ -10,7 +10,9 @@ use crate::base::format;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::{SharedMap, Walk};
 use crate::base::shared_queue::SharedQueue;
+use crate::shard::backlog::segments::Segments;
 use crate::shard::hub::HubQueue;
+use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
 use bytes::Bytes;
 use serde::Serialize;
@@ -184,6 +186,15 @@ impl ShardSnapshotEncoder {
             }
             true
         }));
+    }
+
+    /// Adds the `BacklogSnapshot`, if segments are enabled.
+    pub(in crate::shard) fn backlog(&mut self, messages: &MessageStore, includes_unwritten: bool) {
+        let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
+        self.value(*policy);
+        self.map(messages.unsealed());
+        self.each(by_last.len(), by_last.walk(), |_, segment, out| format::append(segment, out));
+        if includes_unwritten { self.map(unwritten) } else { self.value(0_usize) }
     }
 }
 

@@ -96,7 +96,7 @@ impl ShardState {
         if version >= WITH_ADMIN {
             encoder.value(self.admin.clone());
         }
-        messages.freeze_backlog(&mut encoder, includes_unwritten);
+        encoder.backlog(messages, includes_unwritten);
         encoder
     }
 

@@ -3,7 +3,7 @@
 use super::ShardState;
 use crate::message::is_node;
 use crate::shard::Owner;
-use crate::shard::backlog::overflow;
+use crate::shard::participant::overflow;
 use crate::shard::session::SessionRecord;
 use crate::topic::TopicFilter;
 use crate::view::{

@@ -34,10 +34,9 @@ pub(super) fn start(server: &Rc<Server>) {
     let member = Rc::new(Member::new(server.clone()));
     register(&member, async |call: Survey, member| Ok(member.survey(call).await));
     register(&member, async |call: MoveBatch, member| Ok(member.move_batch(call).await));
-    super::v1::register_shard_read(
-        server.cluster.node(),
-        |call: FindSessions, browser| Ok(call.run(browser)),
-    );
+    super::member_handlers::register_shard_read(server.cluster.node(), |call: FindSessions, browser| {
+        Ok(call.run(browser))
+    });
     spawn_local(watch(member));
 }
 

@@ -23,5 +23,5 @@ mod route;
 mod router;
 mod table;
 
-pub(super) use member::{register_shard_read, start as start_member};
+pub(super) use member::start as start_member;
 pub(super) use router::Router;

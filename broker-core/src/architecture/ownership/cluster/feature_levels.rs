@@ -87,6 +87,18 @@ impl Ownership {
             gateway.enable_session_ownership();
         }
     }
+
+    /// Reports the level at which the cluster was founded, at the time when a cluster founded at level 1
+    /// would raise it. Scripts wait for that event.
+    pub(in crate::architecture::ownership) fn report_founding_level(&mut self, gateway: &mut Gateway) {
+        if self.owes_level_event
+            && self.meta_leader.0.is_some()
+            && self.directory.members().keys().all(|member| self.linked.contains(member))
+        {
+            self.owes_level_event = false;
+            gateway.event(Event::LevelRisen { level: self.directory.level() });
+        }
+    }
 }
 
 /// The validator for a group's entries and snapshots, for a binary of feature level `max_level`.

@@ -1,9 +1,9 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
 use super::frame::BadFrame;
+use super::frame::push_batch::PushBatch;
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
 use super::frame_view::{frame_above_level, invalid_frame, rejected_raft_message, undecodable_frame};
-use super::push_batch::PushBatch;
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::replica::ShardReplica;

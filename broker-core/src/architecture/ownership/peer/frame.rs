@@ -3,8 +3,9 @@
 //! An `Introduction` frame is followed by the feature levels that its sender supports. Binaries of
 //! feature level 1 neither send nor read that suffix.
 
+pub(super) mod push_batch;
+
 use super::admin_frame::AdminFrame;
-use super::push_batch::PushBatch;
 use super::segment_frame::SegmentFrame;
 use super::status::{DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
@@ -19,6 +20,7 @@ use crate::raft;
 use crate::shard::{Attachment, Claim, GatewayId, Op, Owner, PeerOp, ShardSet, UnloggedPublishId, Verdict};
 use bytes::Bytes;
 use bytestring::ByteString;
+use push_batch::PushBatch;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::rc::Rc;

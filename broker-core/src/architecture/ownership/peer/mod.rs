@@ -8,7 +8,6 @@ pub(super) mod handshake;
 pub(super) mod heartbeats;
 mod pacing;
 pub(super) mod piggyback;
-mod push_batch;
 pub(super) mod segment_frame;
 pub(super) mod status;
 pub(super) mod validate_frame;

@@ -1,6 +1,6 @@
 //! Merges the pushes for many sessions of one gateway, so that each message crosses the link once.
 
-use super::frame::{Frame, PUSH_BYTES};
+use super::{Frame, PUSH_BYTES};
 use crate::base::ids::{Offset, Position, ShardId};
 use crate::base::time::WallTime;
 use crate::gateway::outbound::queue_cache::Pushed;
@@ -33,7 +33,7 @@ struct QueueRange {
 
 impl PushBatch {
     /// Merges a prefix of `frames`, and returns its length. `None` unless that covers several frames.
-    pub(super) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
+    pub(in crate::architecture::ownership) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
         let [&Frame::Push { shard, wall, .. }, Frame::Push { .. }, ..] = *frames else { return None };
         let (mut batch, mut bytes) =
             (PushBatch { shard, wall, messages: BTreeMap::new(), queues: Vec::new() }, 0);
@@ -69,7 +69,7 @@ impl PushBatch {
     }
 
     /// The original frames. `None` if a slot's message is missing.
-    pub(super) fn split(self) -> Option<Vec<Frame>> {
+    pub(in crate::architecture::ownership) fn split(self) -> Option<Vec<Frame>> {
         let PushBatch { shard, wall, messages, queues } = self;
         let item = |slot| match slot {
             Slot::Waiting(queued) => {
