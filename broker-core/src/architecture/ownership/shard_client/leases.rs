@@ -3,6 +3,7 @@
 use super::ShardClient;
 use super::stream::OnAnswer;
 use crate::admin::AdminError;
+use crate::architecture::ownership::LEASE_RENEWAL_INTERVAL;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::ids::{ConnId, ShardId};
 use crate::base::time::{Duration, Instant};
@@ -115,6 +116,18 @@ impl ShardClient {
         probe!(Probe::LeaseLost { shard, closed: lost.iter().copied().collect() });
         for conn in lost {
             gateway.close_unavailable(conn, "this node's lease with a shard has expired");
+        }
+    }
+
+    /// Renews a lease at once if renewals have been lost. The new leader may fail before the next is due.
+    pub(super) fn renew_if_overdue(&mut self, shard: ShardId, at: Instant, out: &mut Vec<OutgoingFrame>) {
+        let stream = self.stream(shard);
+        let is_overdue = stream
+            .used_since
+            .max(stream.renewed_at)
+            .is_some_and(|since| at >= since + 2 * LEASE_RENEWAL_INTERVAL);
+        if let Some(to) = stream.requests.leader().filter(|_| is_overdue) {
+            out.push(OutgoingFrame { to, frame: Frame::Renew { shard, gateway: stream.gateway, at } });
         }
     }
 }

@@ -24,6 +24,7 @@ impl ShardClient {
             return;
         }
         gateway.event(Event::LeaderKnown { shard, leader: node, term });
+        self.renew_if_overdue(shard, gateway.now(), out);
         self.retry_unlogged_through_log(shard, None, gateway.now());
         let paths = self.clients.values_mut().flat_map(|client| &mut client.paths);
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
