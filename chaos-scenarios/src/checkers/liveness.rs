@@ -34,7 +34,6 @@ pub(super) const KEEP_ALIVE: Checker = Checker {
 ///   identifier another user has.
 /// - A client whose session was replaced by a CONNECT without an answer, so that its open exchanges
 ///   never end.
-/// - A run in which a node without replicas reports bit rot in a message segment.
 /// - Leaders, unless the scenario waits for them. The level of a node that is down.
 /// - A level that no member has reached, if a member has failed permanently and is not removed: the
 ///   level rises only while all members are linked.
@@ -189,13 +188,6 @@ fn converges(model: &Model<'_>) -> Verdict {
         }
         let what = format!("node {node} could not start from its disk: {why}");
         return Verdict::Violated(Violation::at(model, place, what));
-    }
-    // Without a replica, a damaged message segment needs an operator, like a damaged log.
-    let is_damage = |what: &What| matches!(what, What::Broker { node, event: Event::SegmentDamaged { .. } } if rotten(*node));
-    if !model.scenario.has_leaders() && model.history.records.iter().any(|record| is_damage(&record.what)) {
-        return Verdict::Unknown(
-            "a node without replicas reported a damaged message segment, as it must".to_owned(),
-        );
     }
     let Some(end) = model.ground.end else {
         return Verdict::Unknown("the history has no end".to_owned());
