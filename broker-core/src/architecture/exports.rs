@@ -24,7 +24,7 @@ struct Export {
     shard: ShardId,
     /// Detects a replica that has been removed and has not caught up again.
     next_offset: Offset,
-    /// Since when the export has been waiting for a message on disk.
+    /// The time at which the export began to wait for a disk read.
     blocked_since: Option<Instant>,
     next_chunk: u64,
     used_at: Instant,
