@@ -90,6 +90,17 @@ fn federated_nodes_recover_from_a_backlog() {
     }
 }
 
+/// Only one disk is small here, so a backlog can exceed the disk of the node that its subscriber moves to.
+#[test]
+fn a_backlog_migrates_to_and_from_a_full_disk() {
+    let family = families::find("routes/backlog-fills-disk").expect("the family exists");
+    for seed in [45, 54, 82, 117, 179, 252, 309, 350, 664, 847] {
+        let scenario = family.scenario(seed);
+        let trial = trial::judge(family, &scenario, &trial::perform(&scenario));
+        assert_eq!(trial.ending(), Ending::Holds, "seed {seed}: {:?} {:?}", trial.crash, trial.broken);
+    }
+}
+
 #[test]
 fn a_consumer_drains_its_backlog_while_another_program_fills_the_disk() {
     let mut checked = 0;

@@ -2,6 +2,7 @@
 //! nodes.
 
 use super::{Centralized, Ticket};
+use crate::architecture::disk_quota::ENTRY_BYTES;
 use crate::base::ids::{Lsn, Offset, PacketId, Position};
 use crate::codec::packet::{RetainHandling, SubscriptionOptions};
 use crate::gateway::Gateway;
@@ -14,7 +15,6 @@ use bytestring::ByteString;
 
 /// The maximum number of queue positions in one migration chunk.
 const CHUNK_MESSAGES: usize = 512;
-const CHUNK_BYTES: u64 = 1 << 20;
 
 impl Centralized {
     /// Imports a chunk of a migrating session, and creates the session if it does not exist.
@@ -30,6 +30,12 @@ impl Centralized {
         self.propose(gateway, op, Ticket::Silent, true);
     }
 
+    /// Whether the messages of a chunk fit on the disk without using the WAL's reserve.
+    pub(in crate::architecture) fn has_space_for_chunk(&self, chunk: &MigrationChunk) -> bool {
+        let bytes = chunk.messages.iter().map(|message| message.size() + ENTRY_BYTES).sum();
+        self.disk_quota.space().less(self.group.unwritten_bytes()).unreserved() >= bytes
+    }
+
     /// Builds the next migration chunk of a session, and returns it with whether it is the last.
     /// Omits messages for which `has` returns true, because the destination node already has them.
     /// `is_initial` is true during the initial transfer and false during catch-up. In the initial
@@ -41,6 +47,7 @@ impl Centralized {
         &self,
         session: &SessionRecord,
         is_initial: bool,
+        bytes_max: u64,
         has: impl Fn(Position, &Message) -> bool,
     ) -> Option<(MigrationChunk, bool)> {
         let mut chunk = MigrationChunk::default();
@@ -52,7 +59,7 @@ impl Centralized {
             }
             let mut bytes = 0;
             for (position, slot) in participant.queue.iter() {
-                let is_full = chunk.slots.len() == CHUNK_MESSAGES || bytes >= CHUNK_BYTES;
+                let is_full = chunk.slots.len() == CHUNK_MESSAGES || bytes >= bytes_max;
                 if is_full || (!chunk.slots.is_empty() && buggify!(SmallMigrationChunks)) {
                     is_last = false;
                     break;

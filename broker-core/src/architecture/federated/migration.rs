@@ -6,9 +6,9 @@
 //!   CONNECT ──► Asks ──────────────────► replaces the old connection with a placeholder
 //!               persists ◄────────────── Gives: the queue in chunks, then the subscriptions
 //!               Has ───────────────────► deletes the chunk
-//!   ◄── CONNACK
 //!               Settled ───────────────► once all nodes have sent Settled, they route to
 //!                                        the new node; removes the subscriptions
+//!   ◄── CONNACK ◄─────────────────────── Settled, from each node
 //!               persists ◄────────────── Gives: messages published in the meantime
 //!               finishes ◄────────────── Moved: nothing is left; the old copy has ended
 //! ```
@@ -21,6 +21,10 @@
 //! frame follows all messages that the node had already queued for the holder. Later messages from
 //! that node reach the new node directly, so the holder does not pass on its own copies of them. A
 //! message in flight during the switch may be delivered twice, even with QoS 2.
+//!
+//! [`migration_routes`](super::migration_routes) lists the meanings of `Settled`.
+//!
+//! A new node without space for a chunk declines the migration, and requests the rest later.
 
 use super::Federated;
 use crate::api::{Availability, Output, RoutingPolicy};
@@ -52,6 +56,10 @@ impl Federated {
         let all = self.migrations.polled_at.replace(applied) != Some(applied) || is_end_of_turn;
         self.persist_chunks(all, gateway);
         self.finish_ready_connects(all, gateway);
+        self.confirm_routes(gateway);
+        if is_end_of_turn {
+            self.expire_early_settled(gateway);
+        }
         self.advance_outbound_migrations(all, gateway);
         self.retry_deferred_requests(gateway);
     }
@@ -75,7 +83,9 @@ impl Federated {
         for key in migrations.inbound.keys().into_iter().filter(|(node, _)| *node == peer) {
             migrations.inbound.remove(key);
         }
-        migrations.notices.retain(|notice| notice.holder != peer);
+        migrations.awaiting_routes.remove(&peer);
+        migrations.uncommitted_routes.retain(|routes| routes.requester != peer);
+        migrations.notices.retain(|_, notice| notice.holder != peer);
         migrations.deferred_requests.retain(|(node, _)| *node != peer);
         let keys = migrations.outbound.keys().into_iter().filter(|(node, _)| *node == peer);
         for outbound in keys.filter_map(|key| migrations.outbound.remove(key)) {

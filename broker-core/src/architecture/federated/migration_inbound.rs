@@ -20,6 +20,10 @@ use std::collections::{BTreeSet, VecDeque};
 /// How long a CONNECT waits for an unresponsive peer. Session state held by that peer is migrated
 /// later.
 const PEER_RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a CONNECT waits for the peers to confirm their routes. Older versions never confirm.
+const ROUTE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The delay before a migration that was declined for lack of disk space is requested again.
+const DISK_FULL_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Federated {
     /// Handles CONNECT by requesting the client's session from all peers.
@@ -53,7 +57,16 @@ impl Federated {
             }
         }
         let until = gateway.now() + PEER_RESPONSE_TIMEOUT;
-        let connect = PendingConnect { receipt, claim, attach, waits_for, until, refused: None };
+        let connect = PendingConnect {
+            receipt,
+            claim,
+            attach,
+            waits_for,
+            until,
+            unconfirmed_peers: BTreeSet::new(),
+            confirmation_deadline: until,
+            refused: None,
+        };
         self.migrations.pending_connects.insert(number, client_id, connect);
     }
 
@@ -68,6 +81,15 @@ impl Federated {
         let open: Vec<(ByteString, bool)> =
             open.map(|((_, client_id), known)| (client_id.clone(), known.clean)).collect();
         for (client_id, clean) in open {
+            // The client has moved on, and its new node asks all peers itself.
+            if self
+                .migrations
+                .outbound
+                .of_client(&client_id)
+                .any(|((node, _), one)| node != peer && one.was_last)
+            {
+                continue;
+            }
             let key = (peer, client_id.clone());
             let Some(session) = self.local.shard_state().session_of(&client_id) else {
                 self.migrations.remote_sessions.remove(&key);
@@ -175,7 +197,7 @@ impl Federated {
 
     /// Persists the received chunks, and acknowledges each to its sender once it is applied.
     pub(super) fn persist_chunks(&mut self, all: bool, gateway: &mut Gateway) {
-        let (mut done, mut ended) = (Vec::new(), Vec::new());
+        let (mut done, mut ended, mut too_large) = (Vec::new(), Vec::new(), Vec::new());
         for (peer, number) in self.migrations.inbound.take_due(all) {
             let Some(inbound) = self.migrations.inbound.poll((peer, number)) else { continue };
             if inbound.written.is_some_and(|lsn| !self.local.has_applied(lsn)) {
@@ -191,11 +213,23 @@ impl Federated {
                         local_filters.begin(&inbound.client_id, session.incarnation, filter);
                     }
                 }
+                if !session_chunk.moved.messages.is_empty() {
+                    let end = self.local.queue_end(&inbound.client_id);
+                    let onward = &mut self.migrations.outbound;
+                    for key in onward.of_client(&inbound.client_id).map(|(key, _)| key).collect::<Vec<_>>() {
+                        onward.update(key).into_iter().for_each(|outbound| outbound.adopted_end = end);
+                    }
+                }
                 if session_chunk.is_transferred {
                     inbound.is_transferred = true;
                     self.migrations.settled.push((peer, number));
                     if let Some(connect) = self.migrations.pending_connects.update(number) {
                         connect.waits_for.remove(&peer);
+                        if !session_chunk.moved.subscriptions.is_empty() {
+                            let established = self.links.iter().filter(|(_, link)| link.conn().is_some());
+                            connect.unconfirmed_peers = established.map(|(peer, _)| *peer).collect();
+                            connect.confirmation_deadline = gateway.now() + ROUTE_TIMEOUT;
+                        }
                     }
                 }
             }
@@ -204,6 +238,10 @@ impl Federated {
             if has_ended {
                 ended.push((peer, number));
             } else if let Some(SessionChunk { expiry_s, at, moved, .. }) = inbound.chunks.front() {
+                if !self.local.has_space_for_chunk(moved) {
+                    too_large.push((peer, number));
+                    continue;
+                }
                 let mut moved = moved.clone();
                 moved.set_clock(*at, gateway.wall());
                 let (client_id, user) = (inbound.client_id.clone(), inbound.claim.user.clone());
@@ -221,6 +259,28 @@ impl Federated {
         for key in ended {
             self.end_remote_session(key, gateway);
         }
+        for key in too_large {
+            self.postpone_for_disk_space(key, gateway);
+        }
+    }
+
+    /// Declines a migration whose next chunk does not fit on the disk. If part of the session has arrived,
+    /// the client is admitted, because only its acknowledgements make space for the rest.
+    fn postpone_for_disk_space(&mut self, (peer, number): (NodeId, u64), gateway: &mut Gateway) {
+        let Some(InboundMigration { client_id, .. }) = self.migrations.inbound.remove((peer, number)) else {
+            return;
+        };
+        send_frame(peer, &Frame::Declines { number }, gateway);
+        if let Some(connect) = self.migrations.pending_connects.update(number) {
+            connect.waits_for.remove(&peer);
+            if self.local.shard_state().session_of(&client_id).is_none() {
+                connect.refused = Some(ReasonCode::QuotaExceeded);
+            }
+        }
+        if let Some(known) = self.migrations.remote_sessions.get_mut(&(peer, client_id)) {
+            known.asked = None;
+        }
+        self.schedule_maintenance(gateway.now() + DISK_FULL_RETRY_DELAY, gateway);
     }
 
     /// Asks the source node to end a session too, after it has ended here during its migration.
@@ -245,6 +305,7 @@ impl Federated {
         for number in numbers {
             let Some(connect) = pending.update(number) else { continue };
             connect.waits_for.clear();
+            connect.unconfirmed_peers.clear();
             if !gateway.has_hung_up(connect.receipt.conn()) {
                 gateway.close_unavailable(connect.receipt.conn(), "the client has connected to another node");
             }
@@ -271,9 +332,12 @@ impl Federated {
         for number in self.migrations.pending_connects.take_due(all) {
             let pending = &mut self.migrations.pending_connects;
             let Some(connect) = pending.poll(number) else { continue };
-            if !connect.waits_for.is_empty() && connect.until > now {
+            let waits = [
+                (&connect.waits_for, connect.until),
+                (&connect.unconfirmed_peers, connect.confirmation_deadline),
+            ];
+            if let Some(&(_, until)) = waits.iter().find(|(peers, until)| !peers.is_empty() && *until > now) {
                 // The timer holds only the earliest deadline, so each poll sets it again.
-                let until = connect.until;
                 self.schedule_maintenance(until, gateway);
                 continue;
             }
@@ -300,7 +364,7 @@ impl Federated {
     pub(super) fn send_settled(&mut self, out: &mut Vec<Output>) {
         for (holder, number) in std::mem::take(&mut self.migrations.settled) {
             let frame = Frame::Settled { requester: self.own, holder, number }.encode(&[]);
-            let others = self.links.iter().filter(|(peer, link)| link.is_linked && **peer != holder);
+            let others = self.links.iter().filter(|(peer, link)| link.conn().is_some() && **peer != holder);
             out.extend(others.map(|(peer, _)| Output::SendPeer { peer: *peer, frame: frame.clone() }));
             self.note_settled(self.own, holder, number);
         }

@@ -5,9 +5,9 @@ use super::Federated;
 use super::frame::{Frame, send_frame};
 use super::inject_packet;
 use super::migration_state::{
-    MigrationRequest, MigrationResponse, Notice, OutboundMigration, OutboundStage, SessionChunk,
+    MigrationRequest, MigrationResponse, OutboundMigration, OutboundStage, SessionChunk,
 };
-use crate::api::Output;
+
 use crate::base::ids::{ConnId, NodeId, Position};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{Connect, Disconnect, Packet, Version};
@@ -16,6 +16,10 @@ use crate::message::{Message, name_of_node, node_of};
 use crate::shard::Owner;
 use bytestring::ByteString;
 use std::collections::BTreeMap;
+
+const CHUNK_BYTES: u64 = 1 << 20;
+/// The first chunk for a late request, whose node may be short of disk space. Each further chunk doubles.
+const LATE_CHUNK_BYTES: u64 = 16 << 10;
 
 impl Federated {
     /// Handles a peer's request for the session of a client that has connected there.
@@ -74,8 +78,12 @@ impl Federated {
             stage,
             was_last,
             written: None,
+            chunk_bytes: if late { LATE_CHUNK_BYTES } else { CHUNK_BYTES },
             settled: BTreeMap::new(),
             settling: Vec::new(),
+            settled_early: BTreeMap::new(),
+            has_arrived: false,
+            adopted_end: Position(0),
         };
         self.migrations.outbound.insert((peer, number), client_id, outbound);
     }
@@ -83,6 +91,13 @@ impl Federated {
     /// Whether the client's connection to this node counts as newer than its connection to `peer`.
     /// If the two were concurrent or made during a partition, the higher node identifier wins.
     fn has_later(&self, peer: NodeId, client_id: &ByteString, late: bool, gateway: &Gateway) -> bool {
+        let is_moving_elsewhere =
+            self.migrations.outbound.of_client(client_id).any(|((node, _), outbound)| {
+                node != peer && outbound.was_last && outbound.stage != OutboundStage::CatchingUp
+            });
+        if late && is_moving_elsewhere {
+            return true;
+        }
         let mut pending_connects = self.migrations.pending_connects.of_client(client_id);
         if pending_connects.any(|(_, one)| !gateway.has_hung_up(one.receipt.conn())) {
             return late || self.own > peer;
@@ -108,28 +123,9 @@ impl Federated {
         };
         marker!(MigrationChunkDeleting);
         outbound.stage = stage;
+        outbound.chunk_bytes = (2 * outbound.chunk_bytes).min(CHUNK_BYTES);
         self.local.delete_migrated_chunk(&outbound.client_id, upto, gateway);
         outbound.written = Some(self.local.proposed());
-    }
-
-    /// Handles a `Settled` frame: node `from` now routes a migrating session's messages to
-    /// `requester`. If this node is not `holder`, the migration's source node, it queues its own
-    /// `Settled` frame for `holder`.
-    pub(super) fn on_settled(&mut self, from: NodeId, requester: NodeId, holder: NodeId, number: u64) {
-        if holder != self.own {
-            return self.note_settled(requester, holder, number);
-        }
-        let Some(outbound) = self.migrations.outbound.update((requester, number)) else { return };
-        // Messages that the peer forwarded earlier may not be in the session's queue yet. So record
-        // that the peer routes to the new node only once all WAL records proposed so far are
-        // applied.
-        let written = self.local.proposed();
-        outbound.settling.push((from, written));
-        if from == requester {
-            // The requesting node sent the session's subscriptions before this frame, so this node
-            // also routes the session's messages there by now.
-            outbound.settling.push((self.own, written));
-        }
     }
 
     /// Handles a peer's cancellation of a migration request.
@@ -137,30 +133,6 @@ impl Federated {
         self.migrations.deferred_requests.retain(|(node, request)| (*node, request.number) != (peer, number));
         let outbound = self.migrations.outbound.remove((peer, number));
         outbound.into_iter().for_each(|outbound| gateway.on_connection_lost(outbound.conn));
-    }
-
-    pub(super) fn note_settled(&mut self, requester: NodeId, holder: NodeId, number: u64) {
-        let written = self.local.proposed();
-        self.migrations.notices.push(Notice { requester, holder, number, written, behind: None });
-    }
-
-    /// Tells the source node of each migration, with a `Settled` frame, that this node now routes
-    /// to the session's new node. Each frame waits until the messages queued earlier for the source
-    /// node are sent.
-    pub(super) fn send_settled_notices(&mut self, out: &mut Vec<Output>, gateway: &Gateway) {
-        for mut notice in std::mem::take(&mut self.migrations.notices) {
-            if notice.behind.is_none() && self.local.has_applied(notice.written) {
-                notice.behind = Some(self.local.queue_end(&self.name_of(notice.holder)));
-            }
-            let conn = self.link(notice.holder).conn();
-            if notice.behind.zip(conn).is_some_and(|(end, conn)| gateway.has_sent(conn, end)) {
-                let Notice { requester, holder, number, .. } = notice;
-                let frame = Frame::Settled { requester, holder, number }.encode(&[]);
-                out.push(Output::SendPeer { peer: holder, frame });
-            } else {
-                self.migrations.notices.push(notice);
-            }
-        }
     }
 
     /// Advances the outbound migrations that are due, or all of them.
@@ -198,7 +170,7 @@ impl Federated {
                 }
                 OutboundStage::Closing { ends: false } | OutboundStage::Sending => {
                     let Some((mut moved, is_transferred)) =
-                        self.local.next_migration_chunk(session, true, |_, _| false)
+                        self.local.next_migration_chunk(session, true, outbound.chunk_bytes, |_, _| false)
                     else {
                         continue;
                     };
@@ -222,8 +194,11 @@ impl Federated {
                     let has = |position: Position, message: &Message| {
                         let from = node_of(&message.publisher).unwrap_or(self.own);
                         settled.get(&from).is_some_and(|end| *end <= position)
+                            && outbound.adopted_end <= position
                     };
-                    let Some((mut moved, _)) = self.local.next_migration_chunk(session, false, has) else {
+                    let Some((mut moved, _)) =
+                        self.local.next_migration_chunk(session, false, outbound.chunk_bytes, has)
+                    else {
                         continue;
                     };
                     moved.set_origin(&origin);
@@ -247,7 +222,12 @@ impl Federated {
                         end_session(conn, gateway);
                         send_frame(peer, &Frame::Moved { number }, gateway);
                         over.push((peer, number));
-                    } else if self.links.keys().all(|peer| outbound.settled.contains_key(peer)) {
+                    } else if self
+                        .links
+                        .keys()
+                        .chain([&self.own])
+                        .all(|node| outbound.settled.contains_key(node))
+                    {
                         for filter in session.subscriptions.keys() {
                             self.local_filters
                                 .iter_mut()

@@ -84,7 +84,13 @@ pub(super) struct Migrations {
     pub(super) deferred_requests: Vec<(NodeId, MigrationRequest)>,
     /// Unsent `Settled` frames, which tell a migration's source node that this node routes to the
     /// new node. Each waits until the earlier messages for its recipient are sent.
-    pub(super) notices: Vec<Notice>,
+    /// The key is the requesting node, the source node and the request number.
+    pub(super) notices: BTreeMap<(NodeId, NodeId, u64), Notice>,
+    /// By requesting node: the source node and request number of each session that has arrived there,
+    /// until this node has that node's current routes.
+    pub(super) awaiting_routes: BTreeMap<NodeId, Vec<(NodeId, u64)>>,
+    /// The `Settled` frames for requesting nodes, which wait until the routes are committed. In log order.
+    pub(super) uncommitted_routes: VecDeque<RouteConfirmation>,
 }
 
 /// A CONNECT that waits for peers to respond to its migration request.
@@ -95,6 +101,9 @@ pub(super) struct PendingConnect {
     pub(super) attach: Box<Attach>,
     pub(super) waits_for: BTreeSet<NodeId>,
     pub(super) until: Instant,
+    /// The peers that have not confirmed their routes for the migrated session, and the time limit for that.
+    pub(super) unconfirmed_peers: BTreeSet<NodeId>,
+    pub(super) confirmation_deadline: Instant,
     pub(super) refused: Option<ReasonCode>,
 }
 
@@ -125,6 +134,8 @@ pub(super) struct OutboundMigration {
     /// already migrating elsewhere. Only then is this node's list of QoS 2 publishes awaiting
     /// PUBREL known to be up to date.
     pub(super) was_last: bool,
+    /// The size at which a chunk is complete.
+    pub(super) chunk_bytes: u64,
     /// The WAL record of the last migration step. The next step waits until it is applied.
     pub(super) written: Option<Lsn>,
     /// The nodes that now route the client's messages to its new node, each with the tail position
@@ -133,6 +144,14 @@ pub(super) struct OutboundMigration {
     /// Nodes that have reported that they route the client's messages to its new node. Each is
     /// added to the `settled` map once the given WAL record is applied.
     pub(super) settling: Vec<(NodeId, Lsn)>,
+    /// Nodes whose first `Settled` frame may have overtaken their messages, each with its internal
+    /// connection and the time since which that connection has been open.
+    pub(super) settled_early: BTreeMap<NodeId, (Option<ConnId>, Instant)>,
+    /// Whether the requesting node has announced that the session has arrived.
+    pub(super) has_arrived: bool,
+    /// The end of the messages that an earlier holder has passed on. They can precede a node's switch of
+    /// routes, although they were queued here after its `Settled` frame.
+    pub(super) adopted_end: Position,
 }
 
 impl OutboundMigration {
@@ -155,6 +174,18 @@ pub(super) struct Notice {
     /// The tail position of this node's outgoing queue to `holder`. The frame is sent only after
     /// the messages before this position. `None` until the WAL record `written` is applied.
     pub(super) behind: Option<Position>,
+    /// Whether the frame has been sent once. It is repeated when the messages are acknowledged.
+    pub(super) is_sent: bool,
+}
+
+/// An unsent `Settled` frame that tells `requester` that this node routes a session's messages there.
+#[derive(Debug)]
+pub(super) struct RouteConfirmation {
+    pub(super) requester: NodeId,
+    pub(super) holder: NodeId,
+    pub(super) number: u64,
+    /// The WAL record with which the routes take effect.
+    pub(super) written: Lsn,
 }
 
 /// The stage of an outbound migration.

@@ -15,6 +15,7 @@ mod local_subscriptions;
 mod migration;
 mod migration_inbound;
 mod migration_outbound;
+mod migration_routes;
 mod migration_state;
 mod migration_table;
 mod partition_policy;
@@ -251,7 +252,7 @@ impl Federated {
             Frame::Declines { number } => self.on_declined(peer, number, gateway),
             Frame::Has { number } => self.on_chunk_ack(peer, number, gateway),
             Frame::Settled { requester, holder, number } => {
-                self.on_settled(peer, requester, holder, number);
+                self.on_settled(peer, requester, holder, number, gateway);
             }
             Frame::Moved { number } => self.on_moved(peer, number),
             Frame::Listens { all, begun, ended } => {

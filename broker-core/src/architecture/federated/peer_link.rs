@@ -44,6 +44,8 @@ pub(super) struct PeerLink {
     /// Whether the peer has reported that it started without data, and still needs the retained
     /// messages.
     pub(super) is_new: bool,
+    /// Whether the peer's complete list of filters has arrived since the last handshake.
+    pub(super) has_filters: bool,
     /// False while reading from the peer is paused for backpressure.
     pub(super) reads: bool,
     /// Received MQTT bytes that are not processed yet. They count against the peer's send buffer.
@@ -62,6 +64,7 @@ impl PeerLink {
             bootstrap_conn: None,
             was_established: false,
             is_new: false,
+            has_filters: false,
             reads: true,
             unread: VecDeque::new(),
             taken: 0,
@@ -80,6 +83,7 @@ impl PeerLink {
     pub(super) fn reset(&mut self, stage: LinkStage) -> Option<ConnId> {
         let conn = self.conn();
         (self.stage, self.reads, self.taken) = (stage, true, 0);
+        self.has_filters = false;
         self.unread.clear();
         conn
     }

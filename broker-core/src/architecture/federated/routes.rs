@@ -72,6 +72,16 @@ impl Federated {
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
 
+    /// Whether the filters and publishes that have arrived from `peer` are all proposed to the log. A
+    /// full disk closes the link, which discards both until the peer has sent them again.
+    pub(super) fn is_caught_up_with(&self, peer: NodeId, gateway: &Gateway) -> bool {
+        self.links.get(&peer).is_some_and(|link| {
+            link.has_filters
+                && link.unread.is_empty()
+                && link.conn().is_some_and(|conn| gateway.has_no_pending_packets(conn))
+        })
+    }
+
     /// Applies a peer's advertised filters to its session on this node.
     pub(super) fn on_filter_advertisement(
         &mut self,
@@ -86,6 +96,7 @@ impl Federated {
         if !are_filters {
             return gateway.event(Event::PeerFrameRefused { peer });
         }
+        self.link(peer).has_filters |= all;
         if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
             let asked =
                 session.subscriptions.iter().filter(|(_, subscription)| !subscription.is_for_retained());

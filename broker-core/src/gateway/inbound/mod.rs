@@ -193,6 +193,12 @@ impl Gateway {
         self.conns.get(id).and_then(Conn::established).is_some_and(|connected| connected.order.is_closing())
     }
 
+    /// Whether a connection stays open, and the routing layer has received all of its packets.
+    pub(crate) fn has_no_pending_packets(&self, id: ConnId) -> bool {
+        let order = self.conns.connected(id).map(|connected| &connected.order);
+        !self.has_intents() && order.is_some_and(|order| order.len() == 0 && !order.is_closing())
+    }
+
     /// Returns the next connection that is scheduled to close and has no pending packets left. A
     /// connection whose session is being taken over is skipped, because the takeover closes it.
     fn next_to_close(&mut self) -> Option<ConnId> {

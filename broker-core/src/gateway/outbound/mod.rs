@@ -276,6 +276,12 @@ impl Gateway {
         connected.is_none_or(|connected| connected.cursors.iter().all(|cursor| cursor.window.next() >= upto))
     }
 
+    /// Whether the open connection `id` has acknowledged all messages below position `upto`.
+    pub(crate) fn has_acknowledged(&self, id: ConnId, upto: Position) -> bool {
+        let connected = self.conns.connected(id);
+        connected.is_some_and(|connected| connected.cursors.iter().all(|cursor| cursor.window.base() >= upto))
+    }
+
     /// Delivers queued messages to all ready connections, as far as flow control allows. Shard queues
     /// are read from `state`.
     pub fn pump(&mut self, state: &ShardState) {
