@@ -61,9 +61,9 @@ pub(super) struct ShardLeader {
     /// For each destination shard, the sequence number up to which this leader has proposed to
     /// remove confirmed entries from the outbox.
     trimmed: BTreeMap<ShardId, u64>,
-    /// For each source shard, the node that last sent an entry of that shard's outbox.
-    /// Confirmations are sent to that node.
-    forwarders: BTreeMap<ShardId, NodeId>,
+    /// For each source shard, the nodes that wait for a confirmation, each with the highest sequence number
+    /// that it has sent. The latest sender is last, but may be a deposed leader.
+    forwarders: BTreeMap<ShardId, Vec<(NodeId, u64)>>,
     waiting: WaitingAnswers,
     last_seen: BTreeMap<GatewayId, Instant>,
     lost: BTreeSet<GatewayId>,

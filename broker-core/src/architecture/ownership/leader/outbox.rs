@@ -31,9 +31,13 @@ impl ShardLeader {
     /// Reports to the leader of shard `from` how far its outbox has been applied here.
     pub(super) fn confirm(&mut self, from: ShardId, state: &ShardState, out: &mut Vec<OutgoingFrame>) {
         let upto = state.last_sequence(Producer::Shard(from));
-        if let Some(to) = self.forwarders.get(&from) {
+        let Some(senders) = self.forwarders.get_mut(&from) else { return };
+        for (to, _) in &*senders {
             out.push(OutgoingFrame { to: *to, frame: Frame::Confirmed { from, to: self.shard, upto } });
         }
+        let latest = senders.pop();
+        senders.retain(|(_, sent)| *sent > upto);
+        senders.extend(latest);
     }
 
     /// Handles an entry of another shard's outbox.
@@ -55,7 +59,13 @@ impl ShardLeader {
             sequence,
             applied: state.last_sequence(Producer::Shard(from))
         });
-        self.forwarders.insert(from, sender);
+        let senders = self.forwarders.entry(from).or_default();
+        let sent = senders
+            .extract_if(.., |(node, _)| *node == sender)
+            .map(|(_, sent)| sent)
+            .fold(sequence, u64::max);
+        senders.retain(|(_, sent)| *sent > state.last_sequence(Producer::Shard(from)));
+        senders.push((sender, sent));
         let producer = Producer::Shard(from);
         if state.last_sequence(producer) >= sequence {
             self.confirm(from, state, out);
