@@ -125,6 +125,10 @@ impl RaftGroup {
         }
     }
 
+    pub(crate) fn discard_deferred_snapshot(&mut self) {
+        self.receiving.deferred = None;
+    }
+
     /// Discards a snapshot if the log has caught up through entries instead, or its leader was deposed.
     pub(super) fn discard_stale_snapshot(&mut self) {
         let (committed, term) = (Index(self.raw.raft.raft_log.committed), self.term());

@@ -18,6 +18,9 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The pause after all peers have failed to supply a segment.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The limits on one shard's requests in flight.
+const WINDOW_FILES: usize = 16;
+const WINDOW_BYTES: u64 = 1 << 20;
 
 #[derive(Default)]
 pub(in crate::architecture::ownership) struct SegmentTransfers {
@@ -32,8 +35,10 @@ struct Download {
     snapshot: Option<Index>,
     wanted: BTreeSet<SegmentId>,
     obsolete: BTreeSet<SegmentId>,
-    /// The request in flight.
-    in_flight: Option<(SegmentId, NodeId)>,
+    /// The requests in flight.
+    in_flight: BTreeSet<SegmentId>,
+    /// The peer that has received these requests, and the time limit for its next response.
+    source: Option<(NodeId, Instant)>,
     /// The number of failed requests, which selects the next peer and segment.
     failures: usize,
     /// The earliest time of the next request.
@@ -41,6 +46,10 @@ struct Download {
 }
 
 impl SegmentTransfers {
+    pub(super) fn has_downloads(&self) -> bool {
+        !self.downloads.is_empty()
+    }
+
     pub(super) fn on_file_read(
         &mut self,
         id: SegmentId,
@@ -71,9 +80,10 @@ impl Ownership {
         };
         let fits = self.has_space_for_segment(id);
         let Some(download) = self.segment_transfers.downloads.get_mut(&id.shard) else { return };
-        let is_awaited = download.in_flight.take_if(|request| *request == (id, from)).is_some();
+        let is_awaited =
+            download.source.is_some_and(|(peer, _)| peer == from) && download.in_flight.remove(&id);
         if is_awaited {
-            download.next_at = now;
+            download.source = Some((from, now + FETCH_TIMEOUT));
         }
         match frame {
             _ if !download.wanted.contains(&id) => {}
@@ -92,6 +102,7 @@ impl Ownership {
                 download.obsolete.insert(id);
             }
             _ if is_awaited => {
+                download.in_flight.clear();
                 download.failures += 1;
                 if download.failures.is_multiple_of(self.up.len()) {
                     download.next_at = now + RETRY_INTERVAL;
@@ -162,10 +173,19 @@ impl Ownership {
     ) -> bool {
         let Some(mut download) = self.segment_transfers.downloads.remove(&shard) else { return false };
         self.update_wanted(shard, &mut download, is_sweep);
-        self.request_segment(shard, &mut download, now, out);
+        self.request_segments(shard, &mut download, now, out);
         let (has_snapshot, is_complete) = (download.snapshot.is_some(), download.wanted.is_empty());
         if has_snapshot || self.segment_files.damaged().any(|id| id.shard == shard) {
             self.segment_transfers.downloads.insert(shard, download);
+        }
+        if has_snapshot && is_complete && !self.deferred_snapshot_fits(shard) {
+            // The leader sends a new snapshot when the transfer times out.
+            self.replicas
+                .get_mut(shard)
+                .into_iter()
+                .for_each(|replica| replica.group_mut().discard_deferred_snapshot());
+            self.report_stalled(shard);
+            return false;
         }
         let bytes = self.replicas.get(shard).map_or(0, |replica| replica.group().deferred_snapshot_bytes());
         let installs = has_snapshot && is_complete && self.take_disk_space(bytes);
@@ -195,19 +215,19 @@ impl Ownership {
         }
     }
 
-    fn request_segment(
+    fn request_segments(
         &self,
         shard: ShardId,
         download: &mut Download,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let is_link_lost = download.in_flight.is_some_and(|(_, peer)| !self.up.contains(&peer));
-        let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at || is_link_lost)
-        else {
-            return;
-        };
-        download.failures += usize::from(download.in_flight.take().is_some());
+        let has_failed =
+            download.source.is_some_and(|(peer, until)| now >= until || !self.up.contains(&peer));
+        if has_failed && !std::mem::take(&mut download.in_flight).is_empty() {
+            download.failures += 1;
+        }
+        let Some(replica) = self.replicas.get(shard).filter(|_| now >= download.next_at) else { return };
         let (files, group) = (&self.segment_files, replica.group());
         let leader = if let Role::Follower { leader, .. } = group.role() { leader } else { None };
         let mut peers: Vec<NodeId> = self.up.iter().copied().collect();
@@ -215,14 +235,21 @@ impl Ownership {
         let Some(round) = download.failures.checked_div(peers.len()) else { return };
         // Each round skips one more segment, so a segment without any intact copy does not block the others.
         let missing = download.wanted.iter().filter(|id| !files.has(**id) && !files.is_writing(**id));
-        let Some(&id) = missing.cycle().nth(round % download.wanted.len().max(1)) else { return };
-        // Ask even without disk space: the segment may have become obsolete.
-        if files.is_busy() {
-            return;
+        let next = missing.cycle().skip(round % download.wanted.len().max(1)).take(WINDOW_FILES);
+        if download.in_flight.is_empty() {
+            download.source = Some((peers[download.failures % peers.len()], now + FETCH_TIMEOUT));
         }
-        let to = peers[download.failures % peers.len()];
-        (download.in_flight, download.next_at) = (Some((id, to)), now + FETCH_TIMEOUT);
-        send(to, SegmentFrame::Fetch(id, download.snapshot.unwrap_or(group.applied())), out);
+        // Ask even without disk space: the segment may have become obsolete.
+        let Some((to, _)) = download.source.filter(|_| !files.is_busy()) else { return };
+        for &id in next {
+            let bytes: u64 = download.in_flight.iter().map(|id| u64::from(id.len)).sum();
+            if download.in_flight.len() >= WINDOW_FILES || bytes >= WINDOW_BYTES {
+                return;
+            }
+            if download.in_flight.insert(id) {
+                send(to, SegmentFrame::Fetch(id, download.snapshot.unwrap_or(group.applied())), out);
+            }
+        }
     }
 }
 

@@ -42,7 +42,7 @@ impl Ownership {
             return shard != META || self.take_disk_space(bytes);
         };
         let fits = match demand {
-            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, state_bytes),
+            DiskDemand::Snapshot { bytes, .. } => self.snapshot_fits(bytes, state_bytes, disk_bytes),
             _ => bytes <= self.growth_bytes() || !self.adds_messages(shard, message),
         };
         let is_kept = (fits || self.is_needed_for_quorum(shard)) && self.take_disk_space(bytes);
@@ -66,8 +66,11 @@ impl Ownership {
             let bytes = replica.state.size();
             replica.group_mut().discard_oversized_snapshot(&self.disks.stalled_peers(shard), bytes);
             let bytes = replica.state.disk_bytes();
-            let larger =
-                self.disks.peers.iter().filter(|(_, status)| status.stalled.get(&shard) > Some(&bytes));
+            // A follower with some space can stall too, on an append of messages that are already consumed.
+            let larger = self.disks.peers.iter().filter(|(_, status)| {
+                let spare_bytes = if status.is_full { 0 } else { status.credit_bytes / 2 };
+                status.stalled.get(&shard).is_some_and(|held| held.saturating_add(spare_bytes) > bytes)
+            });
             let followers: Vec<NodeId> = larger.map(|(node, _)| *node).collect();
             if !followers.is_empty() && replica.serving_since().is_some() {
                 marker!(CompactedPastFollower);
@@ -96,15 +99,25 @@ impl Ownership {
 
     /// Whether there is space to replace a shard state of `state_bytes` with a snapshot of `bytes`.
     /// The snapshot is written to the WAL first, and the node's next snapshot must still fit
-    /// afterwards.
-    fn snapshot_fits(&self, bytes: u64, state_bytes: u64) -> bool {
+    /// afterwards. `disk_bytes` also counts the segment files that the snapshot may free.
+    fn snapshot_fits(&self, bytes: u64, state_bytes: u64, disk_bytes: u64) -> bool {
         // A snapshot of at most half the current size frees more space than it uses.
-        if bytes <= state_bytes / 2 || bytes <= self.growth_bytes() {
+        if bytes <= disk_bytes / 2 || bytes <= self.growth_bytes() {
             return true;
         }
         let next_snapshot = (size_of(&self.replicas) - state_bytes).saturating_add(bytes);
-        bytes <= state_bytes
+        bytes <= disk_bytes
             && self.disk_quota.for_clients(self.pending_bytes()) >= next_snapshot.saturating_add(bytes)
+    }
+
+    /// Whether the snapshot that waits for its segments fits, given the files that it really frees.
+    pub(in crate::architecture::ownership) fn deferred_snapshot_fits(&self, shard: ShardId) -> bool {
+        let Some(replica) = self.replicas.get(shard) else { return false };
+        let (group, state_bytes) = (replica.group(), replica.state.size());
+        let freed = replica.state.segments().ids().filter(|id| !group.expects_segment(*id));
+        let freed_bytes: u64 = freed.map(|id| u64::from(id.len)).sum();
+        self.snapshot_fits(group.deferred_snapshot_bytes(), state_bytes, state_bytes + freed_bytes)
+            || self.is_needed_for_quorum(shard)
     }
 
     /// Whether `shard` needs this replica for a quorum: the other replicas that are connected and
