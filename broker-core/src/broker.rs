@@ -321,18 +321,8 @@ impl Node {
         self.gateway.len()
     }
 
-    /// Routes pending intents, applies committed entries and sends deliverable messages, until no
-    /// work is left.
     fn settle(&mut self) {
-        loop {
-            while let Some(intent) = self.gateway.next_intent() {
-                self.routing.on_intent(intent, &mut self.gateway);
-            }
-            self.routing.advance(&mut self.gateway);
-            if !self.gateway.has_intents() {
-                return;
-            }
-        }
+        crate::architecture::settle(&mut *self.routing, &mut self.gateway);
     }
 }
 

@@ -1,11 +1,15 @@
 //! Integration tests of the core.
 
+mod backlog;
 mod backup;
+mod fan_out;
 mod federated_timeouts;
 mod leadership_transfer;
 mod nodes;
 mod raft_groups;
 mod recovery;
 mod scenarios;
+mod shard_key;
 mod shard_model;
+mod testbed;
 mod topic_matching;

@@ -180,3 +180,16 @@ pub trait Architecture {
         true
     }
 }
+
+/// Routes pending intents, applies committed entries and sends deliverable messages, until no work is left.
+pub(crate) fn settle(routing: &mut dyn Architecture, gateway: &mut Gateway) {
+    loop {
+        while let Some(intent) = gateway.next_intent() {
+            routing.on_intent(intent, gateway);
+        }
+        routing.advance(gateway);
+        if !gateway.has_intents() {
+            return;
+        }
+    }
+}

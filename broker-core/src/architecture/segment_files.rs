@@ -94,6 +94,11 @@ impl SegmentFiles {
         self.damaged.keys().copied()
     }
 
+    /// Whether there is no completion to handle, and no sweep is due.
+    pub(super) fn is_idle(&self, now: Instant) -> bool {
+        self.port.completions.is_empty() && now < self.sweep_at
+    }
+
     /// When the next sweep is needed, even if the node is idle.
     pub(super) fn deadline(&self) -> Option<Instant> {
         (!self.files.is_empty() || self.is_write_refused).then_some(self.sweep_at)
@@ -233,6 +238,7 @@ impl SegmentFiles {
         }
         self.remove(garbage);
         self.scrub(now);
+        self.port.damaged_files = self.damaged.values().filter(|is_reported| **is_reported).count();
         true
     }
 
@@ -275,7 +281,8 @@ impl SegmentFiles {
         }
     }
 
-    fn store(&mut self, segments: &mut Segments, free_bytes: u64) {
+    /// Frees the memory of the segments that are on disk, and writes others as far as they fit into `free_bytes`.
+    pub(super) fn store(&mut self, segments: &mut Segments, free_bytes: u64) {
         if segments.take_unchecked() {
             for id in segments.ids().filter(|id| segments.read_unwritten(id.whole()).is_none()) {
                 self.files.entry(id).or_insert_with(|| {

@@ -32,6 +32,15 @@ impl RaftGroup {
         if unstable.capacity() > CAPACITY_MIN.max(4 * unstable.len()) {
             unstable.shrink_to(CAPACITY_MIN);
         }
+        // After a restart, this buffer has held every entry since the last snapshot.
+        if self.commits.capacity() > CAPACITY_MIN.max(4 * self.commits.len()) {
+            self.commits.shrink_to(CAPACITY_MIN);
+        }
+    }
+
+    /// Stops borrowing from the WAL segments that recovery has read into memory.
+    pub(crate) fn release_recovery_buffers(&mut self) {
+        self.raw.mut_store().unshare();
     }
 
     /// Compacts the in-memory log beyond the last entry that `followers` have replicated, so that

@@ -179,6 +179,11 @@ impl GroupLog {
         }
     }
 
+    /// Copies the payloads, so that they no longer keep larger buffers alive.
+    pub(super) fn unshare(&mut self) {
+        self.entries.iter_mut().for_each(|entry| entry.data = Bytes::copy_from_slice(&entry.data));
+    }
+
     /// The snapshot metadata for `index`, which must be the applied index.
     ///
     /// # Panics

@@ -101,6 +101,8 @@ pub struct SegmentPort {
     pub requests: Vec<SegmentRequest>,
     /// The outcomes that the core has not handled yet.
     pub completions: Vec<SegmentCompletion>,
+    /// The number of files that the core has reported as damaged, and still needs.
+    pub damaged_files: usize,
 }
 
 impl SegmentPort {

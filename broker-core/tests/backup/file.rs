@@ -1,7 +1,7 @@
 //! The detection of damaged backups, and the stability of the format.
 
 use super::restore::{assert_is_lab, lab};
-use super::testbed::{SINGLE, THREE, Testbed};
+use crate::testbed::{SINGLE, THREE, Testbed};
 use broker_core::internal::backup::{BackupError, verify};
 
 #[test]

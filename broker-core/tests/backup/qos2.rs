@@ -1,6 +1,6 @@
 //! QoS 2 exchanges that are open when the backup is taken.
 
-use super::testbed::{FIVE, SINGLE, Shape, THREE, Testbed, ack, id, message, payload};
+use crate::testbed::{FIVE, SINGLE, Shape, THREE, Testbed, ack, id, message, payload};
 use broker_core::codec::packet::{Publish, QoS};
 use broker_core::codec::{Packet, ReasonCode};
 use broker_core::ids::{ConnId, PacketId};

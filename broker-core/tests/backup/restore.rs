@@ -1,6 +1,6 @@
 //! The state that a restore reproduces, and its refusals and interruptions.
 
-use super::testbed::{FIVE, SINGLE, START, Shape, THREE, Testbed, durable, message, payload};
+use crate::testbed::{FIVE, SINGLE, START, Shape, THREE, Testbed, durable, message, payload};
 use broker_core::TopicName;
 use broker_core::codec::packet::{Connect, Publish, QoS, Will, WillProperties};
 use broker_core::codec::{Packet, ReasonCode, Version};

@@ -1,14 +1,14 @@
 //! Backups from the disks of stopped nodes.
 
-use super::memory_disk::MemoryDisk;
 use super::restore::{assert_is_lab, lab};
-use super::testbed::{FIVE, SINGLE, START, THREE, Testbed, message};
+use crate::testbed::memory_disk::MemoryDisk;
+use crate::testbed::{FIVE, SINGLE, START, THREE, Testbed, message};
 use broker_core::internal::backup::{BackupError, Salvage};
 use broker_core::time::Duration;
 use std::io::Cursor;
 
 /// Salvages `disks`, and restores the result. Returns the target and the warnings.
-pub(super) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
+pub(crate) fn rescue(disks: &[MemoryDisk]) -> Result<(Testbed, String), BackupError> {
     let mut salvage = Salvage::default();
     for original in disks {
         let mut disk = original.clone();

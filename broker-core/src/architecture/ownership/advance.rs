@@ -32,6 +32,9 @@ impl Ownership {
         self.shard_client.is_boot_epoch_durable = self.log.durable() >= self.boot_epoch_record;
         while !self.is_idle() {
             let mut out = self.take_frame_buffer();
+            if self.recovery.is_some() {
+                self.replay(gateway, &mut out);
+            }
             let context = LeaderContext { leaders: &self.leaders, linked: &self.linked };
             let mut needs_advance = self.replicas.advance(&mut self.log, gateway, &context, &mut out);
             self.emit_recovered(gateway);
@@ -59,6 +62,21 @@ impl Ownership {
             && self.recovery.is_none()
             && self.shard_client.is_idle()
             && !self.has_pending_introductions()
+    }
+
+    /// Applies the recovered entries one shard at a time, and frees each shard's temporary memory before
+    /// the next. Replay seals segments again, although most of them are on disk.
+    fn replay(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
+        self.segment_files.complete(gateway);
+        let context = LeaderContext { leaders: &self.leaders, linked: &self.linked };
+        for (_, replica) in self.replicas.iter_mut() {
+            replica.advance(&mut self.log, gateway, &context, out);
+            self.segment_files.store(replica.state.segments_mut(), 0);
+            let state_bytes = replica.state.size();
+            replica.group_mut().compact_log(state_bytes);
+            replica.group_mut().release_recovery_buffers();
+        }
+        self.meta.iter_mut().for_each(|meta| meta.group.release_recovery_buffers());
     }
 
     /// Emits the recovery event once. Its session and message counts reflect the snapshot: the
@@ -129,18 +147,5 @@ impl Ownership {
         let next_batch = self.piggyback.pacer.flush(gateway);
         let next = next_slice.into_iter().chain(next_batch).fold(self.ticks.next(), Instant::min);
         gateway.timers().set(TimerKind::Expiry, next);
-    }
-
-    /// Handles the gateway's intents until it has none.
-    pub(super) fn settle(&mut self, gateway: &mut Gateway) {
-        loop {
-            while let Some(intent) = gateway.next_intent() {
-                self.on_intent(intent, gateway);
-            }
-            self.flush_requests(gateway);
-            if !gateway.has_intents() {
-                return;
-            }
-        }
     }
 }

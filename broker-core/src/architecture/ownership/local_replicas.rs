@@ -20,6 +20,8 @@ pub(super) struct Replicas {
     dirty: ShardSet,
     /// Replicas that may need to prepare a snapshot for a lagging follower.
     needing_snapshot: ShardSet,
+    /// Replicas that may have message segments.
+    with_segments: ShardSet,
 }
 
 impl Replicas {
@@ -118,11 +120,24 @@ impl Replicas {
             } else {
                 self.dirty.insert(shard);
             }
+            if !replica.state.segments().is_idle() {
+                self.with_segments.insert(shard);
+            }
             if replica.needs_follower_snapshot() {
                 self.needing_snapshot.insert(shard);
             }
         }
         needs_advance
+    }
+
+    /// The replicas that have message segments, or readers that wait for a segment.
+    pub(super) fn with_segments(&mut self) -> ShardSet {
+        let is_active =
+            |shard: &ShardId| self.get(*shard).is_some_and(|replica| !replica.state.segments().is_idle());
+        if !self.with_segments.is_empty() {
+            self.with_segments = self.with_segments.iter().filter(is_active).collect();
+        }
+        self.with_segments
     }
 
     /// The first replica that needs to prepare a snapshot for a follower.

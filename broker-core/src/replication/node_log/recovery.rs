@@ -4,6 +4,7 @@ use super::record::{Body, NodeLogError};
 use super::snapshot;
 use crate::api::Recovered;
 use crate::base::feature_level::FeatureLevel;
+use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Index, Lsn, NodeId, ShardId};
 use crate::base::time::ClockOffset;
 use crate::membership::{Directory, Introduction};
@@ -59,7 +60,8 @@ pub(super) fn read(
     // snapshot, followed by the pieces of a later one.
     let mut pieces: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
     for record in &recovered.records {
-        match Body::decode(max_level, record)? {
+        // The entries borrow from the records, so the log is in memory only once.
+        match format::sharing(&record.body, || Body::decode(max_level, record))? {
             Body::BootEpoch(boot_epoch) if boot_epoch > BOOT_EPOCH_MAX => {
                 return Err(NodeLogError::Malformed(record.lsn));
             }

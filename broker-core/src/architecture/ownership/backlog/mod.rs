@@ -10,7 +10,7 @@ use crate::architecture::segment_files::Usage;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::ShardId;
 use crate::gateway::Gateway;
-use crate::shard::ShardSet;
+
 use crate::shard::backlog::BacklogOp;
 use crate::wal::message_files::SegmentId;
 
@@ -21,14 +21,20 @@ impl Ownership {
         if self.recovery.is_some() {
             return false;
         }
+        let active = self.replicas.with_segments();
+        if active.is_empty()
+            && self.segment_files.is_idle(gateway.now())
+            && !self.segment_transfers.has_downloads()
+        {
+            return false;
+        }
         let mut out = self.take_frame_buffer();
         for (id, bytes) in self.segment_files.complete(gateway) {
             self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
         let is_sweep = self.sweep_segments(gateway);
         let mut has_work = is_sweep && self.propose_policies(gateway);
-        let active = self.replicas.iter().filter(|(_, replica)| !replica.state.segments().is_idle());
-        for shard in active.map(|(shard, _)| shard).collect::<ShardSet>().iter() {
+        for shard in active.iter() {
             has_work |= self.serve_segments(shard, gateway);
         }
         has_work |= self.advance_transfers(is_sweep, gateway.now(), &mut out);

@@ -34,7 +34,7 @@ impl Ownership {
                 for bytes in &frames {
                     self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
                     // As between inputs, the effects of one frame must precede those of the next.
-                    self.settle(gateway);
+                    crate::architecture::settle(self, gateway);
                 }
             }
             frame => self.on_decoded(peer, frame, bytes, gateway),

@@ -1,7 +1,7 @@
 //! Queues in message segments: their limits, files, damage and transfer.
 
-use super::salvage::rescue;
-use super::testbed::{SINGLE, Shape, THREE, Testbed, id, message, payload};
+use crate::backup::salvage::rescue;
+use crate::testbed::{SINGLE, Shape, THREE, Testbed, id, message, payload};
 use broker_core::codec::packet::{Connect, Publish, QoS};
 use broker_core::codec::{Packet, ReasonCode, Version};
 use broker_core::event::Event;
@@ -152,6 +152,7 @@ fn members_replace_corrupt_and_missing_files_without_a_reader() {
     lab.restart();
     lab.advance(Duration::from_secs(60));
     (1..=3).for_each(|node| assert!(files(&mut lab, node) == intact, "node {node}"));
+    (1..=3).for_each(|node| assert_eq!(lab.damaged_files(node), 0));
 }
 
 #[test]
@@ -171,6 +172,8 @@ fn single_node_stops_at_a_corrupt_page_and_a_salvage_loses_only_that_page() {
     corrupt(&mut lab, 1, "reading 0020");
     assert_eq!(logged(&mut lab), readings(0..20));
     assert_eq!(lab.events.iter().filter(|event| matches!(event, Event::SegmentDamaged { .. })).count(), 1);
+    lab.advance(WAIT);
+    assert_eq!(lab.damaged_files(1), 1);
     let (mut target, warnings) = rescue(&[lab.kill(1)]).expect("salvaged");
     assert!(warnings.contains("MISSING: 1 queued messages"), "{warnings}");
     assert_eq!(logged(&mut target), readings(21..200));

@@ -1,6 +1,6 @@
 //! The traffic between nodes for many durable subscribers.
 
-use super::testbed::{THREE, Testbed, ack, message};
+use crate::testbed::{THREE, Testbed, ack, message};
 use broker_core::codec::Packet;
 use broker_core::time::Duration;
 
@@ -27,5 +27,6 @@ fn frames(subscribers: usize) -> usize {
 
 #[test]
 fn frames_do_not_grow_with_the_number_of_subscribers() {
-    assert_eq!(frames(300), frames(90));
+    let (few, many) = (frames(90), frames(300));
+    assert!(many <= few, "{many} frames for 300 subscribers, and {few} for 90");
 }

@@ -4,11 +4,11 @@ use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct MemoryDisk(pub(super) BTreeMap<String, Vec<u8>>);
+pub(crate) struct MemoryDisk(pub(crate) BTreeMap<String, Vec<u8>>);
 
 impl MemoryDisk {
     /// The file that contains `bytes` last, and their offset in it.
-    pub(super) fn find(&mut self, prefix: &str, bytes: &[u8]) -> (&mut Vec<u8>, usize) {
+    pub(crate) fn find(&mut self, prefix: &str, bytes: &[u8]) -> (&mut Vec<u8>, usize) {
         let files = self.0.iter_mut().rev().filter(|(name, _)| name.starts_with(prefix));
         let mut found = files.filter_map(|(_, file)| {
             let at = file.windows(bytes.len()).position(|part| part == bytes)?;

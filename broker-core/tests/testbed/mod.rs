@@ -1,6 +1,8 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
-use super::memory_disk::MemoryDisk;
+pub(crate) mod memory_disk;
+
+use self::memory_disk::MemoryDisk;
 use broker_core::FeatureLevel;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::{self, Node};
@@ -29,47 +31,47 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 const TICK: Duration = Duration::from_millis(100);
-pub(super) const START: WallTime = WallTime::from_millis(1_800_000_000_000);
+pub(crate) const START: WallTime = WallTime::from_millis(1_800_000_000_000);
 
 /// The members, shards and replicas of a cluster. No members means a standalone node.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Shape(pub(super) u32, pub(super) u16, pub(super) u8);
+pub(crate) struct Shape(pub(crate) u32, pub(crate) u16, pub(crate) u8);
 
-pub(super) const SINGLE: Shape = Shape(0, 1, 1);
-pub(super) const THREE: Shape = Shape(3, 4, 3);
-pub(super) const FIVE: Shape = Shape(5, 7, 3);
+pub(crate) const SINGLE: Shape = Shape(0, 1, 1);
+pub(crate) const THREE: Shape = Shape(3, 4, 3);
+pub(crate) const FIVE: Shape = Shape(5, 7, 3);
 
-pub(super) struct Testbed {
+pub(crate) struct Testbed {
     shape: Shape,
     nodes: BTreeMap<NodeId, (Node, Wal<MemoryDisk>)>,
     frames: VecDeque<(NodeId, NodeId, Bytes)>,
     now: Instant,
-    pub(super) start: WallTime,
-    pub(super) limits: Limits,
+    pub(crate) start: WallTime,
+    pub(crate) limits: Limits,
     /// The protocol of all packets from now on.
-    pub(super) version: Version,
-    pub(super) key: FoundingKey,
+    pub(crate) version: Version,
+    pub(crate) key: FoundingKey,
     /// The number of frames that nodes have received.
-    pub(super) frame_count: usize,
-    pub(super) groups: GroupLimits,
+    pub(crate) frame_count: usize,
+    pub(crate) groups: GroupLimits,
     /// By default, a few messages fill a segment.
-    pub(super) backlog: BacklogPolicy,
-    pub(super) events: Vec<Event>,
-    pub(super) snapshot_log_bytes: u64,
+    pub(crate) backlog: BacklogPolicy,
+    pub(crate) events: Vec<Event>,
+    pub(crate) snapshot_log_bytes: u64,
     received: BTreeMap<ConnId, (NodeId, Framer)>,
     /// The number of calls after which the connection of a backup or a restore fails for good.
-    pub(super) calls_left: usize,
+    pub(crate) calls_left: usize,
     /// Every call with a multiple of this number takes effect, but its response is lost.
-    pub(super) loses_every: usize,
+    pub(crate) loses_every: usize,
     calls: usize,
 }
 
 impl Testbed {
-    pub(super) fn new(shape: Shape) -> Self {
+    pub(crate) fn new(shape: Shape) -> Self {
         Testbed::stopped(shape).started()
     }
 
-    pub(super) fn stopped(shape: Shape) -> Self {
+    pub(crate) fn stopped(shape: Shape) -> Self {
         Testbed {
             shape,
             nodes: BTreeMap::new(),
@@ -96,13 +98,13 @@ impl Testbed {
         }
     }
 
-    pub(super) fn started(mut self) -> Self {
+    pub(crate) fn started(mut self) -> Self {
         (1..=self.shape.0.max(1)).for_each(|node| self.start(node, MemoryDisk::default()));
         self.advance(Duration::from_secs(5));
         self
     }
 
-    pub(super) fn start(&mut self, node: u32, disk: MemoryDisk) {
+    pub(crate) fn start(&mut self, node: u32, disk: MemoryDisk) {
         let (Shape(members, shards, replicas), node) = (self.shape, NodeId(node));
         let founders = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
         let setup = Setup {
@@ -138,7 +140,7 @@ impl Testbed {
     }
 
     /// Kills a node, and returns its disk.
-    pub(super) fn kill(&mut self, node: u32) -> MemoryDisk {
+    pub(crate) fn kill(&mut self, node: u32) -> MemoryDisk {
         let (_, wal) = self.nodes.remove(&NodeId(node)).expect("the node is running");
         for other in self.nodes.keys().copied().collect::<Vec<_>>() {
             self.input(other, Input::PeerDown { peer: NodeId(node) });
@@ -147,14 +149,14 @@ impl Testbed {
     }
 
     /// Kills and restarts all nodes.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         let disks: Vec<_> = (1..=self.shape.0.max(1)).map(|node| (node, self.kill(node))).collect();
         self.frames.clear();
         disks.into_iter().for_each(|(node, disk)| self.start(node, disk));
         self.advance(Duration::from_secs(5));
     }
 
-    pub(super) fn advance(&mut self, time: Duration) {
+    pub(crate) fn advance(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
             self.now = self.now + TICK;
@@ -216,21 +218,21 @@ impl Testbed {
     }
 
     /// Checks the invariants of every replica.
-    pub(super) fn check(&self) {
+    pub(crate) fn check(&self) {
         self.nodes.values().flat_map(|(node, _)| node.shard_states()).for_each(|state| state.check());
     }
 
-    pub(super) fn admin(&mut self, node: u32) -> &mut dyn Admin {
+    pub(crate) fn admin(&mut self, node: u32) -> &mut dyn Admin {
         &mut self.nodes.get_mut(&NodeId(node)).expect("the node is running").0
     }
 
     /// The reason why node 1 is not ready.
-    pub(super) fn why_unready(&self) -> Option<String> {
+    pub(crate) fn why_unready(&self) -> Option<String> {
         self.nodes[&NodeId(1)].0.view().and_then(|view| view.health()).expect("a health report").why_unready()
     }
 
     /// Runs a command at the running node with the lowest ID.
-    pub(super) fn execute(&mut self, command: Command) -> Result<Outcome, AdminError> {
+    pub(crate) fn execute(&mut self, command: Command) -> Result<Outcome, AdminError> {
         let (node, now) = (*self.nodes.keys().next().expect("a node is running"), self.now);
         let request = self.admin(node.0).submit(now, command);
         self.input(node, Input::Wake);
@@ -246,7 +248,7 @@ impl Testbed {
         Err(AdminError::Undecided)
     }
 
-    pub(super) fn backup(&mut self) -> Vec<u8> {
+    pub(crate) fn backup(&mut self) -> Vec<u8> {
         let (mut file, id) = (Cursor::new(Vec::new()), self.now.as_millis());
         let summary =
             complete(backup::take(self, &mut file, id, "test".to_owned())).expect("the backup succeeds");
@@ -254,14 +256,14 @@ impl Testbed {
         file.into_inner()
     }
 
-    pub(super) fn restore(&mut self, file: &[u8]) -> Result<Restored, BackupError> {
+    pub(crate) fn restore(&mut self, file: &[u8]) -> Result<Restored, BackupError> {
         let result = complete(backup::restore(self, Cursor::new(file)));
         self.check();
         result
     }
 
     /// Sends CONNECT to the nodes in turn, and returns the reason and Session Present.
-    pub(super) fn connect_with(&mut self, connect: Connect) -> (ConnId, ReasonCode, bool) {
+    pub(crate) fn connect_with(&mut self, connect: Connect) -> (ConnId, ReasonCode, bool) {
         let conn = ConnId(self.received.len() as u64 + 1);
         let node = *self.nodes.keys().cycle().nth(conn.0 as usize).expect("a node is running");
         self.received.insert(conn, (node, Framer::new(1 << 24)));
@@ -274,14 +276,14 @@ impl Testbed {
     }
 
     /// Connects to a durable session, which must exist if and only if `is_present`.
-    pub(super) fn connect(&mut self, client_id: &str, is_present: bool) -> ConnId {
+    pub(crate) fn connect(&mut self, client_id: &str, is_present: bool) -> ConnId {
         let (conn, reason, present) = self.connect_with(durable(client_id));
         assert_eq!((reason, present), (ReasonCode::Success, is_present), "CONNACK for {client_id}");
         conn
     }
 
     #[expect(clippy::needless_pass_by_value, reason = "callers build the packet in place")]
-    pub(super) fn send(&mut self, conn: ConnId, packet: Packet) {
+    pub(crate) fn send(&mut self, conn: ConnId, packet: Packet) {
         let mut bytes = BytesMut::new();
         encode(self.version, &packet, &mut bytes);
         self.input(self.received[&conn].0, Input::ClientBytes { conn, bytes: bytes.freeze() });
@@ -289,7 +291,7 @@ impl Testbed {
     }
 
     /// The next packet that the client receives within a second.
-    pub(super) fn next(&mut self, conn: ConnId) -> Option<Packet> {
+    pub(crate) fn next(&mut self, conn: ConnId) -> Option<Packet> {
         for _ in 0..10 {
             let framer = &mut self.received.get_mut(&conn).expect("the connection was opened").1;
             if let Some(frame) = framer.next_frame().expect("the broker frames its packets") {
@@ -300,12 +302,12 @@ impl Testbed {
         None
     }
 
-    pub(super) fn hang_up(&mut self, conn: ConnId) {
+    pub(crate) fn hang_up(&mut self, conn: ConnId) {
         self.input(self.received[&conn].0, Input::ClientClosed { conn });
         self.settle();
     }
 
-    pub(super) fn subscribe(&mut self, conn: ConnId, filter: &str) {
+    pub(crate) fn subscribe(&mut self, conn: ConnId, filter: &str) {
         let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
         let filters = vec![SubscribeFilter { filter: filter.into(), options }];
         self.send(conn, Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters }));
@@ -313,20 +315,20 @@ impl Testbed {
     }
 
     /// Creates a disconnected session with a subscription.
-    pub(super) fn add_absent_subscriber(&mut self, client_id: &str, filter: &str) {
+    pub(crate) fn add_absent_subscriber(&mut self, client_id: &str, filter: &str) {
         let conn = self.connect(client_id, false);
         self.subscribe(conn, filter);
         self.hang_up(conn);
     }
 
     /// Publishes with QoS 1, and waits for the acknowledgement.
-    pub(super) fn publish(&mut self, conn: ConnId, publish: Publish) {
+    pub(crate) fn publish(&mut self, conn: ConnId, publish: Publish) {
         self.send(conn, Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: Some(id(1)), ..publish }));
         assert!(matches!(self.next(conn), Some(Packet::PubAck(ack)) if !ack.reason.is_error()));
     }
 
     /// Acknowledges all deliveries, and returns them.
-    pub(super) fn drain(&mut self, conn: ConnId) -> Vec<Publish> {
+    pub(crate) fn drain(&mut self, conn: ConnId) -> Vec<Publish> {
         let mut delivered = Vec::new();
         while let Some(packet) = self.next(conn) {
             match packet {
@@ -344,27 +346,33 @@ impl Testbed {
     }
 
     /// Resumes a session, and returns the sorted payloads that it receives.
-    pub(super) fn payloads_of(&mut self, client_id: &str) -> Vec<String> {
+    pub(crate) fn payloads_of(&mut self, client_id: &str) -> Vec<String> {
         let conn = self.connect(client_id, true);
         let mut payloads: Vec<String> = self.drain(conn).iter().map(payload).collect();
         payloads.sort();
         payloads
     }
 
-    pub(super) fn disk(&mut self, node: u32) -> &mut MemoryDisk {
+    pub(crate) fn disk(&mut self, node: u32) -> &mut MemoryDisk {
         self.nodes.get_mut(&NodeId(node)).expect("the node is running").1.disk_mut()
     }
 
     /// Reports `bytes` of free disk space to all nodes.
-    pub(super) fn set_free_space(&mut self, bytes: u64) {
+    pub(crate) fn set_free_space(&mut self, bytes: u64) {
         self.nodes
             .values_mut()
             .for_each(|(node, _)| node.set_room(self.now, DiskSpace { bytes, reserve: 0 }));
         self.advance(Duration::from_secs(1));
     }
 
+    /// The number of segment files for which a node raises an alert.
+    pub(crate) fn damaged_files(&mut self, node: u32) -> usize {
+        let (node, _) = self.nodes.get_mut(&NodeId(node)).expect("the node is running");
+        node.segment_port().expect("a broker has a port").damaged_files
+    }
+
     /// The shard key of a member.
-    pub(super) fn key_levels(&self, node: u32) -> u8 {
+    pub(crate) fn key_levels(&self, node: u32) -> u8 {
         self.nodes[&NodeId(node)].0.directory().expect("a member").placement().key_levels()
     }
 }
@@ -409,24 +417,24 @@ fn complete<T>(future: impl Future<Output = T>) -> T {
     }
 }
 
-pub(super) fn durable(client_id: &str) -> Connect {
+pub(crate) fn durable(client_id: &str) -> Connect {
     let mut connect = Connect { clean_start: false, keep_alive_s: 0, ..Connect::new(Version::V5, client_id) };
     connect.properties.session_expiry_s = Some(u32::MAX);
     connect
 }
 
-pub(super) fn message(topic: &str, payload: &str) -> Publish {
+pub(crate) fn message(topic: &str, payload: &str) -> Publish {
     Publish::new(topic, payload.to_owned())
 }
 
-pub(super) fn payload(publish: &Publish) -> String {
+pub(crate) fn payload(publish: &Publish) -> String {
     String::from_utf8_lossy(&publish.payload).into_owned()
 }
 
-pub(super) fn id(number: u16) -> PacketId {
+pub(crate) fn id(number: u16) -> PacketId {
     PacketId::new(number).expect("not zero")
 }
 
-pub(super) fn ack(id: PacketId) -> Ack {
+pub(crate) fn ack(id: PacketId) -> Ack {
     Ack::new(id, ReasonCode::Success)
 }

@@ -1,7 +1,7 @@
 //! The shard key: its effect, the agreement of founders, and its change by a restore.
 
-use super::memory_disk::MemoryDisk;
-use super::testbed::{Shape, THREE, Testbed, message, payload};
+use crate::testbed::memory_disk::MemoryDisk;
+use crate::testbed::{Shape, THREE, Testbed, message, payload};
 use broker_core::event::Event;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::time::Duration;
