@@ -38,6 +38,8 @@ pub(super) struct RuleInput {
     pub(super) failed_logins: u64,
     /// The damaged snapshots that a recent startup has skipped.
     pub(super) damaged_snapshots: Vec<String>,
+    /// The number of files with queued messages that cannot be read.
+    pub(super) damaged_segments: usize,
     /// The files and security settings in which the members differ.
     pub(super) member_differences: Vec<String>,
 }
@@ -152,6 +154,14 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             input.damaged_snapshots.join(", ")
         );
         add("snapshot_damaged", here(), text, Duration::ZERO, false);
+    }
+    if input.damaged_segments > 0 {
+        let text = format!(
+            "files of queued messages are damaged or missing ({}), which can block delivery; the log \
+             names the files; check the disk, and see docs/guide/backlog.md",
+            input.damaged_segments
+        );
+        add("segment_damaged", here(), text, Duration::ZERO, false);
     }
     if !input.member_differences.is_empty() {
         let text = format!(
@@ -281,6 +291,7 @@ mod tests {
                 RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..healthy() },
             ),
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
+            ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),
             ("settings_differ", RuleInput { member_differences: vec!["rules".into()], ..healthy() }),
             ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
         ];

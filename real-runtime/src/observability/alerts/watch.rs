@@ -35,6 +35,9 @@ pub(crate) trait AlertHost {
     fn alert_metrics(&self) -> (NodeView, Health);
     /// The files and security settings in which the members differ.
     fn member_differences(&self) -> Vec<String>;
+
+    /// The number of files with queued messages that cannot be read.
+    fn damaged_segments(&mut self) -> usize;
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The alerts raised on this node.
@@ -72,6 +75,7 @@ pub(crate) fn watch<H: AlertHost>(
             }
             let input = RuleInput {
                 damaged_snapshots: damaged_snapshots.clone(),
+                damaged_segments: node.damaged_segments(),
                 member_differences: node.member_differences(),
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 host: HostStats::sample_disk(&data),
