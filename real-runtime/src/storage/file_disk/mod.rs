@@ -13,8 +13,9 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 
-/// Chunk size for zero-filling a new file.
-const ZEROS_BYTES: usize = 1 << 20;
+/// Chunk size for zero-filling a new file. Linux can cache a larger write as one large folio, and every later
+/// append and fsync then visits all blocks of that folio.
+const ZEROS_BYTES: usize = 16 << 10;
 
 /// Minimum file size at which freeing the file's blocks is slow enough to move to another thread.
 const LARGE_BYTES: u64 = 1 << 20;
@@ -250,7 +251,7 @@ fn write_zeros(file: &File, len: u64) -> io::Result<()> {
     let mut at = 0;
     while at < len {
         let part = (len - at).min(zeros.len() as u64);
-        file.write_all_at(&zeros[..usize::try_from(part).expect("a chunk is at most 1 MiB")], at)?;
+        file.write_all_at(&zeros[..usize::try_from(part).expect("a chunk fits usize")], at)?;
         at += part;
     }
     Ok(())
