@@ -14,6 +14,9 @@ use tokio::task::JoinSet;
 
 /// Maximum number of clients that connect concurrently.
 const CONNECT_BATCH: u32 = 32;
+/// NATS refuses a client identifier for a second after another server has taken over its session.
+const DELETE_RETRIES: u32 = 2;
+const DELETE_BACKOFF: std::time::Duration = std::time::Duration::from_millis(1_100);
 
 /// The tasks of all clients. Dropping this aborts them.
 #[derive(Debug, Default)]
@@ -85,10 +88,16 @@ pub(crate) async fn delete_sessions(run: &Rc<Run>) -> io::Result<()> {
     }
     for node in 0..run.endpoints.len() {
         let deleting = run_batched(run, run.plan.subscribers, async move |run, index| {
-            BenchClient::connect(&run.endpoints[node], run.subscriber_id(index), true)
-                .await?
-                .disconnect()
-                .await
+            let connect = || BenchClient::connect(&run.endpoints[node], run.subscriber_id(index), true);
+            let mut client = connect().await;
+            for _ in 0..DELETE_RETRIES {
+                if client.is_ok() {
+                    break;
+                }
+                tokio::time::sleep(DELETE_BACKOFF).await;
+                client = connect().await;
+            }
+            client?.disconnect().await
         });
         deleting.await?;
     }
