@@ -49,9 +49,9 @@ fn the_limits_are_the_defaults() {
     let limits = Limits::default();
     let [queue, connections, sessions] =
         [limits.queue_messages_max, limits.connections_max, limits.sessions_max].map(with_comma);
-    assert_claims(&format!("({queue} messages or {} MiB by default)", limits.queue_bytes_max >> 20));
+    assert_claims(&format!("the fixed limit: {queue} messages or {} MiB", limits.queue_bytes_max >> 20));
     assert_claims(&format!(
-        "{connections} connections, {sessions} sessions, {queue} queued messages per session, {} MiB per packet",
+        "{connections} connections, {sessions} sessions and {} MiB per packet",
         limits.packet_bytes_max >> 20
     ));
 }
@@ -140,21 +140,15 @@ fn a_queue_keeps_as_many_messages_as_the_readme_says() {
     let broker = Broker::start(data.path());
     let mut subscriber = NumberedSubscriber::new(Version::V5, "absent");
     subscriber.subscribe(broker.address(), &["lab/#"]).expect("it may subscribe");
-    // The end marker takes the last place in the queue.
-    let count = u64::from(Limits::default().queue_messages_max) - 1;
+    assert_claims("(by default, [until the disk is nearly full]");
+    let count = u64::from(Limits::default().queue_messages_max) + 1_000;
     publish_in_batches(broker.address(), "lab/kept", count);
     publish(broker.address(), "lab/kept", QoS::AtLeastOnce, 0);
-    publish(broker.address(), "lab/dropped", QoS::AtLeastOnce, 10);
     broker.kill_9();
 
     let broker = Broker::start(data.path());
     subscriber.run(broker.address(), 1, || {}).expect("the queue is delivered");
-    publish(broker.address(), "lab/later", QoS::AtLeastOnce, 0);
-    subscriber.run(broker.address(), 2, || {}).expect("the queue has room again");
-    // Messages whose acknowledgements were cut off by the reconnect come twice.
-    let received = subscriber.received("lab/kept").iter().copied();
-    assert!(received.take(count as usize).eq(0..count), "a message within the limit is missing");
-    assert_eq!(subscriber.received("lab/dropped"), [0_u64; 0]);
+    assert!(subscriber.received("lab/kept").iter().copied().eq(0..count), "a queued message is missing");
 }
 
 /// Runs in a network namespace of its own, where the default ports are free.
