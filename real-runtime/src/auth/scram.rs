@@ -33,13 +33,23 @@ type Key = [u8; KEY_BYTES];
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ScramError {
-    /// The client's message is not UTF-8, or exceeds the size limit.
+    /// The client's message is not UTF-8, contains NUL, or exceeds the size limit.
     InvalidMessage,
-    /// The client requested channel binding or an authorization identity.
+    /// The first message does not start with a valid GS2 header.
     UnsupportedHeader,
+    /// The client requires channel binding.
+    ChannelBinding,
+    /// The authorization identity differs from the user name.
+    OtherIdentity,
+    /// A message has the attribute `m`, which marks an extension that the server must understand.
+    MandatoryExtension,
+    /// An attribute is repeated, misplaced or not of the form `LETTER=VALUE`.
+    MalformedAttribute,
+    /// A name is empty or wrongly escaped.
+    MalformedName,
     /// The first message has no user name.
-    RemovalEvidence,
-    /// The first message has no nonce.
+    MissingUserName,
+    /// The first message has no nonce of printable ASCII characters.
     MissingNonce,
     /// The final message has no proof.
     MissingProof,
@@ -59,12 +69,17 @@ impl ScramError {
     /// The error's message, without the details that [`ScramError::Random`] holds.
     pub(crate) fn summary(&self) -> &'static str {
         match self {
-            ScramError::InvalidMessage => "the SCRAM message is not UTF-8, or is too long",
-            ScramError::UnsupportedHeader => {
-                "SCRAM channel binding and authorization identities are not supported; disable them in the client"
+            ScramError::InvalidMessage => "the SCRAM message is not UTF-8, contains NUL, or is too long",
+            ScramError::UnsupportedHeader => "the first SCRAM message has no valid GS2 header, such as `n,,`",
+            ScramError::ChannelBinding => "SCRAM channel binding is not supported; disable it in the client",
+            ScramError::OtherIdentity => {
+                "the SCRAM authorization identity differs from the user name; omit it"
             }
-            ScramError::RemovalEvidence => "the first SCRAM message has no user name",
-            ScramError::MissingNonce => "the first SCRAM message has no nonce",
+            ScramError::MandatoryExtension => "the SCRAM message requires an unsupported extension (`m=`)",
+            ScramError::MalformedAttribute => "the SCRAM message has a malformed or repeated attribute",
+            ScramError::MalformedName => "a SCRAM name is empty, or has `=` other than in `=2C` and `=3D`",
+            ScramError::MissingUserName => "the first SCRAM message has no user name",
+            ScramError::MissingNonce => "the first SCRAM message has no nonce of printable ASCII characters",
             ScramError::MissingProof => "the final SCRAM message has no proof",
             ScramError::NonceMismatch => "the final SCRAM message belongs to another exchange",
             ScramError::MalformedProof => "the SCRAM proof is malformed",
@@ -165,17 +180,7 @@ impl Exchange {
         secret: &[u8],
         find: impl FnOnce(&str) -> Option<Verifier>,
     ) -> Result<(Self, Bytes), ScramError> {
-        let text = text(message)?;
-        // The flag `y` means that the client supports channel binding but believes that the server
-        // does not.
-        let is_plain = ["n,,", "y,,"].into_iter().find(|header| text.starts_with(header));
-        let header = is_plain.ok_or(ScramError::UnsupportedHeader)?;
-        let bare = &text[header.len()..];
-        let mut parts = bare.split(',');
-        let name =
-            parts.next().and_then(|part| part.strip_prefix("n=")).ok_or(ScramError::RemovalEvidence)?;
-        let nonce = parts.next().and_then(|part| part.strip_prefix("r=")).ok_or(ScramError::MissingNonce)?;
-        let user = name.replace("=2C", ",").replace("=3D", "=");
+        let ClientFirst { header, bare, user, nonce } = ClientFirst::parse(text(message)?)?;
         let verifier = find(&user);
         // Give unknown users a stable fake salt, to prevent user enumeration.
         let substitute = || (sign(secret, user.as_bytes())[..SALT_BYTES].to_vec(), ITERATIONS);
@@ -201,9 +206,12 @@ impl Exchange {
     pub fn verify_proof(self, message: &[u8]) -> Result<(String, Bytes), ScramError> {
         let text = text(message)?;
         let (unsigned, proof) = text.rsplit_once(",p=").ok_or(ScramError::MissingProof)?;
-        if unsigned != format!("c={},r={}", self.header, self.nonce) {
+        let mut attributes = unsigned.split(',');
+        let mut next = |name: &str| attributes.next()?.strip_prefix(name);
+        if next("c=") != Some(&self.header) || next("r=") != Some(&self.nonce) {
             return Err(ScramError::NonceMismatch);
         }
+        attributes.try_for_each(check_extension)?;
         let proof: Key = STANDARD
             .decode(proof)
             .ok()
@@ -224,10 +232,67 @@ impl Exchange {
     }
 }
 
+/// The `client-first-message` of RFC 5802, section 7.
+struct ClientFirst<'a> {
+    /// The GS2 header, including its last comma.
+    header: &'a str,
+    /// The message without the header.
+    bare: &'a str,
+    user: String,
+    nonce: &'a str,
+}
+
+impl<'a> ClientFirst<'a> {
+    fn parse(text: &'a str) -> Result<Self, ScramError> {
+        let (binding, rest) = text.split_once(',').ok_or(ScramError::UnsupportedHeader)?;
+        let (identity, bare) = rest.split_once(',').ok_or(ScramError::UnsupportedHeader)?;
+        match binding {
+            // `y` means that the client supports channel binding but believes that the server does not.
+            "n" | "y" => {}
+            _ if binding.starts_with("p=") => return Err(ScramError::ChannelBinding),
+            _ => return Err(ScramError::UnsupportedHeader),
+        }
+        if bare.starts_with("m=") {
+            return Err(ScramError::MandatoryExtension);
+        }
+        let mut attributes = bare.split(',');
+        let mut next = |name: &str| attributes.next()?.strip_prefix(name);
+        let user = unescape(next("n=").ok_or(ScramError::MissingUserName)?)?;
+        let nonce = next("r=")
+            .filter(|nonce| !nonce.is_empty() && nonce.bytes().all(|byte| byte.is_ascii_graphic()))
+            .ok_or(ScramError::MissingNonce)?;
+        attributes.try_for_each(check_extension)?;
+        if !identity.is_empty()
+            && unescape(identity.strip_prefix("a=").ok_or(ScramError::UnsupportedHeader)?)? != user
+        {
+            return Err(ScramError::OtherIdentity);
+        }
+        Ok(ClientFirst { header: &text[..text.len() - bare.len()], bare, user, nonce })
+    }
+}
+
+/// Decodes a `saslname`. RFC 5802, section 5.1, requires an unknown escape sequence to fail.
+fn unescape(name: &str) -> Result<String, ScramError> {
+    let is_escape = |rest: &str| rest.starts_with("2C") || rest.starts_with("3D");
+    if name.is_empty() || !name.split('=').skip(1).all(is_escape) {
+        return Err(ScramError::MalformedName);
+    }
+    Ok(name.replace("=2C", ",").replace("=3D", "="))
+}
+
+/// Accepts an optional extension, which is signed but otherwise ignored.
+fn check_extension(attribute: &str) -> Result<(), ScramError> {
+    match attribute.as_bytes() {
+        [b'm', b'=', ..] => Err(ScramError::MandatoryExtension),
+        [name, b'=', _, ..] if name.is_ascii_alphabetic() && !b"ncrp".contains(name) => Ok(()),
+        _ => Err(ScramError::MalformedAttribute),
+    }
+}
+
 fn text(message: &[u8]) -> Result<&str, ScramError> {
     str::from_utf8(message)
         .ok()
-        .filter(|text| text.len() <= MESSAGE_BYTES_MAX)
+        .filter(|text| text.len() <= MESSAGE_BYTES_MAX && !text.contains('\0'))
         .ok_or(ScramError::InvalidMessage)
 }
 
@@ -238,7 +303,7 @@ fn sign(key: &[u8], message: &[u8]) -> Key {
 
 #[cfg(test)]
 mod tests {
-    use super::{Exchange, STANDARD, ScramError, Verifier};
+    use super::{Exchange, Key, STANDARD, ScramError, Sha256, Verifier, pbkdf2_hmac, sign};
     use base64::Engine as _;
 
     const OWN_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
@@ -260,6 +325,58 @@ mod tests {
                      p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
         let (user, own) = exchange.verify_proof(proof.as_bytes()).expect("the right proof");
         assert_eq!((&*user, &*own), ("user", &b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="[..]));
+    }
+
+    /// Runs an exchange with the right password. `last` is the final message without the proof.
+    fn log_in(header: &str, bare: &str, last: &str) -> Result<String, ScramError> {
+        let stored = Verifier::with(b"pencil", b"salt".to_vec(), 1);
+        let first = format!("{header}{bare}");
+        let (exchange, challenge) = Exchange::begin(first.as_bytes(), "S", b"", |_| Some(stored.clone()))?;
+        let last = last.replace("HEADER", &STANDARD.encode(header));
+        let transcript = [bare.as_bytes(), &challenge, last.as_bytes()].join(&b',');
+        let mut salted = Key::default();
+        pbkdf2_hmac::<Sha256>(b"pencil", b"salt", 1, &mut salted);
+        let (key, signature) = (sign(&salted, b"Client Key"), sign(&stored.stored_key, &transcript));
+        let proof: Key = std::array::from_fn(|at| key[at] ^ signature[at]);
+        let last = format!("{last},p={}", STANDARD.encode(proof));
+        exchange.verify_proof(last.as_bytes()).map(|(user, _)| user)
+    }
+
+    #[test]
+    fn first_message_follows_the_grammar_of_rfc_5802() {
+        for (header, bare, expected) in [
+            ("y,,", "n=u,r=C", Ok("u")),
+            ("n,a=u,", "n=u,r=C", Ok("u")),
+            ("n,a=a=2Cb=3D2C,", "n=a=2Cb=3D2C,r=C", Ok("a,b=2C")),
+            ("n,,", "n=u,r=C,x=1,Y==", Ok("u")),
+            ("n,a=admin,", "n=u,r=C", Err(ScramError::OtherIdentity)),
+            ("n,u,", "n=u,r=C", Err(ScramError::UnsupportedHeader)),
+            ("p=tls-unique,,", "n=u,r=C", Err(ScramError::ChannelBinding)),
+            ("n,,", "m=x,n=u,r=C", Err(ScramError::MandatoryExtension)),
+            ("n,,", "n=u,r=C,m=x", Err(ScramError::MandatoryExtension)),
+            ("n,,", "n=u,r=C,n=v", Err(ScramError::MalformedAttribute)),
+            ("n,,", "n=u,r=C,", Err(ScramError::MalformedAttribute)),
+            ("n,,", "n=a=b,r=C", Err(ScramError::MalformedName)),
+            ("n,,", "n=,r=C", Err(ScramError::MalformedName)),
+            ("n,,", "n=u\0,r=C", Err(ScramError::InvalidMessage)),
+            ("n,,", "n=u,r=", Err(ScramError::MissingNonce)),
+            ("n,,", "n=u,r=a b", Err(ScramError::MissingNonce)),
+        ] {
+            assert_eq!(log_in(header, bare, "c=HEADER,r=CS"), expected.map(str::to_owned), "{header}{bare}");
+        }
+    }
+
+    #[test]
+    fn final_message_repeats_header_and_nonce_and_may_have_extensions() {
+        for (last, expected) in [
+            ("c=HEADER,r=CS,x=1", Ok("u")),
+            ("c=HEADER,r=CS,m=1", Err(ScramError::MandatoryExtension)),
+            ("c=HEADER,r=CS,r=other", Err(ScramError::MalformedAttribute)),
+            ("c=HEADER,r=CSS", Err(ScramError::NonceMismatch)),
+            ("c=biws,r=CS", Err(ScramError::NonceMismatch)),
+        ] {
+            assert_eq!(log_in("n,a=u,", "n=u,r=C", last), expected.map(str::to_owned), "{last}");
+        }
     }
 
     #[test]
