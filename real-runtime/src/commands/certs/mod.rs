@@ -4,6 +4,7 @@
 //! The directory holds `ca.crt` and `ca.key`, and a `.crt` and `.key` file for each name. Anyone
 //! with `ca.key` can issue certificates, so that file must not be copied to brokers or devices.
 
+mod key_type;
 mod revoke;
 
 use crate::commands::args::{flag, value};
@@ -12,9 +13,10 @@ use crate::error::Failure;
 use crate::transport::tls::crl::FILE_BYTES_MAX;
 use crate::util::text_file;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use key_type::KeyType;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _, SerialNumber, date_time_ymd,
+    KeyUsagePurpose, PublicKeyData as _, SerialNumber, date_time_ymd,
 };
 use revoke::RevokedKeys;
 use std::fmt::Display;
@@ -26,9 +28,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::pem::parse_x509_pem;
+use x509_parser::x509::X509Version;
 
-/// Default validity of a certificate, in days.
-pub const DAYS: u16 = 3_650;
+/// Default validity of a certificate, in days: the longest that Apple devices accept of a server.
+pub const DAYS: u16 = 825;
 /// Validity of the CA certificate in days, and the upper limit for all other certificates.
 pub const DAYS_MAX: i64 = 7_300;
 
@@ -81,8 +84,10 @@ pub(super) fn command() -> Command {
                 .long("days")
                 .value_name("N")
                 .value_parser(value_parser!(u16).range(1..=DAYS_MAX))
-                .help("Certificate validity in days; iPhones require 825 or fewer [default: 3650]"),
+                .help("Certificate validity in days; Apple devices refuse a broker with more [default: 825]"),
         )
+        .arg(flag("rsa", "Generate RSA 2048 keys, for clients without ECDSA, such as Tasmota"))
+        .arg(flag("ecdsa", "Generate ECDSA P-256 keys, the default for new names").conflicts_with("rsa"))
         .arg(
             flag(
                 "revoke",
@@ -107,10 +112,13 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         names: matches.get_many::<String>("names").into_iter().flatten().cloned().collect(),
         days: matches.get_one::<u16>("days").copied().unwrap_or(DAYS),
     };
+    let key_type = [("rsa", KeyType::Rsa), ("ecdsa", KeyType::Ecdsa)]
+        .into_iter()
+        .find_map(|(name, key_type)| matches.get_flag(name).then_some(key_type));
     match (matches.get_flag("new-key"), matches.get_flag("revoke")) {
-        (true, _) => replace_keys(&args),
+        (true, _) => replace_keys(&args, key_type),
         (false, true) => revoke(&args),
-        (false, false) => run(&args),
+        (false, false) => issue_all(&args, false, key_type, &print_line),
     }
 }
 
@@ -145,7 +153,7 @@ fn revoke(args: &CertsArgs) -> Result<(), Failure> {
 ///
 /// # Errors
 /// As [`revoke()`] and [`run`].
-fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
+fn replace_keys(args: &CertsArgs, key_type: Option<KeyType>) -> Result<(), Failure> {
     let mut issued = Vec::new();
     for names in parse_names(args)? {
         issued.extend(read(&args.folder, names.first, "crt")?.map(|_| names.first));
@@ -153,7 +161,7 @@ fn replace_keys(args: &CertsArgs) -> Result<(), Failure> {
     if !issued.is_empty() {
         revoke_names(&args.folder, &issued)?;
     }
-    issue_all(args, true, &print_line)
+    issue_all(args, true, key_type, &print_line)
 }
 
 fn revoke_names(folder: &Path, names: &[&str]) -> Result<(), Failure> {
@@ -181,11 +189,17 @@ fn parse_names(args: &CertsArgs) -> Result<Vec<Names<'_>>, Failure> {
 /// # Errors
 /// As [`run`], and if `progress` fails.
 pub fn issue(args: &CertsArgs, progress: &Progress) -> Result<(), Failure> {
-    issue_all(args, false, progress)
+    issue_all(args, false, None, progress)
 }
 
-/// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set.
-fn issue_all(args: &CertsArgs, new_keys: bool, progress: &Progress) -> Result<(), Failure> {
+/// Issues the certificates. An existing key is reused unless it is revoked or `new_keys` is set. Without
+/// `key_type`, a replacement has the type of the old key.
+fn issue_all(
+    args: &CertsArgs,
+    new_keys: bool,
+    key_type: Option<KeyType>,
+    progress: &Progress,
+) -> Result<(), Failure> {
     let names = parse_names(args)?;
     let folder = &args.folder;
     DirBuilder::new().recursive(true).mode(0o755).create(folder).map_err(|error| {
@@ -194,27 +208,43 @@ fn issue_all(args: &CertsArgs, new_keys: bool, progress: &Progress) -> Result<()
             folder.display()
         ))
     })?;
-    let authority = authority(folder, progress)?;
+    let authority = authority(folder, key_type.unwrap_or_default(), progress)?;
     let revoked = RevokedKeys::read(folder)?;
     for mut names in names {
         let previous = read(folder, names.first, "crt")?;
         let before = previous.as_deref().map_or_else(Vec::new, names_in);
         names.all.extend(before.into_iter().filter(|name| !names.all.contains(name)).collect::<Vec<_>>());
-        let mut key = if new_keys { new_key(folder, names.first)? } else { key(folder, names.first)? };
+        // A damaged key does not prevent its replacement.
+        let old_key = if new_keys {
+            read_key(folder, names.first).unwrap_or(None)
+        } else {
+            read_key(folder, names.first)?
+        };
+        let key_type = key_type.or(old_key.as_ref().map(KeyType::of)).unwrap_or_default();
+        let mut key =
+            old_key.filter(|_| !new_keys).map_or_else(|| new_key(folder, names.first, key_type), Ok)?;
         if revoked.contains(&key, previous.as_deref()) {
-            key = new_key(folder, names.first)?;
+            key = new_key(folder, names.first, key_type)?;
             progress(&format!(
                 "{}.key: replaced, because the old key is revoked",
                 folder.join(names.first).display()
             ))?;
         }
-        let params = names.params(args.days).map_err(|error| signing_failure(names.first, &error))?;
+        if KeyType::of(&key) != key_type {
+            return Err(Failure::usage(format!(
+                "{}.key has another key type; add --new-key to revoke and replace it",
+                folder.join(names.first).display()
+            )));
+        }
+        let params =
+            names.params(args.days, key_type).map_err(|error| signing_failure(names.first, &error))?;
         let signed = params
             .signed_by(&key, &authority.issuer)
             .map_err(|error| signing_failure(names.first, &error))?;
         let chain = signed.pem() + &authority.intermediate_pem;
         write(folder, names.first, "crt", &chain, CERTIFICATE_MODE)?;
-        progress(&progress_line(folder, names.first, &format!("for {}", names.all.join(", "))))?;
+        let description = format!("for {}; valid until {}", names.all.join(", "), params.not_after.date());
+        progress(&progress_line(folder, names.first, &description))?;
     }
     Ok(())
 }
@@ -248,14 +278,16 @@ impl<'a> Names<'a> {
                 && name.chars().all(is_allowed)
                 && !name.starts_with('.')
         };
-        if first == CA_NAME || !is_plain(first) {
+        if first == CA_NAME || !(is_plain(first) || is_mac_address(first)) {
             return Err(Failure::usage(format!(
                 "{first:?} is not a valid certificate name; use 1 to {NAME_BYTES_MAX} letters, digits, \
-                 '-', '_' and '.', other than \"{CA_NAME}\""
+                 '-', '_' and '.', other than \"{CA_NAME}\", or a MAC address"
             )));
         }
         let is_wildcard = |name: &str| name.strip_prefix("*.").is_some_and(is_plain);
-        match all.iter().find(|name| !is_plain(name) && !is_wildcard(name) && name.parse::<IpAddr>().is_err())
+        match all[1..]
+            .iter()
+            .find(|name| !is_plain(name) && !is_wildcard(name) && name.parse::<IpAddr>().is_err())
         {
             None => Ok(Names { first, all: all.into_iter().map(str::to_owned).collect() }),
             Some(invalid) => Err(Failure::usage(format!(
@@ -264,16 +296,24 @@ impl<'a> Names<'a> {
         }
     }
 
-    fn params(&self, days: u16) -> Result<CertificateParams, rcgen::Error> {
-        let mut params = valid_for(CertificateParams::new(self.all.clone())?, u32::from(days));
+    fn params(&self, days: u16, key_type: KeyType) -> Result<CertificateParams, rcgen::Error> {
+        let hosts: Vec<String> = self.all.iter().filter(|name| !is_mac_address(name)).cloned().collect();
+        let mut params = valid_for(CertificateParams::new(hosts)?, u32::from(days));
         params.distinguished_name = Default::default();
         params.distinguished_name.push(DnType::CommonName, self.first);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        // For RSA key exchange, at a proxy that terminates TLS for older devices.
+        params.key_usages.extend((key_type == KeyType::Rsa).then_some(KeyUsagePurpose::KeyEncipherment));
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
         Ok(params)
     }
+}
+
+fn is_mac_address(name: &str) -> bool {
+    let is_octet = |part: &str| part.len() == 2 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    matches!(name.split(':').count(), 6 | 8) && name.split(':').all(is_octet)
 }
 
 /// The subject alternative names of a PEM certificate. Empty if it cannot be parsed, which is not
@@ -296,14 +336,14 @@ fn names_in(text: &str) -> Vec<String> {
 }
 
 /// Loads the CA from `folder`, or creates one if there is none.
-fn authority(folder: &Path, progress: &Progress) -> Result<Authority, Failure> {
+fn authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Result<Authority, Failure> {
     let (certificate, key) = (read(folder, CA_NAME, "crt")?, read(folder, CA_NAME, "key")?);
     match (certificate, key) {
         (Some(certificate), Some(key)) => load_authority(folder, &certificate, &key),
-        (None, None) => new_authority(folder, progress),
+        (None, None) => new_authority(folder, key_type, progress),
         // A CA key without a CA certificate: an earlier run was interrupted between writing the two
         // files. Nothing has been issued yet, so create a new CA.
-        (None, Some(_)) if !has_certificates(folder) => new_authority(folder, progress),
+        (None, Some(_)) if !has_certificates(folder) => new_authority(folder, key_type, progress),
         (found, _) => {
             let (present, missing) = if found.is_some() { ("crt", "key") } else { ("key", "crt") };
             Err(Failure::run(format!(
@@ -328,7 +368,8 @@ fn load_authority(folder: &Path, certificate: &str, key: &str) -> Result<Authori
     if parsed.public_key().raw != key.subject_public_key_info() {
         return Err(ca_failure(&format_args!("{CA_NAME}.key does not match {CA_NAME}.crt")));
     }
-    if !parsed.is_ca() {
+    // Version 1 predates the CA flag.
+    if !parsed.is_ca() && (parsed.version() != X509Version::V1 || parsed.issuer() != parsed.subject()) {
         return Err(ca_failure(&format_args!("{CA_NAME}.crt is not a CA certificate")));
     }
     let intermediate_pem =
@@ -343,9 +384,9 @@ fn has_certificates(folder: &Path) -> bool {
     fs::read_dir(folder).map_or(true, |files| files.flatten().any(|file| is_certificate(&file.path())))
 }
 
-fn new_authority(folder: &Path, progress: &Progress) -> Result<Authority, Failure> {
+fn new_authority(folder: &Path, key_type: KeyType, progress: &Progress) -> Result<Authority, Failure> {
     let failed = |error: rcgen::Error| signing_failure(CA_NAME, &error);
-    let key = key(folder, CA_NAME)?;
+    let key = read_key(folder, CA_NAME)?.map_or_else(|| new_key(folder, CA_NAME, key_type), Ok)?;
     let days = u32::try_from(DAYS_MAX).expect("DAYS_MAX fits in u32");
     let mut params = valid_for(CertificateParams::default(), days);
     params.distinguished_name = Default::default();
@@ -371,24 +412,25 @@ fn new_authority(folder: &Path, progress: &Progress) -> Result<Authority, Failur
 fn valid_for(mut params: CertificateParams, days: u32) -> CertificateParams {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let yesterday = date_time_ymd(1970, 1, 1) + now.saturating_sub(DAY);
-    (params.not_before, params.not_after) = (yesterday, yesterday + DAY * (days + 1));
+    let mut period = DAY * (days + 1);
+    if days <= DAYS.into() {
+        // Apple's limit includes the backdated day and the last second.
+        period = period.min(DAY * DAYS.into() - Duration::from_secs(1));
+    }
+    (params.not_before, params.not_after) = (yesterday, yesterday + period);
     // A renewed certificate reuses the key, but needs a different serial number.
     params.serial_number = getrandom::u64().ok().map(|number| SerialNumber::from(number >> 1));
     params
 }
 
-/// Loads the key of `name`, or generates one if there is none.
-fn key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
-    match read(folder, name, "key")? {
-        Some(text) => parse_key(&folder.join(format!("{name}.key")), &text),
-        None => new_key(folder, name),
-    }
+/// Loads the key of `name`, if there is one.
+fn read_key(folder: &Path, name: &str) -> Result<Option<KeyPair>, Failure> {
+    read(folder, name, "key")?.map(|text| parse_key(&folder.join(format!("{name}.key")), &text)).transpose()
 }
 
-/// Generates and writes an ECDSA P-256 key, a type that even small embedded devices support.
-fn new_key(folder: &Path, name: &str) -> Result<KeyPair, Failure> {
-    let key =
-        KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(|error| signing_failure(name, &error))?;
+/// Generates and writes a key.
+fn new_key(folder: &Path, name: &str, key_type: KeyType) -> Result<KeyPair, Failure> {
+    let key = key_type.generate().map_err(|error| signing_failure(name, &error))?;
     write(folder, name, "key", &key.serialize_pem(), KEY_MODE)?;
     Ok(key)
 }
@@ -403,7 +445,7 @@ fn parse_key(path: &Path, text: &str) -> Result<KeyPair, Failure> {
     })
 }
 
-fn signing_failure(name: &str, error: &rcgen::Error) -> Failure {
+fn signing_failure(name: &str, error: &dyn Display) -> Failure {
     Failure::run(format!("cannot issue a certificate for {name}: {error}"))
 }
 
