@@ -1,16 +1,18 @@
 //! The server side of a TLS handshake, and the connection that results from it.
 
 use super::error::InvalidCertificate;
+use super::handshake_errors::OfferedSuites;
 use super::keys::Keys;
 use super::peer_certificates::PeerCertificate;
 use super::{PeerKind, certificate, handshake_errors};
 use crate::transport::Stream;
 use crate::transport::admission::Permit;
+use rustls::server::Acceptor;
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use tokio_rustls::server;
+use tokio_rustls::{LazyConfigAcceptor, server};
 
 /// An accepted TLS connection and the peer's identity.
 pub struct Accepted<S> {
@@ -28,6 +30,9 @@ pub(crate) enum AcceptError {
     /// The handshake failed.
     #[error("{}", handshake_errors::describe_inbound(*.0, .1))]
     Handshake(PeerKind, io::Error),
+    /// None of the peer's cipher suites is usable. Holds the explanation.
+    #[error("{0}")]
+    CipherSuites(&'static str),
     /// The current CAs and CRLs reject the certificate of a completed handshake.
     #[error("{}", handshake_errors::describe_tls_error(*.0, .1))]
     Rejected(PeerKind, rustls::Error),
@@ -44,7 +49,14 @@ pub(crate) async fn accept<S: Stream>(
     peer_kind: PeerKind,
 ) -> Result<Accepted<S>, AcceptError> {
     let acceptor = keys.acceptor(peer_kind);
-    let stream = acceptor.accept(stream).await.map_err(|error| AcceptError::Handshake(peer_kind, error))?;
+    let failed = |error| AcceptError::Handshake(peer_kind, error);
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await.map_err(failed)?;
+    let offered =
+        OfferedSuites::of(start.client_hello().cipher_suites(), acceptor.config().crypto_provider());
+    let stream = start
+        .into_stream(acceptor.config().clone())
+        .await
+        .map_err(|error| offered.explain(&error).map_or_else(|| failed(error), AcceptError::CipherSuites))?;
     let connection = stream.get_ref().1;
     let peer_certificate = keys
         .admit(peer_kind, peer, connection, acceptor.config())

@@ -1,12 +1,13 @@
 //! Extracts fields from X.509 certificates.
 
 use super::error::InvalidCertificate;
-use crate::auth::check_name;
 use rustls::pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use std::time::{Duration, SystemTime};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::{FromDer as _, X509Version};
+use x509_parser::x509::AttributeTypeAndValue;
 
 /// The user name in a client certificate: the common name (CN) of its subject.
 ///
@@ -15,14 +16,30 @@ use x509_parser::prelude::{FromDer as _, X509Version};
 /// not agree on their order, and one of them may name a group, as in `CN=Users,CN=carol`.
 pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, InvalidCertificate> {
     let parsed = parse(certificate)?;
-    let mut names = parsed.subject().iter_common_name().map(|name| name.as_str().ok());
+    let mut names = parsed.subject().iter_common_name().map(text_of);
     let name = names.next().flatten();
     if names.any(|other| other != name) {
         return Err(InvalidCertificate::AmbiguousCommonName(parsed.subject().to_string()));
     }
     let name = name.ok_or(InvalidCertificate::MissingCommonName)?;
-    check_name(name).map_err(|_| InvalidCertificate::InvalidCommonName(name.to_owned()))?;
+    if name.is_empty() || name.contains(char::is_control) {
+        return Err(InvalidCertificate::InvalidCommonName(name));
+    }
     Ok(name.into())
+}
+
+/// Decodes an attribute. Older CAs use the two legacy string types for names such as `sensor_7`.
+fn text_of(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let bytes = attribute.as_slice();
+    match attribute.attr_value().tag() {
+        // Like OpenSSL, read this type as Latin-1.
+        Tag::T61String => Some(bytes.iter().copied().map(char::from).collect()),
+        Tag::BmpString => {
+            let (units, []) = bytes.as_chunks() else { return None };
+            char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect()
+        }
+        _ => attribute.as_str().ok().map(str::to_owned),
+    }
 }
 
 /// Whether the certificate is X.509 version 1, which has no subject alternative names.

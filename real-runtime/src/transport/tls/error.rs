@@ -5,8 +5,8 @@ use std::io;
 use std::path::PathBuf;
 
 /// The message for an X.509 version 1 certificate, which openssl creates when given no extensions.
-pub(super) const VERSION_1: &str = "X.509 version 1 is not supported; issue a version 3 certificate with the \
-                                    names as subjectAltName, as `quorate certs` does";
+const VERSION_1: &str = "X.509 version 1 is not supported for brokers; issue a version 3 \
+                         certificate with the names as subjectAltName, as `quorate certs` does";
 
 /// The reason why a certificate cannot be parsed, or yields no user name.
 #[derive(Debug, thiserror::Error)]
@@ -29,8 +29,8 @@ pub enum InvalidCertificate {
     MissingCommonName,
     /// The certificate's common name is not a valid user name. Holds the common name.
     #[error(
-        "the common name {0:?} of the client certificate is not a valid user name, which cannot begin with \
-         '#' or contain ':' or control characters"
+        "the common name {0:?} of the client certificate is not a valid user name, which cannot be empty \
+         or contain control characters"
     )]
     InvalidCommonName(String),
 }

@@ -1,11 +1,63 @@
 //! Translates TLS handshake errors into actionable log messages.
 
 use super::PeerKind;
-use super::error::VERSION_1;
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use rustls::crypto::CryptoProvider;
+use rustls::{
+    AlertDescription, CertificateError, CipherSuite, Error, InvalidMessage, PeerIncompatible,
+    SignatureAlgorithm,
+};
 use std::io;
 
 const ALL_OR_NONE: &str = "set `cluster.ca` on all members or on none";
+
+/// The certificate types that work with the cipher suites in a ClientHello.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct OfferedSuites {
+    rsa: bool,
+    ecdsa: bool,
+    /// TLS 1.3 suites work with any certificate.
+    tls13: bool,
+}
+
+impl OfferedSuites {
+    pub(super) fn of(offered: &[CipherSuite], provider: &CryptoProvider) -> Self {
+        let common = || provider.cipher_suites.iter().filter(|suite| offered.contains(&suite.suite()));
+        let signs_with =
+            |key| common().any(|suite| suite.tls13().is_none() && suite.usable_for_signature_algorithm(key));
+        OfferedSuites {
+            rsa: signs_with(SignatureAlgorithm::RSA),
+            ecdsa: signs_with(SignatureAlgorithm::ECDSA),
+            tls13: common().any(|suite| suite.tls13().is_some()),
+        }
+    }
+
+    /// Explains `error`, if the cipher suites have caused it.
+    pub(super) fn explain(self, error: &io::Error) -> Option<&'static str> {
+        let Error::PeerIncompatible(cause) = tls_error(error)? else { return None };
+        match cause {
+            PeerIncompatible::NoCipherSuitesInCommon => {}
+            // A client without ECDHE names no groups, and rustls checks those first.
+            PeerIncompatible::NoKxGroupsInCommon if !(self.rsa || self.ecdsa || self.tls13) => {}
+            _ => return None,
+        }
+        match (self.rsa, self.ecdsa) {
+            (true, true) => None,
+            (true, false) => Some(
+                "the peer's cipher suites need an RSA certificate, but this node has another type; issue one \
+                 with `quorate certs DIR --rsa --new-key NAME`",
+            ),
+            (false, true) => Some(
+                "the peer's cipher suites need an ECDSA certificate, but this node has an RSA certificate; \
+                 issue one with `quorate certs DIR --ecdsa --new-key NAME`",
+            ),
+            (false, false) => Some(
+                "the peer offers no cipher suite with ECDHE and AES-GCM or ChaCha20; CBC, CCM, PSK, DHE and \
+                 RSA key exchange are not supported; enable such a suite in the device, or terminate its TLS \
+                 at a proxy (docs/guide/security.md)",
+            ),
+        }
+    }
+}
 
 /// Describes a failed inbound handshake with a client or member.
 pub(super) fn describe_inbound(peer_kind: PeerKind, error: &io::Error) -> String {
@@ -80,23 +132,56 @@ pub(super) fn describe_tls_error(peer_kind: PeerKind, error: &Error) -> String {
         Error::InvalidCertificate(why) => {
             format!("the peer's certificate was rejected: {}", describe_certificate_error(why))
         }
-        Error::PeerIncompatible(_) => {
-            "the peer has no TLS version or cipher suite in common with this node; use TLS 1.2 or 1.3"
-                .to_owned()
-        }
+        Error::PeerIncompatible(cause) => describe_incompatibility(cause),
         other => format!("the TLS handshake failed: {other}"),
     }
+}
+
+fn describe_incompatibility(cause: &PeerIncompatible) -> String {
+    let text = match cause {
+        PeerIncompatible::Tls12NotOffered | PeerIncompatible::Tls12NotOfferedOrEnabled => {
+            "the peer offers only TLS 1.1 or older; enable TLS 1.2 or 1.3 in it"
+        }
+        PeerIncompatible::SignatureAlgorithmsExtensionRequired => {
+            "the peer lists no signature algorithms, so it uses TLS 1.1 or older, or only SHA-1; enable \
+             TLS 1.2 or 1.3 with SHA-256 in it"
+        }
+        PeerIncompatible::NoKxGroupsInCommon | PeerIncompatible::NamedGroupsExtensionRequired => {
+            "the peer offers no supported key exchange group; enable X25519, P-256 or P-384 in it"
+        }
+        PeerIncompatible::NoSignatureSchemesInCommon => {
+            "the peer accepts no signature algorithm that fits this node's key; enable SHA-256 in it, or \
+             change the key between RSA and ECDSA with `quorate certs`"
+        }
+        other => return format!("the peer lacks a TLS feature that this node requires ({other:?})"),
+    };
+    text.to_owned()
 }
 
 fn describe_certificate_error(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::UnknownIssuer => "it is not signed by the configured CA",
         CertificateError::Revoked => "it is revoked",
+        CertificateError::BadSignature => {
+            "a signature is invalid: the issuer is another CA with the same name, the peer has the wrong \
+             private key, or an RSA key has fewer than 2048 bits"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "it is signed with an unsupported algorithm, such as SHA-1 or MD5; issue it again with SHA-256"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "its key or its CA's key is unsupported, or does not fit the signature algorithm; use RSA, P-256 \
+             or P-384 with SHA-256 or SHA-384"
+        }
         CertificateError::Other(other) => match format!("{other:?}") {
-            other if other.contains("UnsupportedCertVersion") => VERSION_1,
+            other if other.contains("UnsupportedCertVersion") => {
+                "its chain has an X.509 version 1 certificate, which only a client or a configured CA can \
+                 have; issue that certificate as version 3"
+            }
             other if other.contains("CaUsedAsEndEntity") => {
                 "it is a CA certificate; issue an end-entity certificate for this name"
             }
+            other if other.contains("EndEntityUsedAsCa") => "its issuer is not a CA",
             other => return other,
         },
         other => return other.to_string(),

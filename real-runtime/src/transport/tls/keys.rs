@@ -225,8 +225,9 @@ impl KeyFiles {
         let verifier = |path, is_required| {
             Verifier::new(trust_anchors(path, &revocations)?, revocations.clone(), is_required)
         };
-        let client_verifier =
-            client_ca.map(|path| verifier(path, config.needs_certificates())).transpose()?;
+        let client_verifier = client_ca
+            .map(|path| verifier(path, config.needs_certificates())?.accepting_version_1())
+            .transpose()?;
         let clients = Some(pair.server_config(client_verifier)?);
         let members = match member_ca.map(|path| verifier(path, true)).transpose()? {
             Some(verifier) => Some((

@@ -13,6 +13,7 @@ mod keys;
 mod peer_certificates;
 pub(crate) mod trust;
 mod verifier;
+mod version_1;
 
 pub use accept::Accepted;
 pub(super) use accept::{AcceptError, accept};

@@ -3,6 +3,7 @@
 
 use super::crl::Revocations;
 use super::error::TlsConfigError;
+use super::version_1;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::WebPkiClientVerifier;
@@ -15,9 +16,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Accepts certificates that chain to one of `roots` and are not revoked.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Verifier {
     paths: Arc<dyn ClientCertVerifier>,
+    /// Validates the paths of X.509 version 1 certificates, if they are accepted.
+    version_1_paths: Option<Arc<dyn ClientCertVerifier>>,
     pub(super) roots: Arc<RootCertStore>,
     revocations: Arc<Revocations>,
 }
@@ -32,7 +35,15 @@ impl Verifier {
         let builder = WebPkiClientVerifier::builder_with_provider(roots.clone(), super::provider());
         let builder = if is_required { builder } else { builder.allow_unauthenticated() };
         let paths = builder.build().map_err(TlsConfigError::setup)?;
-        Ok(Arc::new(Verifier { paths, roots, revocations }))
+        Ok(Arc::new(Verifier { paths, version_1_paths: None, roots, revocations }))
+    }
+
+    /// Returns a verifier that also accepts X.509 version 1 certificates. Members cannot use those,
+    /// because they name no addresses.
+    pub(super) fn accepting_version_1(&self) -> Result<Arc<Self>, TlsConfigError> {
+        let builder = WebPkiClientVerifier::builder_with_provider(self.roots.clone(), version_1::provider());
+        let version_1_paths = Some(builder.build().map_err(TlsConfigError::setup)?);
+        Ok(Arc::new(Verifier { version_1_paths, ..self.clone() }))
     }
 
     /// Verifies `chain`, which starts with the peer's own certificate, for the time `at`.
@@ -73,7 +84,10 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verified = self.paths.verify_client_cert(end_entity, intermediates, now)?;
+        let verified = match self.version_1_paths.as_ref().zip(version_1::as_version_3(end_entity)) {
+            Some((paths, relabelled)) => paths.verify_client_cert(&relabelled, intermediates, now)?,
+            None => self.paths.verify_client_cert(end_entity, intermediates, now)?,
+        };
         self.check_revocation(std::slice::from_ref(end_entity))?;
         self.check_revocation(intermediates)?;
         Ok(verified)
@@ -85,7 +99,8 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.paths.verify_tls12_signature(message, certificate, signature)
+        let relabelled = version_1::as_version_3(certificate);
+        self.paths.verify_tls12_signature(message, relabelled.as_ref().unwrap_or(certificate), signature)
     }
 
     fn verify_tls13_signature(
@@ -94,7 +109,8 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.paths.verify_tls13_signature(message, certificate, signature)
+        let relabelled = version_1::as_version_3(certificate);
+        self.paths.verify_tls13_signature(message, relabelled.as_ref().unwrap_or(certificate), signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -1,0 +1,72 @@
+//! Lets rustls verify X.509 version 1 certificates, which `openssl x509 -req` creates before
+//! OpenSSL 3.2.
+//!
+//! A version 1 certificate equals a version 3 certificate without extensions, except that it has no
+//! version field. rustls accepts the latter. So [`as_version_3`] inserts the field, and the algorithms
+//! of [`provider`] remove it again to check the issuer's signature. All of path validation stays with
+//! rustls. Without extensions, such a certificate can never act as an intermediate CA.
+
+use super::certificate;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
+};
+use std::sync::{Arc, LazyLock};
+use x509_parser::asn1_rs::{FromDer as _, Sequence, ToDer as _};
+
+/// The DER encoding of `version [0] EXPLICIT INTEGER 2`, the first field of a `TBSCertificate`.
+const VERSION_3: &[u8] = &[0xA0, 0x03, 0x02, 0x01, 0x02];
+
+/// Relabels a version 1 certificate as version 3. `None` for any other certificate.
+pub(super) fn as_version_3(der: &CertificateDer<'_>) -> Option<CertificateDer<'static>> {
+    let ([], outer) = Sequence::from_der(der).ok()? else { return None };
+    let (signature, signed) = Sequence::from_der(&outer.content).ok()?;
+    if signed.content.first() == VERSION_3.first() || !certificate::parse(der).ok()?.extensions().is_empty() {
+        return None;
+    }
+    let signed = sequence(&[VERSION_3, &signed.content].concat())?;
+    Some(sequence(&[&signed, signature].concat())?.into())
+}
+
+/// The provider for verifying chains that start with a result of [`as_version_3`].
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    static ALGORITHMS: LazyLock<Vec<OptionalVersion>> = LazyLock::new(|| {
+        super::provider().signature_verification_algorithms.all.iter().copied().map(OptionalVersion).collect()
+    });
+    static REFERENCES: LazyLock<Vec<&dyn SignatureVerificationAlgorithm>> =
+        LazyLock::new(|| ALGORITHMS.iter().map(|algorithm| algorithm as _).collect());
+    let mut provider = Arc::unwrap_or_clone(super::provider());
+    provider.signature_verification_algorithms.all = &REFERENCES;
+    Arc::new(provider)
+}
+
+/// Accepts a signature over a `TBSCertificate` with or without its version field.
+#[derive(Debug)]
+struct OptionalVersion(&'static dyn SignatureVerificationAlgorithm);
+
+impl SignatureVerificationAlgorithm for OptionalVersion {
+    fn verify_signature(&self, key: &[u8], signed: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
+        let verify = |signed: &[u8]| self.0.verify_signature(key, signed, signature);
+        match without_version(signed) {
+            Some(original) if verify(&original).is_ok() => Ok(()),
+            _ => verify(signed),
+        }
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.0.signature_alg_id()
+    }
+}
+
+fn without_version(signed: &[u8]) -> Option<Vec<u8>> {
+    let ([], fields) = Sequence::from_der(signed).ok()? else { return None };
+    sequence(fields.content.strip_prefix(VERSION_3)?)
+}
+
+fn sequence(content: &[u8]) -> Option<Vec<u8>> {
+    Sequence::new(content.into()).to_der_vec().ok()
+}
