@@ -86,6 +86,15 @@ impl Admission {
         per_address_max > 0 || per_second_max > 0 || self.listener_max > 0
     }
 
+    /// The configured value of the limit that `error` reports.
+    pub fn limit_of(&self, error: AdmissionError) -> u32 {
+        match error {
+            AdmissionError::TooManyConnections => self.limits.get().per_address_max,
+            AdmissionError::RateExceeded => self.limits.get().per_second_max,
+            AdmissionError::ListenerFull => self.listener_max,
+        }
+    }
+
     /// Acquires a permit for a new connection from `peer`.
     ///
     /// # Errors

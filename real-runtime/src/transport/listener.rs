@@ -7,7 +7,7 @@ use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};
 use super::proxy_protocol::listener::ProxyListener;
 use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
-use super::websocket::{UpgradeError, WebSocketLimits, WebSocketTransport};
+use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
 use super::{Listener, RejectedConnection, Stream};
 use std::fmt;
 use std::io;
@@ -72,6 +72,15 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
+    /// Tells a WebSocket listener whether its clients need a password or a certificate. If so, it can
+    /// allow more origins. This does not enforce authentication, and does not affect other listeners.
+    pub(crate) fn with_authentication_required(mut self, is_required: bool) -> Self {
+        if let SecureListener::Web(sockets) = &mut self {
+            sockets.requires_authentication = is_required;
+        }
+        self
+    }
+
     /// The certificates, if this listener uses TLS.
     fn keys(&self) -> Option<&Keys> {
         match self {
@@ -142,6 +151,7 @@ where
 {
     pool: HandshakePool<SecureListener<L>, SecureStream<L::Stream>>,
     websocket_limits: Rc<WebSocketLimits>,
+    requires_authentication: bool,
 }
 
 impl<L> WebSockets<L>
@@ -157,6 +167,7 @@ where
         WebSockets {
             pool: HandshakePool::new(listener, limits),
             websocket_limits: Rc::new(websocket_limits.clone()),
+            requires_authentication: false,
         }
     }
 
@@ -171,11 +182,16 @@ where
 
     /// The next connection that has completed its WebSocket upgrade.
     pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
-        let WebSockets { pool, websocket_limits } = self;
-        let begin = |stream, peer| {
+        let WebSockets { pool, websocket_limits, requires_authentication } = self;
+        let begin = |stream: SecureStream<L::Stream>, peer| {
+            let security = ConnectionSecurity {
+                requires_authentication: *requires_authentication,
+                is_encrypted: matches!(stream, SecureStream::Accepted(_)),
+                has_certificate: stream.user().is_some(),
+            };
             let websocket_limits = websocket_limits.clone();
             Ok(async move {
-                let stream = WebSocketTransport::upgrade(stream, &websocket_limits).await?;
+                let stream = WebSocketTransport::upgrade_with(stream, &websocket_limits, security).await?;
                 Ok::<_, UpgradeError>((SecureStream::Web(Box::new(stream)), peer))
             })
         };
@@ -206,7 +222,9 @@ where
 /// Applies admission control to a new connection. Returns its permit, or `None` if no limits are
 /// configured.
 fn admit(admission: Option<&Admission>, peer: SocketAddr) -> io::Result<Option<Permit>> {
-    let limited = admission.filter(|admission| admission.has_limits());
-    let permit = limited.map(|admission| admission.try_acquire(peer)).transpose();
-    permit.map_err(|error| io::Error::other(RejectedConnection { peer, why: error.to_string() }))
+    let Some(admission) = admission.filter(|admission| admission.has_limits()) else { return Ok(None) };
+    admission.try_acquire(peer).map(Some).map_err(|error| {
+        let why = format!("{error} (the limit is {})", admission.limit_of(error));
+        io::Error::other(RejectedConnection { peer, why })
+    })
 }

@@ -123,8 +123,10 @@ async fn try_bind_all<N: Net + Clone>(
     let websocket =
         [("ws", listen, "`websocket.listen`", false), ("wss", listen_tls, "`websocket.listen_tls`", true)];
     for (protocol, addresses, option, is_encrypted) in websocket {
+        let requires_authentication = config.password_file.is_some() && !config.allow_anonymous;
         let bind_one = async |addr| {
-            net.bind_for_websockets(addr, is_encrypted, &websocket_limits, handshake_timeout).await
+            let listener = net.bind_for_websockets(addr, is_encrypted, &websocket_limits, handshake_timeout);
+            Ok(listener.await?.with_authentication_required(requires_authentication))
         };
         let listeners = bind(net, addresses, option, bind_one).await?;
         clients.extend(listeners.into_iter().map(|listener| (protocol, listener)));

@@ -20,9 +20,10 @@ section! {
         /// The listen addresses for WebSocket over TLS (`wss://`), using the `[tls]` certificate.
         /// Pages loaded over `https://` can use only these addresses.
         pub listen_tls: Vec<Address>,
-        /// Allowed origins, such as "https://lab.example", in addition to pages from the same IP
-        /// address or `localhost`. Other origins are refused, because a browser lets any page
-        /// connect to any host that its user can reach.
+        /// Allowed origins, such as "https://lab.example", in addition to the node's own IP address or
+        /// `localhost`, and with TLS or authentication its own host name. Other origins are refused,
+        /// because a browser lets any page connect to any host that its user can reach. If the list is
+        /// empty, a client that must log in with a password may have any origin.
         pub origins: Vec<String>,
     }
 }
