@@ -315,7 +315,7 @@ pub enum IncidentKind {
     Refused,
     /// The broker closed an established connection.
     CutOff,
-    /// An operation was not authorized. The client stays connected.
+    /// An operation was not authorized or exceeded a limit. The client stays connected.
     Denied,
 }
 

@@ -53,7 +53,12 @@ impl ClientIds {
             }
             ClientIds::Prefixed(prefixes) => prefixes,
         };
+        // A certificate's name can contain a colon. With the prefix `%u:`, the identifiers of the user
+        // `a:b` would be among those of the user `a`.
+        let is_ambiguous =
+            |prefix: &String| prefix.contains("%u:") && user.is_some_and(|user| user.contains(':'));
         let mut expanded = prefixes.iter().filter_map(|prefix| match user {
+            Some(_) if is_ambiguous(prefix) => None,
             Some(user) => Some(prefix.replace(USER, user)),
             None => Some(prefix.clone()).filter(|prefix| !prefix.contains(USER)),
         });
@@ -69,13 +74,20 @@ impl ClientIds {
                 || "without a user name".to_owned(),
                 |user| format!("of user `{}`", escaped(user)),
             );
-            format!("a client {whose} may not use the client identifier `{}`", escaped(client_id))
+            let hint = match prefixes.iter().any(is_ambiguous) {
+                true => {
+                    "; `%u:` in `client_id_prefixes` is ambiguous for a user name with ':', so add a prefix \
+                         with another separator"
+                }
+                false => "",
+            };
+            format!("a client {whose} may not use the client identifier `{}`{hint}", escaped(client_id))
         })
     }
 }
 
 /// Truncates and escapes a client-supplied string, to prevent log injection.
-fn escaped(text: &str) -> String {
+pub(crate) fn escaped(text: &str) -> String {
     let mut escaped: String = text.chars().take(ESCAPED_CHARS_MAX).flat_map(char::escape_debug).collect();
     if text.chars().nth(ESCAPED_CHARS_MAX).is_some() {
         escaped.push_str("...");

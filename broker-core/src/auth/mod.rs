@@ -9,7 +9,7 @@ mod client_ids;
 
 pub use crate::base::password::Password;
 pub use client_ids::ClientIds;
-pub(crate) use client_ids::ResolvedId;
+pub(crate) use client_ids::{ResolvedId, escaped};
 
 use crate::base::ids::ConnId;
 use crate::topic::{TopicFilter, TopicName};
@@ -31,7 +31,7 @@ pub trait AuthProvider {
 pub struct Credentials {
     /// The client identifier; empty if the broker is to assign one.
     pub client_id: ByteString,
-    /// The user name, if one was given.
+    /// The user name, if one was given and is not empty.
     pub user_name: Option<ByteString>,
     /// The password, if one was given.
     pub password: Option<Password>,
@@ -123,6 +123,20 @@ impl Permissions {
         relevant.find(|rule| rule.filter.matches(topic)).map_or(self.otherwise, |rule| rule.allow)
     }
 
+    /// Whether the client `client_id` may publish to `topic`.
+    ///
+    /// The filter `#` does not match `$SYS`, where a mosquitto bridge reports its state. As an
+    /// exception, a rule for `#` decides on the client's own state topic if no rule matches it.
+    pub(crate) fn allows_publish_by(&self, client_id: &str, topic: &TopicName) -> bool {
+        let relevant = || self.rules.iter().filter(|rule| rule.action == Action::Publish);
+        if let Some(rule) = relevant().find(|rule| rule.filter.matches(topic)) {
+            return rule.allow;
+        }
+        self.otherwise
+            || (is_bridge_state_of(client_id, topic)
+                && relevant().find(|rule| rule.filter.as_str() == "#").is_some_and(|rule| rule.allow))
+    }
+
     /// Whether a subscription to `filter` is allowed. The first subscribe rule whose filter covers
     /// all topics of `filter` decides, or else `otherwise`. Each message of an accepted
     /// subscription is still checked on delivery.
@@ -130,6 +144,18 @@ impl Permissions {
         let mut relevant = self.rules.iter().filter(|rule| rule.action == Action::Subscribe);
         relevant.find(|rule| covers(&rule.filter, filter)).map_or(self.otherwise, |rule| rule.allow)
     }
+}
+
+/// Whether `topic` is the topic on which a mosquitto bridge with this identifier reports its state.
+pub(crate) fn is_bridge_state_of(client_id: &str, topic: &TopicName) -> bool {
+    let rest = topic.as_str().strip_prefix("$SYS/broker/connection/");
+    rest.and_then(|rest| rest.strip_suffix("/state")) == Some(client_id)
+}
+
+/// The user name for authentication and authorization. Many devices send an empty name when none is
+/// configured, so that counts as no name. Session owners are stored, and keep the empty name.
+pub(crate) fn login_name(user_name: Option<&ByteString>) -> Option<&ByteString> {
+    user_name.filter(|name| !name.is_empty())
 }
 
 /// Whether every topic that matches `narrow` also matches `wide`.

@@ -3,7 +3,12 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The resource limits of one node. The defaults suit a small server.
+/// The size up to which a packet needs no special provision. Only accepted clients may send larger
+/// packets, and the send buffer gets additional space for them.
+pub(crate) const ORDINARY_PACKET_BYTES_MAX: u32 = 1 << 20;
+
+/// The resource limits of one node. The defaults suit a small server; `quorate serve` has higher
+/// defaults for the packet size and the number of subscriptions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
@@ -64,6 +69,27 @@ impl Limits {
     /// remaining length grows by at most three bytes.
     pub(crate) fn peer_packet_bytes_max(&self) -> u32 {
         self.packet_bytes_max.saturating_add(u32::from(self.topic_bytes_max) + 4)
+    }
+
+    /// The maximum size of a packet before CONNACK, which bounds the memory that an unauthenticated
+    /// connection can hold.
+    pub(crate) fn handshake_packet_bytes_max(&self) -> u32 {
+        self.packet_bytes_max.min(ORDINARY_PACKET_BYTES_MAX)
+    }
+
+    /// The unsent bytes above which a driver may stop reading from a client: `outbox_bytes_max`, plus
+    /// the excess of the largest packet over 1 MiB, so that one large delivery does not pause reading.
+    pub fn unsent_bytes_max(&self) -> u32 {
+        self.outbox_bytes_max.saturating_add(self.packet_bytes_max.saturating_sub(ORDINARY_PACKET_BYTES_MAX))
+    }
+
+    /// Describes why [`Limits::allow_topic`] rejects `topic`.
+    pub(crate) fn describe_topic_excess(&self, topic: &str) -> String {
+        let (value, unit, max) = match topic.len() > usize::from(self.topic_bytes_max) {
+            true => (topic.len(), "bytes", self.topic_bytes_max),
+            false => (topic.split('/').count(), "levels", self.topic_levels_max),
+        };
+        format!("the topic has {value} {unit}, but `limits.topic_{unit}_max` is {max}")
     }
 
     /// Whether a topic name or filter is within the limits on length and number of levels.

@@ -80,6 +80,18 @@ impl Framer {
         self.ignores_flags = true;
     }
 
+    /// Raises the maximum packet size to at least `packet_bytes_max`.
+    pub(crate) fn raise_limit(&mut self, packet_bytes_max: u32) {
+        self.packet_bytes_max = self.packet_bytes_max.max(packet_bytes_max);
+    }
+
+    /// The declared size of the next packet, if it exceeds the maximum.
+    pub(crate) fn oversized_packet_bytes(&self) -> Option<usize> {
+        let bytes: &[u8] = if self.partial.is_empty() { &self.chunk } else { &self.partial };
+        let header = FixedHeader::parse(bytes, PACKET_BYTES_MAX, self.ignores_flags).ok()??;
+        Some(header.frame_bytes()).filter(|bytes| *bytes > self.packet_bytes_max as usize)
+    }
+
     /// Appends `chunk` to the stream. This avoids a copy if [`Framer::next_frame`] has returned
     /// `None` since the previous push.
     pub fn push(&mut self, chunk: Bytes) {

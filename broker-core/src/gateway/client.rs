@@ -56,7 +56,12 @@ impl Client<'_> {
 
     /// Logs that a client was denied an operation.
     pub(crate) fn log_denied(&mut self, why: &str) {
-        let event = self.conn.incident(self.id, IncidentKind::Denied, ReasonCode::NotAuthorized, why);
+        self.log_refused_request(ReasonCode::NotAuthorized, why);
+    }
+
+    /// Logs that a request was refused with `reason`, while the client stays connected.
+    pub(crate) fn log_refused_request(&mut self, reason: ReasonCode, why: &str) {
+        let event = self.conn.incident(self.id, IncidentKind::Denied, reason, why);
         self.event(event);
     }
 

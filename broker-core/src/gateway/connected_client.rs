@@ -13,7 +13,7 @@ use super::outbound::qos0_backlog::Qos0Backlog;
 use super::outbound::retained_barrier::RetainedBarrier;
 use super::outbound::window::Window;
 use super::topic_alias;
-use crate::auth::{Action, Permissions};
+use crate::auth::Permissions;
 use crate::base::ids::{PacketId, Position};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
@@ -95,7 +95,7 @@ impl ConnectedClient {
 
     /// Whether the client has a will that it is no longer authorized to publish.
     pub(crate) fn is_will_unauthorized(&self) -> bool {
-        self.will.as_ref().is_some_and(|topic| !self.permissions.allows(Action::Publish, topic))
+        self.will.as_ref().is_some_and(|topic| !self.permissions.allows_publish_by(&self.client_id, topic))
     }
 
     /// Whether the connection may have queued messages to send once its send buffer drains.
@@ -175,7 +175,7 @@ pub(crate) struct ColdState {
     pub(crate) new_sys_filters: LazyBox<Vec<TopicFilter>>,
     /// The shared subscriptions of a clean session. Its shard stores them and the gateway stores the
     /// others, so only the gateway can limit their sum.
-    pub(crate) shared_filters: LazyBox<Vec<TopicFilter>>,
+    pub(crate) shared_filters: LazyBox<BTreeSet<TopicFilter>>,
     /// The rate limiter state, allocated only if rate limits are set.
     pub(crate) rate_limiter: LazyBox<RateLimiter>,
     /// QoS 0 messages that wait for space in the send buffer.

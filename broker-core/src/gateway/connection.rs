@@ -92,7 +92,7 @@ impl Conn {
             framer: Framer::new(if is_peer {
                 limits.peer_packet_bytes_max()
             } else {
-                limits.packet_bytes_max
+                limits.handshake_packet_bytes_max()
             }),
             send_buffer: SendBuffer::default(),
             version: None,

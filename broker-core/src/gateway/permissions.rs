@@ -4,7 +4,7 @@
 use super::Gateway;
 use super::connection::ConnState;
 use crate::api::Connected;
-use crate::auth::{Decision, Permissions};
+use crate::auth::{Decision, Permissions, login_name};
 use crate::base::ids::ConnId;
 use crate::codec::ReasonCode;
 use crate::probe::Probe;
@@ -36,7 +36,11 @@ impl Gateway {
                     return None;
                 }
             };
-            Some(Connected { conn: id, client_id: client_id.clone(), user })
+            Some(Connected {
+                conn: id,
+                client_id: client_id.clone(),
+                user: login_name(user.as_ref()).cloned(),
+            })
         });
         clients.collect()
     }

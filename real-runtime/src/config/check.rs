@@ -14,6 +14,8 @@ use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 /// Lower bound of `limits.packet_bytes_max`. It easily fits a CONNECT with the longest client
 /// identifier that every broker must accept. \[MQTT-3.1.3-5\]
 const PACKET_BYTES_MIN: u64 = 128;
+/// The outbox must fit a packet of up to this size. `Limits::unsent_bytes_max` allows for larger ones.
+const OUTBOX_BYTES_MIN: u64 = 1 << 20;
 const SEGMENT_BYTES_MIN: u64 = 64 << 10;
 const SEGMENT_BYTES_MAX: u64 = 4 << 30;
 /// Upper bound of `auth.checks_at_once_max`. Each concurrent password check needs 19 MiB and a
@@ -138,14 +140,12 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
         u64::from(limits.client_id_bytes_max),
         23..=u64::from(u16::MAX),
     )?;
-    // The socket's send buffer (outbox) and the session's queue must each fit the largest packet. A
-    // message larger than the outbox would block its session forever, and a message larger than the
-    // queue would be acknowledged but never delivered.
     check_range(
         "limits.outbox_bytes_max",
         u64::from(limits.outbox_bytes_max),
-        packet_bytes..=u64::from(u32::MAX),
+        packet_bytes.min(OUTBOX_BYTES_MIN)..=u64::from(u32::MAX),
     )?;
+    // A message larger than the session's queue would be acknowledged but never delivered.
     check_range("limits.queue_bytes_max", limits.queue_bytes_max, packet_bytes..=u64::MAX)?;
     check_range("auth.checks_at_once_max", u64::from(auth.checks_at_once_max), 1..=CONCURRENT_CHECKS_MAX)?;
     check_range("storage.segment_bytes", storage.segment_bytes, SEGMENT_BYTES_MIN..=SEGMENT_BYTES_MAX)
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn out_of_range_value_is_rejected_by_name_and_never_clamped() {
-        let packet = u64::from(Config::default().limits.packet_bytes_max);
+        let packet = 1 << 20;
         // Each key with its minimum and maximum. `None` if only the type bounds the value.
         let bounds = [
             ("limits.packet_bytes_max", 128, Some(268_435_460)),
@@ -266,6 +266,22 @@ mod tests {
                 assert!(message.ends_with(&format!("from {min} to {max}")), "{message}");
             }
         }
+    }
+
+    #[test]
+    fn default_packet_size_fits_the_configured_queue() {
+        for (key, mib, packet_mib) in [
+            ("limits.queue_bytes_max", 2, 2),
+            ("limits.queue_bytes_max", 64, 16),
+            ("limits.queue_bytes_max", 8_192, 16),
+            ("limits.outbox_bytes_max", 1, 16),
+        ] {
+            let config = with(key, mib << 20);
+            assert_eq!((check(&config), config.limits.packet_bytes_max), (Ok(()), packet_mib << 20), "{key}");
+            assert_eq!(config.limits.subscriptions_max, Config::default().limits.subscriptions_max);
+        }
+        let explicit = "[limits]\nqueue_bytes_max = 2000000\npacket_bytes_max = 3000000";
+        assert!(check(&toml::from_str(explicit).expect("well-formed")).is_err());
     }
 
     #[test]

@@ -24,10 +24,10 @@ mod schema;
 mod sections;
 pub(crate) mod webhook_url;
 
-pub(crate) use acl::permissions;
 #[cfg(not(madsim))]
 pub(crate) use acl::{ANONYMOUS, InvalidFilter, overridden_denial_warning, shadow_warning, shadowed_rules};
 pub use acl::{AclAccess, AclAction, AclRule};
+pub(crate) use acl::{explain_names, permissions};
 pub use architecture::ArchitectureOption;
 pub use discovery::{Discovery, ParseDiscoveryError};
 pub(crate) use extra::ExtraOptions;
@@ -165,7 +165,8 @@ section! {
         /// Settings of the write-ahead log.
         pub storage: StorageOptions = StorageOptions::default(),
         /// Protocol and resource limits of the broker.
-        pub limits: Limits = Limits::default(),
+        #[serde(deserialize_with = "sections::limits::deserialize")]
+        pub limits: Limits = sections::limits::defaults(),
         /// Memory, connection and rate limits that protect the node from overload.
         pub protection: ProtectionOptions = ProtectionOptions::default(),
         /// Load balancers in front of this node.

@@ -154,7 +154,7 @@ impl Authenticator {
         (has_changed || !changed_users.is_empty()).then_some(changed_users)
     }
 
-    fn acl(&self) -> &Arc<[AclRule]> {
+    pub(super) fn acl(&self) -> &Arc<[AclRule]> {
         match &self.gate {
             Gate::Anonymous(gate) => gate.acl(),
             Gate::Passwords(gate) => gate.acl(),
@@ -162,7 +162,7 @@ impl Authenticator {
     }
 
     /// The current password hash of `user`.
-    fn hash_of(&self, user: Option<&str>) -> Option<&str> {
+    pub(super) fn hash_of(&self, user: Option<&str>) -> Option<&str> {
         let Gate::Passwords(gate) = &self.gate else { return None };
         gate.passwords().hash_of(user?)
     }

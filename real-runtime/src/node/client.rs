@@ -290,7 +290,8 @@ impl<S: Stream> ClientTask<S> {
                     node.on_eof(conn);
                     return Poll::Pending;
                 }
-                Err(_) => {
+                Err(error) => {
+                    node.log_transport_violation(conn, &error);
                     node.on_read_error(conn);
                     return Poll::Ready(());
                 }

@@ -20,6 +20,7 @@ mod admin_connection;
 mod auth;
 mod client;
 mod idle_socket_parking;
+mod incidents;
 pub(crate) mod inspect;
 pub(crate) mod member_calls;
 mod offload;
@@ -435,7 +436,8 @@ impl<S: Stream> Node<S> {
             Output::Snapshot(snapshot) => self.storage.snapshot(snapshot),
             Output::Members { version, members } => self.set_members(version, &members),
             Output::MembersChanged { request, result } => self.admin.decided(request, result),
-            Output::Event(event) => {
+            Output::Event(mut event) => {
+                self.add_cause(&mut event);
                 if let Event::LeaderKnown { shard, .. } = event {
                     self.peers.leader_known(shard);
                 }

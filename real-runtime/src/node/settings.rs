@@ -67,6 +67,7 @@ impl<S: Stream> Node<S> {
         self.authenticator.configure(config);
         self.access.protection = Some(config.protection.clone());
         self.access.transport = Some(transport);
+        self.events.set_limits(config);
         self.on_settings_changed();
     }
 
@@ -233,6 +234,7 @@ impl<S: Stream> Node<S> {
         let Some(file) = &self.access.protection else { return };
         let protection = limits::effective(file, settings);
         self.broker.set_rate_limits(protection.rates());
+        self.events.set_protection(&protection);
         self.schedule_turn();
         if let Some(transport) = &self.access.transport {
             transport(

@@ -3,7 +3,7 @@
 
 use super::redirect::reconnect_risk;
 use super::refusal::ConnRefusal;
-use crate::auth::{ClientIds, Permissions, ResolvedId};
+use crate::auth::{ClientIds, Permissions, ResolvedId, escaped, is_bridge_state_of, login_name};
 use crate::base::limits::Limits;
 use crate::base::rng::Rng;
 use crate::base::text;
@@ -94,7 +94,9 @@ impl Admission {
 
     /// Records that a CONNECT was refused because `owner` owns its session.
     pub(super) fn note_blocking_owner(&mut self, owner: &Owner) {
+        // An empty name belongs to anonymous clients, and must not be taken for a removed user.
         if let Owner::User(user) = owner
+            && !(user.is_empty() && self.allows_anonymous)
             && self.blocking_owners.len() < BLOCKING_OWNERS_MAX
             && !self.blocking_owners.contains(user)
         {
@@ -108,7 +110,12 @@ impl Admission {
             return Ok(());
         }
         let why = "the authentication method is not supported";
-        Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why))
+        let detail = format!(
+            "{why}: the client asks for `{}`, and this node offers {:?}",
+            escaped(method),
+            self.auth_methods
+        );
+        Err(ConnRefusal::connect(ReasonCode::BadAuthenticationMethod, why).with_detail(detail))
     }
 
     /// Returns the user on whose behalf a CONNECT requests its session, and whether that user may
@@ -136,6 +143,9 @@ impl Admission {
         let keep_alive_s = negotiate_keep_alive(&connect, limits)?;
         let assigned = connect.client_id.is_empty();
         let is_placeholder = is_peer && !is_node(&connect.client_id);
+        // A bridge derives the topic from the identifier that it sends, which may be replaced below.
+        let is_bridge_will =
+            connect.will.as_ref().is_some_and(|will| is_bridge_state_of(&connect.client_id, &will.topic));
         if !is_placeholder {
             connect.client_id = match self.resolve_client_id(&connect, limits)? {
                 ResolvedId::Given(client_id) => text::own(&client_id),
@@ -145,11 +155,14 @@ impl Admission {
         let expiry_max_s = if is_node(&connect.client_id) { NEVER_S } else { limits.session_expiry_max_s };
         let expiry_s = session_expiry(&connect).min(expiry_max_s);
         let reconnect_risk = reconnect_risk(&connect, assigned, expiry_s);
-        let will_topic = connect.will.as_ref().map(|will| will.topic.owned());
-        let will = match connect.will.take() {
-            Some(will) => Some(validate_will(will, &connect.client_id, &permissions, limits)?),
-            None => None,
+        let will =
+            connect.will.take().map(|will| validate_will(will, &connect.client_id, &permissions, limits));
+        let will = match will.transpose() {
+            // Mosquitto bridges set this will by default, and work without it.
+            Err(refusal) if is_bridge_will && refusal.reason == ReasonCode::NotAuthorized => None,
+            will => will?,
         };
+        let will_topic = will.as_ref().map(|will| will.message.topic.owned());
         let inflight_max = if is_placeholder { 0 } else { limits.inflight_max };
         let receive_max = connect.properties.receive_max.map_or(u16::MAX, u16::from).min(inflight_max);
         let attaching = Attaching {
@@ -175,7 +188,7 @@ impl Admission {
         if is_node(&connect.client_id) {
             return Ok(ResolvedId::Given(connect.client_id.clone()));
         }
-        let name = self.client_ids.resolve(&connect.client_id, connect.user_name.as_ref());
+        let name = self.client_ids.resolve(&connect.client_id, login_name(connect.user_name.as_ref()));
         let name = name.map_err(|why| ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, &why))?;
         let bytes = match &name {
             ResolvedId::Given(client_id) => client_id.len(),
@@ -185,7 +198,11 @@ impl Admission {
             ResolvedId::Assigned(prefix) => prefix.len() + ASSIGNED_CLIENT_ID_BYTES,
         };
         if bytes > usize::from(limits.client_id_bytes_max) {
-            return Err(ConnRefusal::limit("client_id_bytes_max", ReasonCode::ClientIdentifierNotValid));
+            let refusal = ConnRefusal::limit("client_id_bytes_max", ReasonCode::ClientIdentifierNotValid);
+            return Err(refusal.with_detail(format!(
+                "the client identifier has {bytes} bytes, but `limits.client_id_bytes_max` is {}",
+                limits.client_id_bytes_max
+            )));
         }
         Ok(name)
     }
@@ -226,7 +243,10 @@ fn negotiate_keep_alive(connect: &Connect, limits: &Limits) -> Result<u16, ConnR
         return Ok(max);
     }
     let why = "the keep alive is 0 or exceeds `limits.keep_alive_max_s`";
-    Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why))
+    let unlimited = if requested == 0 { " (unlimited)" } else { "" };
+    let detail =
+        format!("the keep alive is {requested} s{unlimited}, but `limits.keep_alive_max_s` is {max}");
+    Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why).with_detail(detail))
 }
 
 /// Checks that the client may publish its will, and converts the will to its stored form.
@@ -237,11 +257,21 @@ fn validate_will(
     limits: &Limits,
 ) -> Result<Will, ConnRefusal> {
     let format = will.properties.payload_format;
-    validate_message(limits, permissions, &will.topic, format, &will.payload).map_err(|reason| {
-        let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
-        let why = format!("the will is refused: {}", describe_invalid_message(reason));
-        ConnRefusal { limit, ..ConnRefusal::connect(reason, &why) }
-    })?;
+    validate_message(limits, permissions, client_id, &will.topic, format, &will.payload).map_err(
+        |reason| {
+            let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
+            let why = format!("the will is refused: {}", describe_invalid_message(reason));
+            let topic = will.topic.as_str();
+            let detail = match reason {
+                ReasonCode::TopicNameInvalid => {
+                    Some(format!("the will is refused: {}", limits.describe_topic_excess(topic)))
+                }
+                ReasonCode::NotAuthorized => Some(format!("{why} {topic:?}")),
+                _ => None,
+            };
+            ConnRefusal { limit, detail, ..ConnRefusal::connect(reason, &why) }
+        },
+    )?;
     let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
     let mut properties = PublishProperties::from(will.properties);
     properties.message_expiry_s = None;

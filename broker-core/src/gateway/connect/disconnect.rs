@@ -85,8 +85,8 @@ impl Gateway {
     /// Ends a connection with a reason: in CONNACK if it is not open yet, in DISCONNECT if it is.
     /// \[MQTT-4.13.1-1\]
     pub(crate) fn refuse(&mut self, id: ConnId, refusal: impl Into<ConnRefusal>) {
-        let ConnRefusal { reason, why, limit, is_private } = refusal.into();
-        let client_text = if is_private { reason.name() } else { &why };
+        let ConnRefusal { reason, why, limit, detail } = refusal.into();
+        let (client_text, why) = (why.as_str(), detail.unwrap_or_else(|| why.clone()));
         let Some(conn) = self.conns.get(id) else { return };
         let open = conn.established().is_some();
         // A CONNACK with an error tells the client that its will is not going to be published. The

@@ -22,12 +22,14 @@ use self::admission::{MQTT_3_1, check_connect};
 use self::refusal::{ClientName, ConnRefusal};
 use self::session_takeover::Attached;
 use crate::api::{Output, TimerKind};
-use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Credentials, Decision, Permissions, ResolvedId};
+use crate::auth::{
+    AuthAnswer, AuthRequest, ClientIds, Credentials, Decision, Permissions, ResolvedId, login_name,
+};
 use crate::base::ids::ConnId;
 use crate::base::time::Duration;
 use crate::codec;
 use crate::codec::packet::{Connect, Packet, Version};
-use crate::codec::{Frame, ReasonCode};
+use crate::codec::{Dialect, Frame, ReasonCode};
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::gateway::connection::{Attaching, Conn, ConnState};
@@ -45,6 +47,11 @@ use std::sync::Arc;
 /// The number of sockets accepted beyond `connections_max`, so that their clients can be refused
 /// with a CONNACK. Further sockets are closed without a response.
 const EXCESS_CONNECTIONS_MAX: usize = 64;
+
+/// The reason in the events for [`Decision::BadUserNameOrPassword`].
+pub const BAD_CREDENTIALS: &str = "the user name or password is wrong";
+/// The reason in the events for [`Decision::NotAuthorized`].
+pub const NOT_AUTHORIZED: &str = "the client is not authorized to connect";
 
 impl Gateway {
     /// Sets the policy that restricts which client identifiers each user may connect with.
@@ -113,7 +120,6 @@ impl Gateway {
 
     /// Handles the first packet of a connection, which must be CONNECT. \[MQTT-3.1.0-1\]
     pub(crate) fn on_connect(&mut self, id: ConnId, frame: Frame) -> Result<(), ConnRefusal> {
-        let connections = self.conns.len();
         let conn = self.conns.get_mut(id).expect("the connection has just delivered a frame");
         conn.version = codec::answer_version(&frame);
         let dialect = codec::dialect(&frame);
@@ -126,8 +132,26 @@ impl Gateway {
             connect.user_name = Some(ByteString::from(user));
         }
         conn.packet_bytes_max = connect.properties.packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
-        if connections > self.limits.connections_max as usize {
-            return Err(ConnRefusal::limit("connections_max", ReasonCode::QuotaExceeded));
+        let name = ClientName::of(&connect);
+        self.begin_authentication(id, connect, dialect).inspect_err(|_| {
+            if let Some(conn) = self.conns.get_mut(id) {
+                conn.auth.refused_as = Some(Box::new(name.truncated()));
+            }
+        })
+    }
+
+    /// Applies the checks that need no credentials, and starts to authenticate the client.
+    fn begin_authentication(
+        &mut self,
+        id: ConnId,
+        connect: Connect,
+        dialect: Dialect,
+    ) -> Result<(), ConnRefusal> {
+        let (connections, max) = (self.conns.len(), self.limits.connections_max);
+        if connections > max as usize {
+            let detail =
+                format!("the node has {connections} connections, but `limits.connections_max` is {max}");
+            return Err(ConnRefusal::limit("connections_max", ReasonCode::QuotaExceeded).with_detail(detail));
         }
         // Admit resuming clients even under memory pressure: draining their queues frees memory.
         if connect.clean_start {
@@ -254,7 +278,7 @@ impl Gateway {
         let conn = self.conns.get_mut(id).expect("the connection has just delivered a frame");
         let credentials = Credentials {
             client_id,
-            user_name: connect.user_name.clone(),
+            user_name: login_name(connect.user_name.as_ref()).cloned(),
             password: connect.password.clone(),
             peer: conn.peer.to_string(),
         };
@@ -281,11 +305,9 @@ impl Gateway {
                 Err(refusal) => refusal,
             },
             Decision::BadUserNameOrPassword => {
-                ConnRefusal::connect(ReasonCode::BadUserNameOrPassword, "the user name or password is wrong")
+                ConnRefusal::connect(ReasonCode::BadUserNameOrPassword, BAD_CREDENTIALS)
             }
-            Decision::NotAuthorized => {
-                ConnRefusal::connect(ReasonCode::NotAuthorized, "the client is not authorized to connect")
-            }
+            Decision::NotAuthorized => ConnRefusal::connect(ReasonCode::NotAuthorized, NOT_AUTHORIZED),
             Decision::Unavailable => {
                 ConnRefusal::connect(ReasonCode::ServerUnavailable, "authentication is not available")
             }
@@ -379,6 +401,7 @@ impl Gateway {
         }
         if let Some(mut client) = self.client(id) {
             client.conn.state = ConnState::Open(Box::new(connected));
+            client.conn.framer.raise_limit(client.limits.packet_bytes_max);
             client.conn.reconnect_risk = attaching.reconnect_risk;
             client.schedule_delivery();
             client.report_read_rules();
@@ -418,7 +441,9 @@ impl Gateway {
     pub(super) fn on_connect_timeout(&mut self, id: ConnId) {
         match self.conns.state(id) {
             Some(ConnState::AwaitingConnect) => {
-                self.close(id, ReasonCode::ProtocolError, "timed out waiting for CONNECT");
+                let max = self.limits.connect_timeout_ms;
+                let why = format!("timed out waiting for CONNECT; `limits.connect_timeout_ms` is {max}");
+                self.close(id, ReasonCode::ProtocolError, &why);
             }
             Some(ConnState::Authenticating(_))
                 if self.conns.get(id).is_some_and(Conn::awaits_client_auth) =>

@@ -1,46 +1,58 @@
 //! The error type for refusing a CONNECT or closing a connection.
 
 use crate::codec::packet::Connect;
-use crate::codec::{DecodeError, ReasonCode};
+use crate::codec::{DecodeError, FILTERS_MAX, ReasonCode, USER_PROPERTIES_MAX};
 use bytestring::ByteString;
 
 /// Why a connection must end.
 #[derive(Debug)]
 pub(crate) struct ConnRefusal {
     pub(crate) reason: ReasonCode,
+    /// The Reason String for the client.
     pub(crate) why: String,
     /// The limit that was reached, if any.
     pub(crate) limit: Option<&'static str>,
-    /// Whether `why` is only logged, and not sent to the client.
-    pub(crate) is_private: bool,
+    /// The explanation for the log, if it says more than the client is told.
+    pub(crate) detail: Option<String>,
 }
 
 impl ConnRefusal {
     /// Creates a refusal of CONNECT.
     pub(crate) fn connect(reason: ReasonCode, why: &str) -> Self {
-        ConnRefusal { reason, why: why.to_owned(), limit: None, is_private: false }
+        ConnRefusal { reason, why: why.to_owned(), limit: None, detail: None }
     }
 
     /// Creates a refusal of CONNECT whose explanation `why` is logged but not sent to the client.
     pub(crate) fn with_private_reason(reason: ReasonCode, why: String) -> Self {
-        ConnRefusal { reason, why, limit: None, is_private: true }
+        ConnRefusal::connect(reason, reason.name()).with_detail(why)
+    }
+
+    /// Logs `detail` in place of the text that the client receives.
+    pub(crate) fn with_detail(self, detail: String) -> Self {
+        ConnRefusal { detail: Some(detail), ..self }
     }
 
     /// Creates a refusal for a protocol violation by the client.
     pub(crate) fn violation(reason: ReasonCode, why: &str) -> Self {
-        ConnRefusal { reason, why: why.to_owned(), limit: None, is_private: false }
+        ConnRefusal { reason, why: why.to_owned(), limit: None, detail: None }
     }
 
     /// Creates a refusal because the limit named `limit` was reached.
     pub(crate) fn limit(limit: &'static str, reason: ReasonCode) -> Self {
-        ConnRefusal { reason, why: format!("limit reached: {limit}"), limit: Some(limit), is_private: false }
+        ConnRefusal { reason, why: format!("limit reached: {limit}"), limit: Some(limit), detail: None }
     }
 }
 
 impl From<DecodeError> for ConnRefusal {
     fn from(error: DecodeError) -> Self {
         let limit = (error.reason == ReasonCode::PacketTooLarge).then_some("packet_bytes_max");
-        ConnRefusal { reason: error.reason, why: error.to_string(), limit, is_private: false }
+        let detail = (error.reason == ReasonCode::QuotaExceeded).then(|| {
+            format!(
+                "{error}; one packet can have {FILTERS_MAX} topic filters and {USER_PROPERTIES_MAX} user \
+                 properties, and no option changes that"
+            )
+        });
+        ConnRefusal { reason: error.reason, why: error.to_string(), limit, detail }
     }
 }
 
@@ -54,5 +66,12 @@ pub(crate) struct ClientName {
 impl ClientName {
     pub(crate) fn of(connect: &Connect) -> Self {
         ClientName { client_id: Some(connect.client_id.clone()), user: connect.user_name.clone() }
+    }
+
+    /// Shortens names whose length has not been validated, for the log.
+    pub(super) fn truncated(self) -> Self {
+        const BYTES_MAX: usize = 256;
+        let truncate = |name: ByteString| ByteString::from(&name[..name.floor_char_boundary(BYTES_MAX)]);
+        ClientName { client_id: self.client_id.map(truncate), user: self.user.map(truncate) }
     }
 }

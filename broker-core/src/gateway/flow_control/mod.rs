@@ -77,7 +77,7 @@ impl Gateway {
     /// alone normally stay below this threshold, because they are queued once the send buffer fills up.
     pub(crate) fn pause_if_send_buffer_full(&mut self, id: ConnId) {
         let Some(conn) = self.conns.get(id) else { return };
-        let (bytes, max) = (conn.send_buffer.bytes(), self.limits.outbox_bytes_max as usize);
+        let (bytes, max) = (conn.send_buffer.bytes(), self.limits.unsent_bytes_max() as usize);
         match conn.pauses.has(Pause::SendBuffer) {
             // Two peers that both paused would wait for each other forever. A peer's in-flight window
             // bounds the responses to it.

@@ -8,7 +8,7 @@ use crate::codec;
 use crate::codec::packet::{
     Ack, Auth, AuthProperties, Disconnect, Packet, QoS, Subscribe, Unsubscribe, Version,
 };
-use crate::codec::{Frame, ReasonCode};
+use crate::codec::{DecodeError, Frame, ReasonCode};
 use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
@@ -41,11 +41,7 @@ impl Client<'_> {
     pub(super) fn take_packets(&mut self) -> Result<StopReason, ConnRefusal> {
         loop {
             if self.conn.awaits_client_auth() {
-                return Ok(self
-                    .conn
-                    .framer
-                    .next_frame()?
-                    .map_or(StopReason::NoMorePackets, StopReason::Auth));
+                return Ok(self.next_frame()?.map_or(StopReason::NoMorePackets, StopReason::Auth));
             }
             if !matches!(self.conn.state, ConnState::AwaitingConnect | ConnState::Open(_)) {
                 return Ok(StopReason::NoMorePackets);
@@ -53,7 +49,7 @@ impl Client<'_> {
             if self.conn.is_rate_limited(self.shared.now) {
                 return Ok(StopReason::NoMorePackets);
             }
-            let Some(frame) = self.conn.framer.next_frame()? else { return Ok(StopReason::NoMorePackets) };
+            let Some(frame) = self.next_frame()? else { return Ok(StopReason::NoMorePackets) };
             let ConnState::Open(connected) = &mut self.conn.state else {
                 return Ok(StopReason::FirstPacket(frame));
             };
@@ -81,6 +77,24 @@ impl Client<'_> {
                 packet => self.on_packet(packet)?,
             }
         }
+    }
+
+    #[inline]
+    fn next_frame(&mut self) -> Result<Option<Frame>, ConnRefusal> {
+        self.conn.framer.next_frame().map_err(|error| self.framing_refusal(error))
+    }
+
+    #[cold]
+    fn framing_refusal(&self, error: DecodeError) -> ConnRefusal {
+        let (refusal, max) = (ConnRefusal::from(error), self.limits.packet_bytes_max);
+        let Some(bytes) = self.conn.framer.oversized_packet_bytes() else { return refusal };
+        if bytes > max as usize {
+            let detail = format!("the packet has {bytes} bytes, but `limits.packet_bytes_max` is {max}");
+            return refusal.with_detail(detail);
+        }
+        let max = self.limits.handshake_packet_bytes_max();
+        let detail = format!("the packet has {bytes} bytes, but the fixed limit before CONNACK is {max}");
+        ConnRefusal { limit: None, ..refusal.with_detail(detail) }
     }
 
     fn on_packet(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
@@ -248,7 +262,7 @@ impl Client<'_> {
                 self.limit_reached("subscriptions_max");
                 return Err(ReasonCode::QuotaExceeded);
             }
-            connected.cold.shared_filters.push(filter.clone());
+            connected.cold.shared_filters.insert(filter.clone());
         }
         Ok(filter)
     }
@@ -269,6 +283,8 @@ impl Client<'_> {
         // stored too.
         if !self.limits.allow_topic(text) {
             self.limit_reached(TOPIC_LIMITS);
+            let why = format!("SUBSCRIBE is refused: {}", self.limits.describe_topic_excess(text));
+            self.log_refused_request(ReasonCode::TopicFilterInvalid, &why);
             return Err(ReasonCode::TopicFilterInvalid);
         }
         // If `wide_subscriptions` is set, a filter may match topics that the client may not read,
@@ -297,7 +313,9 @@ impl Client<'_> {
             connected.cold.sys_filters.retain(|other| !filters.contains(&Ok(other.clone())));
         }
         if !connected.cold.shared_filters.is_empty() {
-            connected.cold.shared_filters.retain(|other| !filters.contains(&Ok(other.clone())));
+            for filter in filters.iter().flatten() {
+                connected.cold.shared_filters.remove(filter);
+            }
         }
         let intent = Intent::Unsubscribe {
             session: connected.session,

@@ -40,14 +40,18 @@ const EARLY_SLACK_BYTES: usize = 256 * 1024;
 impl Gateway {
     /// Handles bytes received from a client.
     pub fn on_bytes(&mut self, id: ConnId, bytes: Bytes) {
-        let early_bytes_max = self.limits.packet_bytes_max as usize + EARLY_SLACK_BYTES;
+        let early_bytes_max = self.limits.handshake_packet_bytes_max() as usize + EARLY_SLACK_BYTES;
         let Some(conn) = self.conns.get_mut(id) else { return };
         match &conn.state {
             ConnState::Closing | ConnState::Frozen(_) => return,
             ConnState::Authenticating(_) | ConnState::Attaching(_)
                 if conn.framer.held_bytes() > early_bytes_max =>
             {
-                self.refuse(id, ConnRefusal::limit("packet_bytes_max", ReasonCode::QuotaExceeded));
+                let bytes = conn.framer.held_bytes();
+                let detail =
+                    format!("the client sent {bytes} bytes before CONNACK; the limit is {early_bytes_max}");
+                let refusal = ConnRefusal::limit("packet_bytes_max", ReasonCode::QuotaExceeded);
+                self.refuse(id, refusal.with_detail(detail));
                 return;
             }
             // Bytes received before CONNACK are buffered in the framer.

@@ -1,6 +1,6 @@
 //! Validates an inbound PUBLISH and turns it into an intent for the routing layer.
 
-use crate::auth::{Action, Permissions};
+use crate::auth::Permissions;
 use crate::base::ids::PacketId;
 use crate::base::limits::Limits;
 use crate::base::time::WallTime;
@@ -27,6 +27,7 @@ pub(crate) const TOPIC_LIMITS: &str = "topic_levels_max or topic_bytes_max";
 pub(crate) fn validate_message(
     limits: &Limits,
     permissions: &Permissions,
+    client_id: &str,
     topic: &TopicName,
     format: Option<PayloadFormat>,
     payload: &[u8],
@@ -37,7 +38,7 @@ pub(crate) fn validate_message(
     if format == Some(PayloadFormat::Utf8) && std::str::from_utf8(payload).is_err() {
         return Err(ReasonCode::PayloadFormatInvalid);
     }
-    if is_reserved(topic) || !permissions.allows(Action::Publish, topic) {
+    if is_reserved(topic) || !permissions.allows_publish_by(client_id, topic) {
         return Err(ReasonCode::NotAuthorized);
     }
     Ok(())
@@ -76,7 +77,12 @@ impl Client<'_> {
             && connected.version == Version::V5
             && connected.unacknowledged >= receive_max
         {
-            return Err(ConnRefusal::limit("receive_max", ReasonCode::ReceiveMaximumExceeded)); // [MQTT-3.3.4-7]
+            // [MQTT-3.3.4-7]
+            let refusal = ConnRefusal::limit("receive_max", ReasonCode::ReceiveMaximumExceeded);
+            return Err(refusal.with_detail(format!(
+                "the client has {} unacknowledged publishes, but `limits.receive_max` is {receive_max}",
+                connected.unacknowledged + 1
+            )));
         }
         if let Some((packet, QoS::ExactlyOnce)) = acknowledged
             && connected.awaiting_pubrel.contains(&packet)
@@ -91,9 +97,14 @@ impl Client<'_> {
             connected.unacknowledged += 1;
         }
         let format = publish.properties.payload_format;
-        if let Err(reason) =
-            validate_message(limits, &connected.permissions, &topic, format, &publish.payload)
-        {
+        if let Err(reason) = validate_message(
+            limits,
+            &connected.permissions,
+            &connected.client_id,
+            &topic,
+            format,
+            &publish.payload,
+        ) {
             return self.refuse_publish(&publish, &topic, reason);
         }
         if must_shed {
@@ -137,8 +148,11 @@ impl Client<'_> {
     fn resolve_topic(&mut self, publish: &Publish) -> Result<TopicName, ConnRefusal> {
         let limits = self.limits;
         let max = limits.topic_alias_max;
-        let out_of_range =
-            |_| violation(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum");
+        let out_of_range = |_| {
+            let alias = publish.properties.topic_alias.map_or(0, u16::from);
+            violation(ReasonCode::TopicAliasInvalid, "the topic alias exceeds Topic Alias Maximum")
+                .with_detail(format!("the topic alias is {alias}, but `limits.topic_alias_max` is {max}"))
+        };
         let connected = self.connected();
         match (publish.topic.is_empty(), publish.properties.topic_alias) {
             (true, None) => Err(violation(
@@ -177,13 +191,16 @@ impl Client<'_> {
         probe!(Probe::stopped(&publish.payload, "refused", describe_invalid_message(reason)));
         let version = self.connected().version;
         let limit = (reason == ReasonCode::TopicNameInvalid).then_some(TOPIC_LIMITS);
+        let detail = limit
+            .map(|_| format!("PUBLISH is refused: {}", self.limits.describe_topic_excess(topic.as_str())));
         if version == Version::V3 || publish.id.is_none() {
             if reason != ReasonCode::NotAuthorized {
                 let why = format!("PUBLISH is refused: {}", describe_invalid_message(reason));
-                return Err(ConnRefusal { limit, ..violation(reason, &why) });
+                return Err(ConnRefusal { limit, detail, ..violation(reason, &why) });
             }
-        } else if let Some(limit) = limit {
+        } else if let Some((limit, detail)) = limit.zip(detail) {
             self.limit_reached(limit);
+            self.log_refused_request(reason, &detail);
         }
         if let Some(packet) = publish.id {
             self.acknowledge_refused(packet, publish.qos, reason);

@@ -156,7 +156,7 @@ pub(super) fn open<S: Stream>(
         clock,
         bounds: EventLoopLimits {
             connections_max: config.limits.connections_max,
-            outbox_bytes_max: config.limits.outbox_bytes_max,
+            outbox_bytes_max: config.limits.unsent_bytes_max(),
             close_timeout: Duration::from_millis(u64::from(config.net.close_timeout_ms)),
         },
     };

@@ -75,8 +75,9 @@ section! {
         #[example = "\"publish\""]
         action: AclAction,
         /// The topics that the rule applies to. `%c` expands to the client identifier and `%u` to
-        /// the user name. The rule is skipped if the client has not supplied the required value. A
-        /// client whose name contains `+`, `#` or `/` is refused.
+        /// the user name. The rule is skipped if the client has not supplied the required value. If
+        /// that value contains `/`, the rule can deny but not allow. If it contains `+` or `#`, the
+        /// client is refused.
         #[example = "\"sensors/%u/#\""]
         filter: String,
     }
@@ -133,9 +134,32 @@ pub enum AclAction {
 }
 
 /// Error: substituting a client identifier or user name would change the meaning of a rule's
-/// filter. The name contains `+`, `#` or `/`, or makes `$share` or `$SYS` the first level.
+/// filter. The name contains `+` or `#`, or makes `$share` or `$SYS` the first level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UnsafeName;
+
+/// A rule that cannot be applied to a client because of its identifier or user name.
+#[derive(Debug)]
+pub(crate) struct NameProblem<'a> {
+    filter: &'a str,
+    /// Whether the client is refused. Otherwise the rule is skipped.
+    pub(crate) refuses_client: bool,
+}
+
+impl fmt::Display for NameProblem<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (effect, inserted) = match self.refuses_client {
+            true => ("refuses", "'+', '#', $share or $SYS"),
+            false => ("is skipped for", "'/'"),
+        };
+        write!(
+            f,
+            "the [[acl]] rule for `{}` {effect} this client, whose identifier or user name would insert \
+             {inserted} into the filter",
+            self.filter
+        )
+    }
+}
 
 /// The error returned when the filter of a rule is invalid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -183,16 +207,27 @@ impl AclRule {
         }
     }
 
-    /// Expands this rule for one client and appends the resulting core rules to `into`. Appends
-    /// nothing if the rule does not apply to the client.
-    fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
+    fn selects(&self, client_id: &str, user: Option<&str>) -> bool {
         let matches_user = match self.user.as_deref() {
             None => true,
             Some(ANONYMOUS) => user.is_none(),
             Some(pattern) => user.is_some_and(|user| glob(pattern, user)),
         };
-        let matches_client = self.client.as_deref().is_none_or(|pattern| glob(pattern, client_id));
-        if !matches_user || !matches_client {
+        matches_user && self.client.as_deref().is_none_or(|pattern| glob(pattern, client_id))
+    }
+
+    /// Whether this rule would grant topics that may belong to another client: with `dev/%c/#`, the
+    /// topics of `a/b` are among those of `a`. A denial only removes rights, so it always applies.
+    fn is_ambiguous_for(&self, client_id: &str, user: Option<&str>) -> bool {
+        let adds_levels = |placeholder, name: &str| name.contains('/') && self.filter.contains(placeholder);
+        self.access == AclAccess::Allow
+            && (adds_levels("%c", client_id) || adds_levels("%u", user.unwrap_or_default()))
+    }
+
+    /// Expands this rule for one client and appends the resulting core rules to `into`. Appends
+    /// nothing if the rule does not apply to the client.
+    fn rules_for(&self, client_id: &str, user: Option<&str>, into: &mut Vec<Rule>) -> Result<(), UnsafeName> {
+        if !self.selects(client_id, user) || self.is_ambiguous_for(client_id, user) {
             return Ok(());
         }
         let Some(filter) = self.filter_for(client_id, user)? else { return Ok(()) };
@@ -221,9 +256,9 @@ impl AclRule {
             if name.is_empty() {
                 return Ok(None);
             }
-            // Reject wildcards and separators in the substituted name. Otherwise a client named "+"
+            // Reject wildcards in the substituted name. Otherwise a client named "+"
             // would gain access to every other client's topics.
-            if name.contains(['+', '#', '/']) {
+            if name.contains(['+', '#']) {
                 return Err(UnsafeName);
             }
             text.push_str(name);
@@ -257,6 +292,21 @@ pub(crate) fn permissions(
         rule.rules_for(client_id, user, &mut rules)?;
     }
     Ok(Permissions { rules, otherwise: false })
+}
+
+/// The first rule that refuses a client because of its names, or else the first that is skipped.
+pub(crate) fn explain_names<'a>(
+    acl: &'a [AclRule],
+    client_id: &str,
+    user: Option<&str>,
+) -> Option<NameProblem<'a>> {
+    if ![client_id, user.unwrap_or_default()].iter().any(|name| name.contains(['+', '#', '/', '$'])) {
+        return None;
+    }
+    let refusing = acl.iter().find(|rule| rule.rules_for(client_id, user, &mut Vec::new()).is_err());
+    let skipped =
+        || acl.iter().find(|rule| rule.selects(client_id, user) && rule.is_ambiguous_for(client_id, user));
+    Some(NameProblem { filter: &refusing.or_else(skipped)?.filter, refuses_client: refusing.is_some() })
 }
 
 /// Whether `text` matches `pattern`, in which `*` matches any sequence of characters.
@@ -319,8 +369,11 @@ mod tests {
         let mine = permissions(&acl, "c1", Some("bob")).expect("safe names");
         assert!(mine.allows(Action::Publish, &topic("dev/c1/of/bob/t")));
         assert!(!mine.allows(Action::Publish, &topic("dev/c2/of/bob/t")));
-        for hostile in ["+", "#", "c1/of", "a+b"] {
+        for hostile in ["+", "#", "a+b"] {
             assert_eq!(permissions(&acl, hostile, Some("bob")), Err(UnsafeName), "{hostile}");
+        }
+        for (client_id, user) in [("c1/of", "bob"), ("c1", "bob/t"), ("+/of", "bob")] {
+            assert_eq!(permissions(&acl, client_id, Some(user)).expect("the rule is skipped").rules, []);
         }
         let no_user = permissions(&acl, "c1", None).expect("the rule is skipped");
         assert!(!no_user.allows(Action::Publish, &topic("dev/c1/of/bob/t")));

@@ -90,7 +90,8 @@ fn covers(wide: &AclRule, narrow: &AclRule, action: Action) -> bool {
     let user = narrow.only_user().unwrap_or("%u");
     let client = literal(narrow.client.as_deref()).unwrap_or("%c");
     let filter = |rule: &AclRule| rule.filter_for(client, Some(user)).ok().flatten();
-    filter(wide).zip(filter(narrow)).is_some_and(|(wide, narrow)| filter_covers(wide, &narrow))
+    !wide.is_ambiguous_for(client, Some(user))
+        && filter(wide).zip(filter(narrow)).is_some_and(|(wide, narrow)| filter_covers(wide, &narrow))
 }
 
 fn filter_covers(wide: TopicFilter, narrow: &TopicFilter) -> bool {

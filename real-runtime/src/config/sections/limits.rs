@@ -1,8 +1,76 @@
-//! The `[limits]` section. The core defines its struct, [`Limits`], with the defaults. This module
-//! adds the descriptions for operators.
+//! The `[limits]` section. The core defines its struct, [`Limits`]. This module adds the server's
+//! defaults and the descriptions for operators.
 
 use crate::config::schema::{Section, external_section};
 use broker_core::limits::Limits;
+use serde::{Deserialize, Deserializer};
+
+/// Above the device lists of large Zigbee networks and the frames of 4K cameras.
+const PACKET_BYTES_DEFAULT: u32 = 16 << 20;
+/// Home Assistant subscribes to a few topics for each entity. A session with this many filters of the
+/// default maximum length still fits in one frame between members.
+const SUBSCRIPTIONS_DEFAULT: u32 = 50_000;
+
+/// The defaults of the configuration file. [`Limits::default`] cannot change, because it is the initial
+/// replicated state of every shard.
+pub(in crate::config) fn defaults() -> Limits {
+    Limits {
+        packet_bytes_max: PACKET_BYTES_DEFAULT,
+        subscriptions_max: SUBSCRIPTIONS_DEFAULT,
+        ..Limits::default()
+    }
+}
+
+/// Defines `Overrides`, in which each field of [`Limits`] is optional.
+macro_rules! overrides {
+    ($($field:ident: $type:ty,)+) => {
+        /// The limits that a file sets.
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields, expecting = "a table of limits")]
+        struct Overrides {
+            $($field: Option<$type>,)+
+        }
+
+        impl Overrides {
+            fn apply_to(self, defaults: &Limits) -> Limits {
+                Limits { $($field: self.$field.unwrap_or(defaults.$field),)+ }
+            }
+        }
+    };
+}
+
+overrides! {
+    packet_bytes_max: u32,
+    receive_max: u16,
+    inflight_max: u16,
+    queue_messages_max: u32,
+    queue_bytes_max: u64,
+    outbox_bytes_max: u32,
+    subscriptions_max: u32,
+    topic_levels_max: u16,
+    topic_bytes_max: u16,
+    connections_max: u32,
+    sessions_max: u32,
+    retained_messages_max: u32,
+    retained_bytes_max: u64,
+    topic_alias_max: u16,
+    topic_alias_out_max: u16,
+    session_expiry_max_s: u32,
+    keep_alive_max_s: u16,
+    connect_timeout_ms: u32,
+    client_id_bytes_max: u16,
+}
+
+/// Reads the section. Omitted options take their [`defaults`].
+pub(in crate::config) fn deserialize<'de, D: Deserializer<'de>>(section: D) -> Result<Limits, D::Error> {
+    let (overrides, mut defaults) = (Overrides::deserialize(section)?, defaults());
+    // A queue must fit the largest packet.
+    if let Some(Ok(queue_bytes)) = overrides.queue_bytes_max.map(u32::try_from) {
+        defaults.packet_bytes_max =
+            queue_bytes.clamp(Limits::default().packet_bytes_max, PACKET_BYTES_DEFAULT);
+    }
+    Ok(overrides.apply_to(&defaults))
+}
 
 pub(in crate::config) const SECTION: Section = external_section! {
     name = "limits";
@@ -11,7 +79,8 @@ pub(in crate::config) const SECTION: Section = external_section! {
     /// event.
     Limits {
         /// Maximum size of an MQTT packet from a client, in bytes; a larger packet disconnects the
-        /// client with 0x95. From 128 to 268435460, the MQTT maximum.
+        /// client with 0x95. From 128 to 268435460, the MQTT maximum. A smaller `queue_bytes_max`
+        /// lowers the default, down to 1 MiB. CONNECT is limited to 1 MiB in any case.
         packet_bytes_max,
         /// Maximum unacknowledged QoS 1 and 2 publishes from one client (Receive Maximum in
         /// CONNACK); a client that exceeds it is disconnected with 0x93.
@@ -29,7 +98,8 @@ pub(in crate::config) const SECTION: Section = external_section! {
         /// Maximum bytes buffered for one client's socket. Above this limit, messages wait in the
         /// session's queue, and reading pauses for a client that does not read its responses. QoS 0
         /// messages are dropped with a recorded reason when that queue is full, or when the client
-        /// has read nothing for 10 s. At least `packet_bytes_max`.
+        /// has read nothing for 10 s. A larger message is buffered whole. At least 1 MiB, or
+        /// `packet_bytes_max` if that is less.
         outbox_bytes_max,
         /// Maximum subscriptions per session; more are refused with 0x97.
         subscriptions_max,

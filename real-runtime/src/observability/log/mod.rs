@@ -1,6 +1,7 @@
 //! Logging to standard error, including the translation of core events into log lines.
 
 mod client_limiter;
+mod limits;
 mod recent;
 mod recovery;
 mod subscriber;
@@ -8,12 +9,15 @@ mod subscriber;
 pub use recent::{Line, Recent};
 pub use subscriber::{change, recent, start};
 
+use crate::config::{Config, ProtectionOptions};
 use crate::transport::RejectedConnection;
 use broker_core::codec::ReasonCode;
 use broker_core::event::{Event, IncidentKind};
 use broker_core::ids::NodeId;
+use broker_core::internal::gateway::outbound::deliver::limit_for_drop;
 use broker_core::time::{Duration, Instant};
 use client_limiter::ClientLogLimiter;
+use limits::ConfiguredLimits;
 use std::collections::BTreeMap;
 use std::io;
 use tracing::{debug, error, info, trace, warn};
@@ -31,6 +35,9 @@ const PROBLEM_LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct EventLog {
     limits: LogLimiter<&'static str>,
+    configured: Option<ConfiguredLimits>,
+    /// The limit that was just logged. If it drops a message, the next event is that drop.
+    logged_limit: Option<&'static str>,
     client_incidents: ClientLogLimiter,
     invalid_frames: LogLimiter<NodeId>,
     topology_mismatch: LogLimiter<()>,
@@ -55,6 +62,8 @@ impl Default for EventLog {
         let (limits, client_incidents, invalid_frames) = Default::default();
         EventLog {
             limits,
+            configured: None,
+            logged_limit: None,
             client_incidents,
             invalid_frames,
             topology_mismatch: LogLimiter::new(PROBLEM_LOG_INTERVAL),
@@ -73,8 +82,25 @@ impl EventLog {
         self.own = Some(own);
     }
 
+    /// Sets the limits whose values are logged when a client reaches them.
+    pub(crate) fn set_limits(&mut self, config: &Config) {
+        self.configured = Some(ConfiguredLimits::of(config));
+    }
+
+    /// Updates the limits that can change at run time.
+    pub(crate) fn set_protection(&mut self, protection: &ProtectionOptions) {
+        if let Some(configured) = &mut self.configured {
+            configured.protection.clone_from(protection);
+        }
+    }
+
+    fn explain_limit(&self, limit: &str) -> Option<String> {
+        self.configured.as_ref()?.explain(limit)
+    }
+
     /// Logs `event`, which happened at `now`.
     pub fn write(&mut self, now: Instant, event: &Event) {
+        let logged_limit = self.logged_limit.take();
         match event {
             Event::Recovered { entries, last, sessions, messages } => {
                 info!(
@@ -142,6 +168,13 @@ impl EventLog {
                 // message.
                 let begins = payload[..payload.len().min(PAYLOAD_PREFIX_BYTES)].escape_ascii();
                 let bytes = payload.len();
+                if let Some(limit) = logged_limit.filter(|limit| limit_for_drop(*reason) == Some(limit)) {
+                    info!(
+                        name: "message_over_limit", target: "clients",
+                        client, topic = &**topic, bytes, why = self.explain_limit(limit),
+                        "a message does not fit within a limit"
+                    );
+                }
                 debug!(
                     name: "message_dropped", target: "clients",
                     client, topic = &**topic, bytes, %begins, reason = ?reason, "message dropped"
@@ -353,9 +386,10 @@ impl EventLog {
     /// address.
     pub fn limit_reached(&mut self, now: Instant, limit: &'static str, client: &str) {
         if let Some(suppressed) = self.limits.admit(now, limit) {
+            self.logged_limit = Some(limit);
             warn!(
                 name: "limit_reached", target: "clients",
-                limit, client, suppressed, "limit reached"
+                limit, client, why = self.explain_limit(limit), suppressed, "limit reached"
             );
         }
     }

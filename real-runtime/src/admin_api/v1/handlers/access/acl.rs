@@ -111,7 +111,7 @@ pub(in crate::admin_api::v1) async fn test(
         let permissions = config::permissions(std::slice::from_ref(rule), client, user).map_err(|_| {
             ApiError::bad_request(format!(
                 "this client cannot connect, because its name would change the meaning of the filter of rule \
-                 {}; choose a name without `+`, `#`, `/` and `$`",
+                 {}; choose a name without `+`, `#` and `$`",
                 listed.position
             ))
         })?;
