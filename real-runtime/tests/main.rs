@@ -8,6 +8,7 @@ mod administration;
 mod alerts;
 mod balancing;
 mod checking;
+mod devices;
 mod encrypted;
 mod events;
 mod invitation;
