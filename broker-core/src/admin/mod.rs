@@ -85,6 +85,8 @@ pub trait Admin {
     fn peer_address(&self, conn: ConnId) -> Option<&str>;
     /// Sets whether clients without a user name may connect.
     fn allow_anonymous(&mut self, allowed: bool);
+    /// Makes a new connection anonymous: the user name and password of its CONNECT are discarded.
+    fn ignore_credentials(&mut self, conn: ConnId);
     /// Sets whether all clients are refused with 0x88 (server unavailable) because a restore is expected.
     fn set_awaiting_restore(&mut self, is_awaiting: bool);
     /// Takes the users whose sessions have caused another client's CONNECT to be refused.

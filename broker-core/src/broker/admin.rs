@@ -92,6 +92,10 @@ impl Admin for Node {
         self.gateway.allow_anonymous(allowed);
     }
 
+    fn ignore_credentials(&mut self, conn: ConnId) {
+        self.gateway.ignore_credentials(conn);
+    }
+
     fn set_awaiting_restore(&mut self, is_awaiting: bool) {
         self.gateway.set_awaiting_restore(is_awaiting);
     }

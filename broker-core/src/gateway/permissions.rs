@@ -50,6 +50,14 @@ impl Gateway {
         self.conns.get(id)?.auth.certificate_user()
     }
 
+    /// Discards the user name and password of the connection's CONNECT, so that an unverified name
+    /// cannot claim that user's sessions.
+    pub(crate) fn ignore_credentials(&mut self, id: ConnId) {
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.auth.ignores_credentials = true;
+        }
+    }
+
     /// Returns the remote address of a connection.
     pub(crate) fn peer_address(&self, id: ConnId) -> Option<&str> {
         Some(&self.conns.get(id)?.peer)

@@ -11,6 +11,8 @@ use bytestring::ByteString;
 pub(crate) struct AuthState {
     /// The user authenticated before CONNECT, by a client certificate.
     certificate_user: Option<Box<str>>,
+    /// Whether the client is anonymous regardless of the user name in its CONNECT.
+    pub(crate) ignores_credentials: bool,
     /// The enhanced authentication method, if one is used.
     method: Option<ByteString>,
     /// The enhanced authentication exchange in progress, if any.
@@ -28,8 +30,13 @@ struct Exchange {
 }
 
 impl Empty for AuthState {
-    const NOTHING: &'static Self =
-        &AuthState { certificate_user: None, method: None, exchange: None, refused_as: None };
+    const NOTHING: &'static Self = &AuthState {
+        certificate_user: None,
+        ignores_credentials: false,
+        method: None,
+        exchange: None,
+        refused_as: None,
+    };
 }
 
 impl AuthState {

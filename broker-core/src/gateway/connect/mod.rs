@@ -130,6 +130,10 @@ impl Gateway {
         let mut connect = codec::decode_connect(frame)?;
         if let Some(user) = conn.auth.certificate_user() {
             connect.user_name = Some(ByteString::from(user));
+        } else if conn.auth.ignores_credentials {
+            (connect.user_name, connect.password) = (None, None);
+            // Free the lazily allocated state, which an idle client would otherwise keep.
+            conn.auth = Default::default();
         }
         conn.packet_bytes_max = connect.properties.packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
         let name = ClientName::of(&connect);
