@@ -46,13 +46,13 @@ fn serve(folder: &Path) -> Command {
 
 /// Opens a TLS client connection that trusts the CA in `folder`, and presents the certificate of
 /// `user` if given.
-fn encrypt(folder: &Path, address: SocketAddr, user: Option<&str>) -> Stream {
+pub(crate) fn encrypt(folder: &Path, address: SocketAddr, user: Option<&str>) -> Stream {
     encrypt_with(&client_config(folder, user, rustls::DEFAULT_VERSIONS), address)
 }
 
 /// The configuration for [`encrypt`]. Connections that share it can resume each other's TLS
 /// sessions.
-fn client_config(
+pub(crate) fn client_config(
     folder: &Path,
     user: Option<&str>,
     versions: &[&'static SupportedProtocolVersion],
@@ -78,7 +78,7 @@ fn client_config(
     Arc::new(config)
 }
 
-fn encrypt_with(config: &Arc<ClientConfig>, address: SocketAddr) -> Stream {
+pub(crate) fn encrypt_with(config: &Arc<ClientConfig>, address: SocketAddr) -> Stream {
     let name = ServerName::from(address.ip());
     let client = ClientConnection::new(config.clone(), name).expect("a configuration");
     StreamOwned::new(client, dial(address))

@@ -75,14 +75,16 @@ impl Server {
     fn metrics(&self) -> Response<Body> {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect();
-        let alert_metrics = AlertMetrics { alerts, certificate: self.certificate() };
+        let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };
         let text = metrics::text(node.metrics(), node.health(), alert_metrics);
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 
-    /// The certificate's path and its expiry time, in seconds since the Unix epoch.
-    fn certificate(&self) -> Option<(String, u64)> {
-        let until = self.keys.valid_until()?.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Some((self.config.tls.as_ref()?.certificate.display().to_string(), until.as_secs()))
+    /// The path of each server certificate and its expiry time, in seconds since the Unix epoch.
+    fn certificates(&self) -> Vec<(String, u64)> {
+        let seconds =
+            |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let files = self.keys.valid_until().into_iter();
+        files.map(|(file, until)| (file.display().to_string(), seconds(until))).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::access_control::SharedGuard;
 use super::cluster::Cluster;
-use crate::config::{Config, ExtraOptions};
+use crate::config::{Config, ExtraOptions, Listeners};
 use crate::node::SharedNode;
 use crate::transport::tls::Keys;
 use crate::transport::{Net, SecureNet, TokioNet};
@@ -21,4 +21,11 @@ pub(super) struct Server {
     /// The configuration with which the node started.
     pub(super) config: Config,
     pub(super) extra: ExtraOptions,
+}
+
+impl Server {
+    /// The client listeners with which the node started.
+    pub(super) fn listeners(&self) -> Listeners {
+        Listeners::new(&self.config, &self.extra.listener)
+    }
 }

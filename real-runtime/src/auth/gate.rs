@@ -186,7 +186,11 @@ impl AuthProvider for PasswordGate {
 
 /// The client's permissions under `acl`. `None` if substituting its client identifier or user name
 /// for `%c` or `%u` would change the meaning of a rule's filter.
-fn permissions_under(acl: &[AclRule], client_id: &str, user: Option<&str>) -> Option<Arc<Permissions>> {
+pub(crate) fn permissions_under(
+    acl: &[AclRule],
+    client_id: &str,
+    user: Option<&str>,
+) -> Option<Arc<Permissions>> {
     /// The allow-all permissions for an empty ACL, shared by all clients.
     static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =
         LazyLock::new(|| config::permissions(&[], "", None).map(Arc::new).ok());

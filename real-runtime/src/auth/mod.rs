@@ -6,8 +6,8 @@ mod password_cache;
 mod passwords;
 mod scram;
 
-pub(crate) use gate::decision;
 pub use gate::{Anonymous, PasswordGate};
+pub(crate) use gate::{decision, permissions_under};
 #[cfg(not(madsim))]
 pub(crate) use passwords::check_name;
 pub use passwords::{NameError, PasswordFileError, Passwords};

@@ -7,9 +7,10 @@ use crate::commands::args::value;
 use crate::commands::output::print;
 use crate::commands::serve::{DryRunReport, dry_run};
 use crate::config::replica_count;
-use crate::config::{ClusterOptions, Config, Source, shadowed_rules};
+use crate::config::{
+    Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
+};
 use crate::error::Failure;
-use crate::util::address::Address;
 use broker_core::membership::Directory;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use std::fmt::Write as _;
@@ -42,32 +43,22 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 pub fn run(path: &Path) -> Result<(), Failure> {
     let (config, extra) = Source::read(path)?.checked_all()?;
     let report = dry_run(&config, &extra)?;
-    print(&summary(&config, &report))
+    print(&summary(&config, &Listeners::new(&config, &extra.listener), &report))
 }
 
-fn summary(config: &Config, report: &DryRunReport) -> String {
+fn summary(config: &Config, listeners: &Listeners, report: &DryRunReport) -> String {
     let mut out = String::new();
     let mut line = |label: &str, value: String| {
         writeln!(out, "{label:<10}{value}").expect("writing to a String cannot fail");
     };
-    let list =
-        |addresses: &[Address]| addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    let tls = config.tls.as_ref().map_or(&[][..], |tls| &tls.listen);
-    let (websocket, plain) = (&config.websocket, config.plaintext_addresses());
-    let listeners = [
-        ("mqtt", &plain[..]),
-        ("mqtts", tls),
-        ("ws", &websocket.listen[..]),
-        ("wss", &websocket.listen_tls[..]),
-    ];
-    for (protocol, addresses) in listeners.into_iter().filter(|(_, addresses)| !addresses.is_empty()) {
-        line(protocol, list(addresses));
+    for listener in listeners.iter() {
+        line(listener.protocol.scheme(), describe(listener));
     }
     line(
         "users",
         match report.users {
             Some(count) => count.to_string(),
-            None if config.needs_certificates() => {
+            None if listeners.iter().any(|listener| listener.login.requires_certificate) => {
                 "clients with a certificate, on the TLS listeners".to_owned()
             }
             None => "anyone, without a password".to_owned(),
@@ -103,6 +94,35 @@ fn summary(config: &Config, report: &DryRunReport) -> String {
     out + "A node can start with this configuration.\n"
 }
 
+/// The addresses of a listener, followed by its policy if it has its own.
+fn describe(listener: &ListenerConfig) -> String {
+    let addresses = listener.addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    if listener.source == ListenerSource::Shorthand {
+        return addresses;
+    }
+    let login = listener.login;
+    let mut policy = String::from(match login.authentication {
+        Authentication::None => "anonymous",
+        Authentication::Password => "password",
+        Authentication::Certificate => "certificate",
+        Authentication::CertificateOrPassword => "certificate or password",
+        Authentication::CertificateAndPassword => "certificate and password",
+    });
+    if login.allows_anonymous && login.authentication != Authentication::None {
+        policy += " or anonymous";
+    }
+    if login.requires_certificate && !login.authentication.uses_common_name() {
+        policy += "; certificate required";
+    }
+    if login.uses_certificates() && !listener.protocol.is_encrypted() {
+        policy += "; the proxy verifies certificates";
+    }
+    if listener.connections_max > 0 {
+        policy += &format!("; connection limit {}", listener.connections_max);
+    }
+    format!("{addresses} ({policy})")
+}
+
 /// Describes how many nodes may fail while every shard keeps a quorum.
 fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
     if cluster.federation().is_some() {
@@ -123,14 +143,15 @@ fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> S
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterOptions, Config, Directory, DryRunReport, fault_tolerance, run, summary};
+    use super::{ClusterOptions, Config, Directory, DryRunReport, Listeners, fault_tolerance, run, summary};
     use broker_core::ids::NodeId;
     use broker_core::membership::Member;
     use std::fs;
 
     #[test]
     fn summary_describes_the_configuration() {
-        let text = summary(&Config::default(), &DryRunReport::default());
+        let config = Config::default();
+        let text = summary(&config, &Listeners::new(&config, &[]), &DryRunReport::default());
         assert!(text.starts_with("mqtt      127.0.0.1:1883, [::1]:1883\nusers     anyone"), "{text}");
     }
 

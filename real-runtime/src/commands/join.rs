@@ -208,7 +208,8 @@ fn join_cluster(
     let text = configure(node.0)?;
     // Check that the node can start before adding it. A member that never starts would reduce the
     // fault tolerance of every shard assigned to it.
-    if serve::dry_run(&checked(text.clone())?, &crate::config::ExtraOptions::default())?.lacks_address {
+    let (config, extra) = Source::from_text(Path::new(CONFIG_FILE), text.clone()).checked_all()?;
+    if serve::dry_run(&config, &extra)?.lacks_address {
         return Err(Failure::run(format!(
             "the token is for {host}, which is not an address of this host; use the token on that host, \
              or create a new token with `quorate invite`"
@@ -223,6 +224,10 @@ fn join_cluster(
     tasks.block_on(runtime, client.decide(&change, |_| Ok(())))?;
     fs::rename(PENDING_CONFIG_FILE, CONFIG_FILE)
         .map_err(|error| Failure::run(format!("cannot write {CONFIG_FILE}: {error}")))?;
+    for warning in settings.listeners.iter().flat_map(|listeners| listeners.warnings(host)) {
+        // Ignore write errors: the node can serve without this warning.
+        let _ = writeln!(io::stderr(), "warning: {warning} in {CONFIG_FILE}, and restart this node");
+    }
     if settings.is_partial {
         // Ignore write errors: the node can serve without this warning.
         let _ = writeln!(
@@ -259,7 +264,11 @@ fn write_files(
         Some(text) => write("passwords", text)?,
         None => drop(config.remove("password_file")),
     }
-    settings.apply(&mut config).iter().try_for_each(|(file, text)| write(file, text))?;
+    let mut files = settings.apply(&mut config);
+    if let Some(listeners) = &settings.listeners {
+        listeners.apply(&mut config, host, &mut files);
+    }
+    files.iter().try_for_each(|(file, text)| write(file, text))?;
     Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
 }
 

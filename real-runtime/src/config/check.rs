@@ -5,6 +5,7 @@ use super::invalid_option::{InvalidOption, check_range, invalid};
 use super::listen_conflicts;
 use super::sections::alerts;
 use super::sections::cluster;
+use super::sections::listener::{self, ListenerOptions};
 use super::sections::monitoring;
 use super::sections::tls;
 use super::sections::websocket;
@@ -23,13 +24,14 @@ const SEGMENT_BYTES_MAX: u64 = 4 << 30;
 const CONCURRENT_CHECKS_MAX: u64 = 1_024;
 
 /// Validates all sections and returns the first error.
-pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
-    check_listen(config)?;
-    tls::check(config)?;
+pub(super) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), InvalidOption> {
+    check_listen(config, !tables.is_empty())?;
+    tls::check(config, !tables.is_empty())?;
+    listener::check(config, tables)?;
     websocket::check(config)?;
     monitoring::check(config)?;
     alerts::check(config)?;
-    listen_conflicts::check(config)?;
+    listen_conflicts::check(config, tables)?;
     check_client_ids(config)?;
     check_limits(config)?;
     cluster::check(config)?;
@@ -53,9 +55,9 @@ pub(super) fn check_acl(config: &Config) -> Result<(), InvalidOption> {
     Ok(())
 }
 
-fn check_listen(config: &Config) -> Result<(), InvalidOption> {
+fn check_listen(config: &Config, has_tables: bool) -> Result<(), InvalidOption> {
     let listen = config.plaintext_addresses();
-    if listen.is_empty() && config.tls.is_none() && config.websocket.listen.is_empty() {
+    if !has_tables && listen.is_empty() && config.tls.is_none() && config.websocket.listen.is_empty() {
         let message = "`listen` is empty; add at least one address, such as \"127.0.0.1:1883\"";
         return Err(invalid("listen", message.to_owned()));
     }
@@ -101,7 +103,7 @@ fn check_client_ids(config: &Config) -> Result<(), InvalidOption> {
              `password_file` (see `quorate passwd`)"
         ));
     }
-    if config.allow_anonymous && (replaced || (!prefixes.is_empty() && prefixes.iter().all(needs_name))) {
+    if config.allow_anonymous && config.client_ids_need_user_name() {
         return reject(&format!(
             "`allow_anonymous` admits clients without a user name, but `{key}` requires a user name; \
              remove `allow_anonymous`, or add a prefix without %u"
@@ -153,8 +155,12 @@ fn check_limits(config: &Config) -> Result<(), InvalidOption> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Config, check};
+    use super::{Config, InvalidOption};
     use std::path::PathBuf;
+
+    fn check(config: &Config) -> Result<(), InvalidOption> {
+        super::check(config, &[])
+    }
 
     fn open_to_all() -> Config {
         Config { listen: vec!["0.0.0.0:1883".parse().expect("an address")], ..Config::default() }

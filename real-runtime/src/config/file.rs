@@ -81,6 +81,9 @@ impl Source {
             .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
         node_id.apply(&mut config);
         names.apply(&mut config);
+        if !extra.listener.is_empty() {
+            remove_default_addresses(&mut config, table.get_ref());
+        }
         if self.resolves_paths {
             paths::resolve(&mut config, &mut extra, &self.path);
         }
@@ -99,7 +102,7 @@ impl Source {
     /// Like [`Source::checked`], and also returns the sections that are not part of `Config`.
     pub(crate) fn checked_all(&self) -> Result<(Config, ExtraOptions), Failure> {
         let (config, extra) = self.parse_all()?;
-        config.check().and_then(|()| extra.check()).map_err(|error| self.failure(&error))?;
+        config.check_with(&extra).map_err(|error| self.failure(&error))?;
         Ok((config, extra))
     }
 
@@ -118,6 +121,12 @@ impl Source {
             let name = key.get_ref().as_ref();
             if !options::names("").contains(&name) {
                 return Err(self.unknown_key("", key));
+            }
+            if options::is_repeated(name) && value.get_ref().is_table() {
+                let location = self.location(key.span().start);
+                return Err(Failure::usage(format!(
+                    "{location}: `{name}` is a list of tables; write [[{name}]], with double brackets"
+                )));
             }
             for (section_key, _) in tables_in(value.get_ref()).flatten() {
                 if !options::names(name).contains(&section_key.get_ref().as_ref()) {
@@ -173,6 +182,17 @@ impl Source {
     }
 }
 
+/// Empties the listen addresses that `file` does not set. Beside `[[listener]]` tables, they would
+/// open ports with a policy that the file does not show.
+fn remove_default_addresses(config: &mut Config, file: &DeTable<'_>) {
+    if span_of(file, "listen").is_none() {
+        config.listen.clear();
+    }
+    if let Some(tls) = config.tls.as_mut().filter(|_| span_of(file, "tls.listen").is_none()) {
+        tls.listen.clear();
+    }
+}
+
 /// The tables directly in a value: the value itself if it is a table, or the elements of an array
 /// of tables.
 fn tables_in<'a, 'i>(value: &'a DeValue<'i>) -> impl Iterator<Item = &'a DeTable<'i>> {
@@ -196,10 +216,17 @@ fn key_at(table: &DeTable<'_>, offset: usize) -> Option<String> {
     None
 }
 
-/// The byte range in the file where `key` is set.
+/// The byte range in the file where `key` is set. A number, as in `listener.2.key`, selects a table
+/// of an array, counted from 1. If that table omits the key, the range is that of its header.
 fn span_of(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
     let (first, rest) = key.split_once('.').map_or((key, None), |(first, rest)| (first, Some(rest)));
     let (name, value) = table.iter().find(|(name, _)| name.get_ref().as_ref() == first)?;
+    if let Some((number, rest)) = rest.and_then(|rest| rest.split_once('.'))
+        && let Ok(number) = number.parse::<usize>()
+    {
+        let item = value.get_ref().as_array()?.get(number.checked_sub(1)?)?;
+        return span_of(item.get_ref().as_table()?, rest).or(Some(item.span()));
+    }
     match rest {
         None => Some(name.span()),
         Some(rest) => tables_in(value.get_ref()).find_map(|inner| span_of(inner, rest)),

@@ -2,19 +2,22 @@
 
 use super::Config;
 use super::invalid_option::{InvalidOption, invalid};
+use super::listeners::Listeners;
+use super::sections::listener::ListenerOptions;
 use crate::util::address::Address;
 
 /// Rejects an address that is listed twice, or that overlaps with `0.0.0.0` or `[::]` on the same
 /// port.
-pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
-    let addresses = listen_addresses(config);
-    for (index, (key, address)) in addresses.iter().enumerate() {
-        let Some((other_key, other)) = addresses[..index].iter().find(|(_, other)| conflicts(address, other))
+pub(super) fn check(config: &Config, tables: &[ListenerOptions]) -> Result<(), InvalidOption> {
+    let addresses = listen_addresses(config, tables);
+    for (index, (key, name, address)) in addresses.iter().enumerate() {
+        let Some((_, other_name, other)) =
+            addresses[..index].iter().find(|(.., other)| conflicts(address, other))
         else {
             continue;
         };
         let options =
-            if key == other_key { String::new() } else { format!(", in `{other_key}` and in `{key}`") };
+            if name == other_name { String::new() } else { format!(", in {other_name} and in {name}") };
         let message = match address == other {
             true => format!("{address} is listed twice{options}; remove one entry"),
             false => format!(
@@ -27,22 +30,25 @@ pub(super) fn check(config: &Config) -> Result<(), InvalidOption> {
     Ok(())
 }
 
-/// All listen addresses of the node, each with the key of its option.
-fn listen_addresses(config: &Config) -> Vec<(&'static str, Address)> {
-    let tls = config.tls.as_ref().map(|tls| tls.listen.clone()).unwrap_or_default();
+/// All listen addresses of the node, each with the key and the displayed name of its option.
+fn listen_addresses(config: &Config, tables: &[ListenerOptions]) -> Vec<(String, String, Address)> {
+    let listeners = Listeners::new(config, tables);
+    let clients =
+        listeners.iter().map(|listener| (listener.key(), listener.option_name(), listener.addresses.clone()));
     let members = config.cluster.as_ref().map(|cluster| cluster.listen_address());
     let monitoring = config.monitoring.clone().map(|monitoring| (monitoring.listen, monitoring.listen_tls));
     let (http, https) = monitoring.unwrap_or_default();
-    let lists = [
-        ("listen", config.plaintext_addresses()),
-        ("tls.listen", tls),
-        ("websocket.listen", config.websocket.listen.clone()),
-        ("websocket.listen_tls", config.websocket.listen_tls.clone()),
+    let others = [
         ("monitoring.listen", http),
         ("monitoring.listen_tls", https),
         ("cluster.listen", members.into_iter().collect()),
     ];
-    lists.into_iter().flat_map(|(key, list)| list.into_iter().map(move |address| (key, address))).collect()
+    clients
+        .chain(others.map(|(key, list)| (key.to_owned(), format!("`{key}`"), list)))
+        .flat_map(|(key, name, list)| {
+            list.into_iter().map(move |address| (key.clone(), name.clone(), address))
+        })
+        .collect()
 }
 
 fn conflicts(one: &Address, other: &Address) -> bool {
@@ -64,7 +70,7 @@ mod tests {
     fn rejection(text: &str) -> Option<(String, String)> {
         let config: Config =
             Source::from_text(Path::new("q.toml"), text.to_owned()).parse().expect("well-formed");
-        check(&config).err().map(|error| (error.key, error.sentence))
+        check(&config, &[]).err().map(|error| (error.key, error.sentence))
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod host_names;
 mod hostname_node_id;
 mod invalid_option;
 mod listen_conflicts;
+mod listeners;
 mod options;
 mod paths;
 #[cfg(not(madsim))]
@@ -36,10 +37,12 @@ pub use host_names::MemberNames;
 #[cfg(not(madsim))]
 pub(crate) use hostname_node_id::host_name;
 pub use invalid_option::InvalidOption;
+pub(crate) use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::auth::AuthOptions;
 pub use sections::cluster::{ClusterOptions, MemberOption};
+pub(crate) use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
 pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
 pub use sections::net::NetOptions;
@@ -109,7 +112,8 @@ section! {
         /// disables publishing. The values expire after three intervals without an update.
         pub sys_interval_s: u32 = 10,
         /// Whether clients may connect without a user name. Without a `password_file` any client
-        /// may connect, but only on loopback addresses unless this option is true.
+        /// may connect, but only on loopback addresses unless this option is true. Each
+        /// `[[listener]]` has its own option.
         pub allow_anonymous: bool = false,
         /// The file of users and password hashes (Argon2id), created by `quorate passwd FILE USER`.
         /// A `mosquitto_passwd` file also works. Quorate reads it at startup and on SIGHUP. If a
@@ -194,7 +198,19 @@ impl Config {
     /// # Errors
     /// If values are contradictory or unsafe. The error gives the key and a remedy.
     pub fn check(&self) -> Result<(), InvalidOption> {
-        check::check(self)
+        check::check(self, &[])
+    }
+
+    /// Validates the configuration together with the other sections of its file.
+    pub(crate) fn check_with(&self, extra: &ExtraOptions) -> Result<(), InvalidOption> {
+        check::check(self, &extra.listener).and_then(|()| extra.check())
+    }
+
+    /// Whether no client identifier is available to a client without a user name.
+    fn client_ids_need_user_name(&self) -> bool {
+        let prefixes = &self.client_id_prefixes;
+        self.user_name_as_client_id
+            || (!prefixes.is_empty() && prefixes.iter().all(|prefix| prefix.contains("%u")))
     }
 
     /// All plaintext MQTT listen addresses, with IP addresses first and host names after them.

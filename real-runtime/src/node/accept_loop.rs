@@ -1,5 +1,6 @@
 //! The accept loop of a client listener.
 
+use crate::config::LoginPolicy;
 use crate::node::{Node, SharedNode};
 use crate::transport::{Listener, Stream};
 use std::io;
@@ -10,17 +11,33 @@ use std::time::Duration;
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Accepts connections from `listener` and hands them to `node`. Never returns.
-pub async fn accept<L>(mut listener: L, node: SharedNode<L::Stream>)
+pub async fn accept<L>(listener: L, node: SharedNode<L::Stream>)
 where
+    L: Listener,
+    L::Stream: Stream,
+{
+    accept_with_policy(listener, node, None).await;
+}
+
+/// Like [`accept`]. `login` overrides the policy of the node's authenticator.
+pub(super) async fn accept_with_policy<L>(
+    mut listener: L,
+    node: SharedNode<L::Stream>,
+    login: Option<LoginPolicy>,
+) where
     L: Listener,
     L::Stream: Stream,
 {
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let user = L::user_of(&stream).map(str::to_owned);
+                let (stream, user) = L::take_user(stream);
                 listener.on_revocation(&stream, node.borrow().next_client_disconnector());
-                Node::open_as(&node, stream, peer, user.as_deref());
+                if Node::open_as(&node, stream, peer, user.as_deref())
+                    && let Some(login) = login
+                {
+                    node.borrow_mut().set_policy_of_last_client(login);
+                }
             }
             // The peer closed the connection before this node accepted it.
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

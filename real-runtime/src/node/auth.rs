@@ -3,12 +3,13 @@
 
 use super::{Node, SharedNode};
 use crate::access::FileAccess;
-use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision};
-use crate::config::{AclRule, Config};
+use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision, permissions_under};
+use crate::config::{AclRule, Authentication, Config, Listeners, LoginPolicy};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
 use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
 use broker_core::ids::ConnId;
+use broker_core::internal::admin;
 use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,7 +22,11 @@ pub struct Authenticator {
     /// Authenticates against the merged files and replicated settings.
     gate: Gate,
     limits: AuthLimits,
-    policy: LoginPolicy,
+    /// The node-wide `allow_anonymous`, which `gate` enforces.
+    allows_anonymous: bool,
+    listeners: Listeners,
+    /// The policies of the connections for which `gate` alone would decide differently.
+    overrides: BTreeMap<ConnId, LoginPolicy>,
     /// Number of password checks in progress.
     running: u32,
     /// Clients waiting for a password check.
@@ -42,14 +47,6 @@ pub struct AuthLimits {
     pub at_once_max: u32,
     /// Maximum number of running and queued password checks combined.
     pub waiting_max: u32,
-}
-
-/// The options that determine which clients can log in without a password.
-#[derive(Debug, Default)]
-struct LoginPolicy {
-    allows_anonymous: bool,
-    accepts_certificates: bool,
-    requires_certificate: bool,
 }
 
 #[derive(Debug)]
@@ -97,7 +94,9 @@ impl Authenticator {
             files,
             gate,
             limits,
-            policy: LoginPolicy::default(),
+            allows_anonymous: false,
+            listeners: Listeners::default(),
+            overrides: BTreeMap::new(),
             running: 0,
             waiting: VecDeque::new(),
             exchanges: BTreeMap::new(),
@@ -107,22 +106,23 @@ impl Authenticator {
     }
 
     /// Takes the options that apply once the replicated settings have users.
-    pub(super) fn configure(&mut self, config: &Config) {
+    pub(super) fn configure(&mut self, config: &Config, listeners: Listeners) {
         self.limits = AuthLimits::of(config);
-        self.policy = LoginPolicy {
-            allows_anonymous: config.allow_anonymous,
-            accepts_certificates: config.accepts_client_certificates(),
-            requires_certificate: config.plaintext_addresses().is_empty() && config.needs_certificates(),
-        };
+        self.allows_anonymous = config.allow_anonymous;
+        self.listeners = listeners;
     }
 
     pub(super) fn accepts_certificates(&self) -> bool {
-        self.policy.accepts_certificates
+        self.listeners.have_certificate_users()
     }
 
     /// Whether clients without a user name can connect while passwords are checked.
     pub(super) fn admits_anonymous(&self) -> bool {
-        self.policy.allows_anonymous && !self.policy.requires_certificate
+        self.listeners.admit_anonymous(true)
+    }
+
+    fn is_overridden_by(&self, conn: ConnId, authentication: Authentication) -> bool {
+        self.overrides.get(&conn).is_some_and(|login| login.authentication == authentication)
     }
 
     pub(super) fn checks_passwords(&self) -> bool {
@@ -144,7 +144,7 @@ impl Authenticator {
             (Gate::Anonymous(_), Some(passwords)) => {
                 // A connected client may have claimed one of these names without a password.
                 let names = passwords.entries().map(|(name, _)| name.to_owned()).collect();
-                self.gate = Gate::Passwords(PasswordGate::new(acl, passwords, self.policy.allows_anonymous));
+                self.gate = Gate::Passwords(PasswordGate::new(acl, passwords, self.allows_anonymous));
                 has_changed = true;
                 names
             }
@@ -187,10 +187,15 @@ impl Authenticator {
     /// password.
     pub(super) fn permissions(
         &self,
+        conn: ConnId,
         client_id: &str,
         user: Option<&str>,
         certified_user: Option<&str>,
     ) -> Option<Arc<Permissions>> {
+        if let (None, Some(login)) = (certified_user.or(user), self.overrides.get(&conn)) {
+            let is_admitted = login.admits_anonymous(self.checks_passwords());
+            return is_admitted.then(|| permissions_under(self.acl(), client_id, None))?;
+        }
         match &self.gate {
             Gate::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
             Gate::Passwords(gate) => gate.permissions(client_id, user, certified_user),
@@ -199,9 +204,15 @@ impl Authenticator {
 
     /// Authenticates a client immediately, unless its password must be hashed. `certified_user` is
     /// the user that the transport has authenticated, such as by a TLS client certificate.
-    fn try_decide(&mut self, credentials: &Credentials, certified_user: Option<&str>) -> FastPath {
-        if certified_user.is_some() {
+    fn try_decide(
+        &mut self,
+        conn: ConnId,
+        credentials: &Credentials,
+        certified_user: Option<&str>,
+    ) -> FastPath {
+        if certified_user.is_some() || credentials.user_name.is_none() {
             return FastPath::Decided(decision(self.permissions(
+                conn,
                 &credentials.client_id,
                 None,
                 certified_user,
@@ -223,6 +234,9 @@ impl Authenticator {
 
     /// Processes one step of a client's SCRAM exchange.
     pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthAnswer {
+        if self.is_overridden_by(request.conn, Authentication::None) {
+            return AuthAnswer::Refused("SCRAM is not available with `authentication = \"none\"`".to_owned());
+        }
         let Gate::Passwords(gate) = &self.gate else {
             return AuthAnswer::Refused("SCRAM needs users with passwords, and there are none".to_owned());
         };
@@ -251,6 +265,7 @@ impl Authenticator {
 
     /// Drops the state of a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
+        self.overrides.remove(&conn);
         self.exchanges.remove(&conn);
         self.scram_verified.remove(&conn);
         self.users_without_client_id.remove(&conn);
@@ -281,6 +296,36 @@ impl Authenticator {
     }
 }
 
+impl<S: Stream> Node<S> {
+    /// Applies a listener's policy to the connection that was just opened, before its task first runs.
+    pub(super) fn set_policy_of_last_client(&mut self, login: LoginPolicy) {
+        let conn = self.last_conn;
+        let differs_from_gate = match login.authentication {
+            Authentication::None => {
+                admin::of_mut(&mut *self.broker).into_iter().for_each(|admin| admin.ignore_credentials(conn));
+                true
+            }
+            Authentication::CertificateAndPassword => true,
+            Authentication::Password
+            | Authentication::Certificate
+            | Authentication::CertificateOrPassword => {
+                login.allows_anonymous != self.authenticator.allows_anonymous
+            }
+        };
+        if differs_from_gate {
+            self.authenticator.overrides.insert(conn, login);
+        }
+    }
+
+    /// The user whom a certificate alone authenticates. A client that also needs a password is subject
+    /// to all changes of that password.
+    pub(super) fn certified_user(&self, conn: ConnId) -> Option<&str> {
+        let needs_password =
+            self.authenticator.is_overridden_by(conn, Authentication::CertificateAndPassword);
+        self.broker.proven_user(conn).filter(|_| !needs_password)
+    }
+}
+
 /// Authenticates a client and reports the decision to the core, immediately or after a password
 /// check.
 pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
@@ -289,16 +334,17 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
         return;
     }
     node.note_certificate_login(conn);
-    let Node { authenticator, broker, .. } = &mut *node;
-    let certified_user = broker.proven_user(conn);
+    let certified_user = node.certified_user(conn).map(str::to_owned);
+    let authenticator = &mut node.authenticator;
     let answer = match authenticator.scram_verified.remove(&conn).is_some() {
         // SCRAM has already verified the user, so only the permissions need to be looked up.
         true => FastPath::Decided(decision(authenticator.permissions(
+            conn,
             &credentials.client_id,
             credentials.user_name.as_deref(),
             None,
         ))),
-        false => authenticator.try_decide(&credentials, certified_user),
+        false => authenticator.try_decide(conn, &credentials, certified_user.as_deref()),
     };
     match answer {
         FastPath::Decided(decision) => node.authenticated(conn, decision),
@@ -347,7 +393,7 @@ fn check_next<S: Stream>(shared: &SharedNode<S>) {
             let answer = match answer {
                 Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
                 Decision::Allowed(_) => {
-                    decision(node.authenticator.permissions(&client_id, user.as_deref(), None))
+                    decision(node.authenticator.permissions(conn, &client_id, user.as_deref(), None))
                 }
                 refused => refused,
             };

@@ -21,9 +21,9 @@ impl<S: Stream> Node<S> {
             IncidentKind::Refused if why == BAD_CREDENTIALS => Some(self.password_cause(user).to_owned()),
             IncidentKind::Refused if why == NOT_AUTHORIZED => match in_names() {
                 Some(problem) if problem.refuses_client => Some(problem.to_string()),
-                _ => user
-                    .is_none()
-                    .then(|| "it sent no user name, and `allow_anonymous` is not set".to_owned()),
+                _ => user.is_none().then(|| {
+                    "it sent no user name, and `allow_anonymous` is not set for its listener".to_owned()
+                }),
             },
             _ if *code == ReasonCode::NotAuthorized.code() => in_names().map(|problem| problem.to_string()),
             _ => None,

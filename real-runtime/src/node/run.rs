@@ -2,7 +2,8 @@
 
 pub use crate::os::shutdown::ShutdownSignal;
 
-use crate::node::accept_loop::accept;
+use crate::config::LoginPolicy;
+use crate::node::accept_loop::accept_with_policy;
 use crate::node::{Membership, Node, SharedNode, TurnTask};
 use crate::storage::StorageError;
 use crate::transport::{Net, Stream};
@@ -55,9 +56,21 @@ pub async fn run_node<N>(
 where
     N: Net + Clone + 'static,
 {
+    run_with_policies(net, handles, &[], stop).await
+}
+
+/// Like [`run_node`], with the login policy of each listener in `handles`, in the same order.
+pub(crate) async fn run_with_policies<N: Net + Clone + 'static>(
+    net: &N,
+    handles: NodeHandles<N>,
+    logins: &[LoginPolicy],
+    stop: &mut impl ShutdownSignal,
+) -> Result<(), RunError> {
     let NodeHandles { node, listeners, peers, shutdown_timeout } = handles;
-    let accepting: Vec<_> =
-        listeners.into_iter().map(|listener| spawn_local(accept(listener, node.clone()))).collect();
+    let accept = |(index, listener): (usize, _)| {
+        spawn_local(accept_with_policy(listener, node.clone(), logins.get(index).copied()))
+    };
+    let accepting: Vec<_> = listeners.into_iter().enumerate().map(accept).collect();
     if let Some((listener, membership)) = peers {
         Node::join(&node, net, listener, membership);
     }

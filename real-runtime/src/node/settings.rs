@@ -4,7 +4,7 @@ use super::{Node, SharedNode};
 use crate::access::bans::BanIndex;
 use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
-use crate::config::{AclRule, AdmissionLimits, Config, ProtectionOptions};
+use crate::config::{AclRule, AdmissionLimits, Config, Listeners, ProtectionOptions};
 use crate::transport::Stream;
 use crate::util::clock;
 use broker_core::Connected;
@@ -63,8 +63,13 @@ pub(super) struct AccessState {
 
 impl<S: Stream> Node<S> {
     /// Passes the options that the replicated settings override or depend on.
-    pub(crate) fn configure_access(&mut self, config: &Config, transport: TransportHook) {
-        self.authenticator.configure(config);
+    pub(crate) fn configure_access(
+        &mut self,
+        config: &Config,
+        listeners: Listeners,
+        transport: TransportHook,
+    ) {
+        self.authenticator.configure(config, listeners);
         self.access.protection = Some(config.protection.clone());
         self.access.transport = Some(transport);
         self.events.set_limits(config);
@@ -139,7 +144,7 @@ impl<S: Stream> Node<S> {
 
     /// Records a login by certificate, so that removing the user's password keeps the sessions.
     pub(super) fn note_certificate_login(&mut self, conn: ConnId) {
-        if let Some(user) = self.broker.proven_user(conn)
+        if let Some(user) = self.certified_user(conn)
             && self.authenticator.files.hash_of(user).is_some()
         {
             self.access.certificate_logins.insert(user.to_owned());
@@ -149,7 +154,7 @@ impl<S: Stream> Node<S> {
     /// The users who are known to have a client certificate.
     pub(crate) fn certificate_users(&self) -> BTreeSet<String> {
         let clients = self.broker.connected().into_iter();
-        let connected = clients.filter_map(|client| self.broker.proven_user(client.conn).map(str::to_owned));
+        let connected = clients.filter_map(|client| self.certified_user(client.conn).map(str::to_owned));
         connected.chain(self.access.certificate_logins.iter().cloned()).collect()
     }
 
@@ -252,7 +257,7 @@ impl<S: Stream> Node<S> {
                 continue;
             }
             let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
-            if has_changed && self.broker.proven_user(conn).is_none() {
+            if has_changed && self.certified_user(conn).is_none() {
                 self.broker.set_permissions(conn, None);
                 self.schedule_turn();
             } else {
@@ -262,8 +267,8 @@ impl<S: Stream> Node<S> {
     }
 
     pub(super) fn apply_permissions(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
-        let certified_user = self.broker.proven_user(conn);
-        let permissions = self.authenticator.permissions(client_id, user, certified_user);
+        let certified_user = self.certified_user(conn);
+        let permissions = self.authenticator.permissions(conn, client_id, user, certified_user);
         self.broker.set_permissions(conn, permissions);
         self.schedule_turn();
     }

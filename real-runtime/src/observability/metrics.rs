@@ -21,8 +21,8 @@ type Label = (&'static str, String);
 pub(crate) struct AlertMetrics {
     /// The names of the alerts that are active at this node.
     pub(crate) alerts: BTreeSet<String>,
-    /// The path of the node's certificate and its expiry time, in seconds since the Unix epoch.
-    pub(crate) certificate: Option<(String, u64)>,
+    /// The path of each server certificate and its expiry time, in seconds since the Unix epoch.
+    pub(crate) certificates: Vec<(String, u64)>,
 }
 
 /// Renders the metrics in the Prometheus text format.
@@ -132,10 +132,10 @@ impl Collector for Scrape {
             lag,
         )?;
 
-        let AlertMetrics { alerts, certificate } = &self.alert_metrics;
+        let AlertMetrics { alerts, certificates } = &self.alert_metrics;
         let alerts = alerts.iter().map(|alert| ([("alert", alert.clone())], 1));
         out.gauges("quorate_alert_active", "1 for each alert that is active at this node", alerts)?;
-        let expiry = certificate.iter().map(|(file, expiry)| ([("file", file.clone())], *expiry));
+        let expiry = certificates.iter().map(|(file, expiry)| ([("file", file.clone())], *expiry));
         out.gauges("quorate_certificate_expiry_seconds", "Certificate expiry time, in Unix time", expiry)?;
 
         let sizes = [

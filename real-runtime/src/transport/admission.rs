@@ -25,6 +25,8 @@ pub struct Admission {
     /// Number of open connections that count towards `listener_max`.
     listener: Rc<RefCell<u32>>,
     listener_max: u32,
+    /// Whether `listener_max` is the limit of a `[[listener]]` table.
+    is_table: bool,
 }
 
 #[derive(Debug, Default)]
@@ -54,6 +56,9 @@ pub enum AdmissionError {
     /// The limit on the connect rate per IP address.
     #[error("the client's IP address connects faster than `protection.connects_per_second_max` allows")]
     RateExceeded,
+    /// The limit of a `[[listener]]` table.
+    #[error("the listener has reached `listener.connections_max`")]
+    ListenerLimit,
 }
 
 /// A permit for one connection, released on drop.
@@ -80,6 +85,11 @@ impl Admission {
         Admission { listener: Rc::default(), listener_max: connections_max, ..self.clone() }
     }
 
+    /// Like [`Admission::for_listeners`], for the addresses of one `[[listener]]` table.
+    pub(crate) fn for_table(&self, connections_max: u32) -> Self {
+        Admission { is_table: true, ..self.for_listeners(connections_max) }
+    }
+
     /// Whether any limit is set.
     pub fn has_limits(&self) -> bool {
         let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
@@ -91,7 +101,7 @@ impl Admission {
         match error {
             AdmissionError::TooManyConnections => self.limits.get().per_address_max,
             AdmissionError::RateExceeded => self.limits.get().per_second_max,
-            AdmissionError::ListenerFull => self.listener_max,
+            AdmissionError::ListenerFull | AdmissionError::ListenerLimit => self.listener_max,
         }
     }
 
@@ -103,7 +113,10 @@ impl Admission {
         let AdmissionLimits { per_address_max, per_second_max } = self.limits.get();
         let mut listener = self.listener.borrow_mut();
         if self.listener_max > 0 && *listener >= self.listener_max {
-            return Err(AdmissionError::ListenerFull);
+            return Err(match self.is_table {
+                true => AdmissionError::ListenerLimit,
+                false => AdmissionError::ListenerFull,
+            });
         }
         let (address, now) = (address_key(peer.ip()), Instant::now());
         let mut addresses = self.addresses.borrow_mut();

@@ -4,7 +4,7 @@
 
 use super::admission::{Admission, Permit};
 use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};
-use super::proxy_protocol::listener::ProxyListener;
+use super::proxy_protocol::listener::{Forwarded, ProxyListener};
 use super::stream::SecureStream;
 use super::tls::{self, Accepted, Keys, PeerKind};
 use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
@@ -47,8 +47,12 @@ where
     async fn accept(&mut self) -> io::Result<(Self::Stream, SocketAddr)> {
         match self {
             SecureListener::Plain(listener, admission) => {
-                let (stream, peer) = listener.accept().await?;
-                Ok((SecureStream::Plain(stream, admit(admission.as_ref(), peer)?), peer))
+                let (Forwarded { stream, user }, peer) = listener.accept_forwarded().await?;
+                let stream = SecureStream::Plain(stream, admit(admission.as_ref(), peer)?);
+                Ok(match user {
+                    Some(user) => (SecureStream::Certified(Box::new(stream), user), peer),
+                    None => (stream, peer),
+                })
             }
             SecureListener::Tls(handshakes) => handshakes.next().await,
             // Boxed because the future is recursive: a WebSocket listener wraps another listener.
@@ -58,6 +62,15 @@ where
 
     fn user_of(stream: &Self::Stream) -> Option<&str> {
         stream.user()
+    }
+
+    fn take_user(stream: Self::Stream) -> (Self::Stream, Option<String>) {
+        let user = stream.user().map(str::to_owned);
+        match stream {
+            // Only the inner stream can be parked or offloaded.
+            SecureStream::Certified(inner, _) => (*inner, user),
+            other => (other, user),
+        }
     }
 
     fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {

@@ -139,6 +139,11 @@ pub trait Listener {
         let _ = stream;
         None
     }
+    /// Returns [`Listener::user_of`] together with the stream, which need no longer store the user.
+    fn take_user(stream: Self::Stream) -> (Self::Stream, Option<String>) {
+        let user = Self::user_of(&stream).map(str::to_owned);
+        (stream, user)
+    }
     /// Registers `disconnect` to be called if the client's certificate is revoked or its CA is no
     /// longer trusted while `stream` exists. A listener without TLS never calls it.
     fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {

@@ -20,7 +20,7 @@ use super::proxy_protocol::listener::ProxyListener;
 use super::stream::SecureStream;
 use super::tls::{self, Keys, PeerKind};
 use super::websocket::WebSocketLimits;
-use crate::config::Network;
+use crate::config::{ListenerConfig, ListenerSource, LoginPolicy, Network};
 use crate::util::address::Address;
 use std::io;
 use std::net::SocketAddr;
@@ -40,6 +40,10 @@ pub struct SecureNet<N> {
     admissions: (Admission, Admission),
     /// The networks of trusted proxies in front of the client listeners.
     proxies: Rc<[Network]>,
+    /// The policy for the client certificates that the proxies report. The default ignores them.
+    proxy_login: LoginPolicy,
+    /// Selects the certificates of TLS listeners for clients.
+    source: ListenerSource,
 }
 
 impl<N: Net> SecureNet<N> {
@@ -51,6 +55,8 @@ impl<N: Net> SecureNet<N> {
             handshakes_max: HANDSHAKES_MAX,
             admissions: Default::default(),
             proxies: Rc::default(),
+            proxy_login: LoginPolicy::default(),
+            source: ListenerSource::Shorthand,
         }
     }
 
@@ -68,6 +74,17 @@ impl<N: Net> SecureNet<N> {
     /// Expects a PROXY protocol header on client connections from these networks.
     pub fn with_proxies(self, proxies: &[Network]) -> Self {
         SecureNet { proxies: proxies.into(), ..self }
+    }
+
+    /// Applies the certificates, proxies and connection limit of `listener` to the addresses bound next.
+    pub(crate) fn with_listener(mut self, listener: &ListenerConfig) -> Self {
+        if let ListenerSource::Table(_) = listener.source {
+            let admission = self.admission().for_table(listener.connections_max);
+            self.admissions = (admission.clone(), admission);
+        }
+        let proxy_login =
+            if listener.protocol.is_encrypted() { LoginPolicy::default() } else { listener.login };
+        SecureNet { source: listener.source, proxy_login, ..self.with_proxies(&listener.proxies) }
     }
 
     /// The admission control of the client listeners.
@@ -91,7 +108,7 @@ impl<N: Net> SecureNet<N> {
         handshake_timeout: Duration,
     ) -> io::Result<SecureListener<N::Listener>> {
         let listener = self.bind_with_proxies(address, handshake_timeout).await?;
-        Ok(self.tls_listener(listener, PeerKind::Clients, handshake_timeout))
+        Ok(self.tls_listener(listener, PeerKind::Clients(self.source), handshake_timeout))
     }
 
     /// Listens on `address` for WebSocket clients. `handshake_timeout` is the timeout of each
@@ -148,7 +165,7 @@ impl<N: Net> SecureNet<N> {
         handshake_timeout: Duration,
     ) -> io::Result<ProxyListener<N::Listener>> {
         let listener = self.net.bind(address).await?;
-        Ok(ProxyListener::new(listener, self.limits(handshake_timeout), &self.proxies))
+        Ok(ProxyListener::new(listener, self.limits(handshake_timeout), &self.proxies, self.proxy_login))
     }
 
     fn limits(&self, handshake_timeout: Duration) -> HandshakeLimits {
@@ -161,7 +178,7 @@ impl<N: Net> SecureNet<N> {
         peer_kind: PeerKind,
         handshake_timeout: Duration,
     ) -> SecureListener<N::Listener> {
-        let admission = (peer_kind == PeerKind::Clients).then(|| self.admissions.1.clone());
+        let admission = (peer_kind != PeerKind::Members).then(|| self.admissions.1.clone());
         let limits = self.limits(handshake_timeout);
         SecureListener::Tls(Handshakes::new(listener, self.keys.clone(), peer_kind, limits, admission))
     }

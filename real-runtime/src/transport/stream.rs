@@ -25,6 +25,8 @@ pub enum SecureStream<S> {
     Dialled(Box<client::TlsStream<S>>),
     /// A proxy for a plaintext or TLS socket that is offloaded to an I/O thread.
     Distant(OffloadedSocket, Option<Permit>),
+    /// Plaintext from a proxy that terminates TLS, with the user in the client's certificate.
+    Certified(Box<SecureStream<S>>, Box<str>),
 }
 
 /// The proxy stream for a TCP or TLS socket that is offloaded to an I/O thread.
@@ -36,6 +38,7 @@ impl<S: Stream> SecureStream<S> {
         match self {
             SecureStream::Accepted(accepted) => accepted.user.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().user(),
+            SecureStream::Certified(_, user) => Some(user),
             SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
         }
     }
@@ -45,7 +48,10 @@ impl<S: Stream> SecureStream<S> {
         match self {
             SecureStream::Accepted(accepted) => accepted.peer_certificate.as_deref(),
             SecureStream::Web(socket) => socket.get_ref().peer_certificate(),
-            SecureStream::Plain(..) | SecureStream::Dialled(_) | SecureStream::Distant(..) => None,
+            SecureStream::Plain(..)
+            | SecureStream::Certified(..)
+            | SecureStream::Dialled(_)
+            | SecureStream::Distant(..) => None,
         }
     }
 }
@@ -68,6 +74,10 @@ macro_rules! delegate {
                 $call
             }
             SecureStream::Dialled(stream) => {
+                let $stream = Pin::new(&mut **stream);
+                $call
+            }
+            SecureStream::Certified(stream, _) => {
                 let $stream = Pin::new(&mut **stream);
                 $call
             }
@@ -115,6 +125,7 @@ impl<S: Stream> AsyncWrite for SecureStream<S> {
     fn is_write_vectored(&self) -> bool {
         match self {
             SecureStream::Plain(stream, _) => stream.is_write_vectored(),
+            SecureStream::Certified(stream, _) => stream.is_write_vectored(),
             SecureStream::Accepted(_)
             | SecureStream::Web(_)
             | SecureStream::Dialled(_)

@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod listeners;
 mod reload;
 mod single_node;
 

@@ -1,7 +1,7 @@
 //! Test helpers: runs the `quorate` binary as a child process, and provides a minimal MQTT client.
 
 use rustix::process::{Pid, Signal, kill_process};
-use std::io::{BufRead as _, BufReader, ErrorKind, Read, Write};
+use std::io::{BufRead as _, BufReader, Cursor, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
@@ -268,6 +268,18 @@ impl<S: Read + Write> Client<S> {
         let (kind, body) = client.packet();
         assert_eq!(kind, 0x20, "CONNACK");
         (client, [body[0], body[1]])
+    }
+
+    /// The return code for an empty client identifier. `None` if the transport refuses the client.
+    pub(crate) fn return_code_over(mut stream: S, login: Option<(&str, &str)>) -> Option<u8> {
+        let connect = Client::ask(Cursor::new(Vec::new()), "", true, login).stream.into_inner();
+        let mut answer = [0; 4];
+        if let Err(error) = stream.write_all(&connect).and_then(|()| stream.read_exact(&mut answer)) {
+            assert!(!matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut), "no answer");
+            return None;
+        }
+        assert_eq!(answer[..3], [0x20, 2, 0], "CONNACK");
+        Some(answer[3])
     }
 
     /// Sends CONNECT.

@@ -4,7 +4,9 @@ use crate::access::users;
 use crate::admin_api::state::Server;
 use crate::admin_types::to_json;
 use crate::admin_types::v1::access::NodeReload;
+use crate::config::ListenerSource;
 use crate::node::member_calls::MemberCall;
+use crate::transport::tls::PeerKind;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -91,7 +93,7 @@ pub(super) fn register(server: &Rc<Server>) {
 
 fn find_users(server: &Server, mut names: BTreeSet<String>) -> FoundUsers {
     let node = server.cluster.node().borrow();
-    let (settings, accepts_certificates) = (node.settings(), server.config.accepts_client_certificates());
+    let (settings, accepts_certificates) = (node.settings(), server.listeners().have_certificate_users());
     let with_certificate =
         if accepts_certificates { &node.certificate_users() & &names } else { BTreeSet::new() };
     names.retain(|name| users::exists(node.file_access(), &settings, name));
@@ -100,7 +102,8 @@ fn find_users(server: &Server, mut names: BTreeSet<String>) -> FoundUsers {
 
 fn security_digests(server: &Server) -> BTreeMap<String, String> {
     let [passwords, acl] = server.cluster.node().borrow().file_digests().clone();
-    let [client_ca, cluster_ca] = server.keys.trust_digests();
+    let [client_ca, cluster_ca] = [PeerKind::Clients(ListenerSource::Shorthand), PeerKind::Members]
+        .map(|kind| server.keys.trust_digest(kind));
     let config = &server.config;
     let prefixes: BTreeSet<_> = config.client_id_prefixes.iter().collect();
     let digests = [
@@ -113,5 +116,25 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         ("`client_id_prefixes`", to_json(&prefixes)),
         ("`wide_subscriptions`", config.wide_subscriptions.into()),
     ];
-    digests.into_iter().map(|(name, value)| (name.to_owned(), value.to_string())).collect()
+    digests
+        .into_iter()
+        .map(|(name, value)| (name.to_owned(), value.to_string()))
+        .chain(listener_digests(server))
+        .collect()
+}
+
+/// The policy and trust of the `[[listener]]` tables, by port. Members need not have the same ports.
+fn listener_digests(server: &Server) -> impl Iterator<Item = (String, String)> {
+    let mut ports: BTreeMap<u16, BTreeSet<String>> = BTreeMap::new();
+    for listener in server.listeners().iter().filter(|listener| listener.source != ListenerSource::Shorthand)
+    {
+        let trust = server.keys.trust_digest(PeerKind::Clients(listener.source));
+        let digest = to_json(&(listener.protocol, listener.login, trust)).to_string();
+        for address in listener.addresses.iter().filter(|address| address.port() != 0) {
+            ports.entry(address.port()).or_default().insert(digest.clone());
+        }
+    }
+    ports.into_iter().map(|(port, digests)| {
+        (format!("the policy, CAs or CRLs of the [[listener]] on port {port}"), String::from_iter(digests))
+    })
 }

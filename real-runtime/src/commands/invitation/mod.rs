@@ -16,6 +16,7 @@
 //! and the token's expiry time, so they need not store invitations.
 
 pub(super) mod error;
+mod listeners;
 pub(super) mod revocations;
 pub(super) mod settings;
 pub(super) mod token;

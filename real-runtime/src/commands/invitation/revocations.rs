@@ -2,7 +2,7 @@
 //! certificate.
 
 use super::error::BundleError;
-use crate::config::TlsOptions;
+use crate::config::TlsFiles;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustls::pki_types::CertificateRevocationListDer;
@@ -19,7 +19,7 @@ pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
 ///
 /// # Errors
 /// If a file cannot be read.
-pub(crate) fn external_crls(ca: &Path, tls: &TlsOptions) -> Result<String, BundleError> {
+pub(crate) fn external_crls(ca: &Path, tls: &TlsFiles) -> Result<String, BundleError> {
     let crl_file = ca.with_extension("crl");
     let mut pem = String::new();
     for path in [&crl_file, &tls.certificate, &tls.key] {
@@ -44,7 +44,7 @@ pub(crate) fn external_crls(ca: &Path, tls: &TlsOptions) -> Result<String, Bundl
 
 #[cfg(test)]
 mod tests {
-    use super::{TlsOptions, external_crls, fs};
+    use super::{TlsFiles, external_crls, fs};
 
     #[test]
     fn crl_next_to_the_ca_is_returned_as_pem() {
@@ -52,8 +52,7 @@ mod tests {
         let path = |name: &str| folder.path().join(name);
         let own = path("node.pem");
         fs::write(&own, "no list").expect("writable");
-        let tls: TlsOptions =
-            toml::from_str(&format!("certificate = {own:?}\nkey = {own:?}")).expect("well-formed");
+        let tls = TlsFiles { certificate: own.clone(), key: own, client_ca: None };
         assert_eq!(external_crls(&path("ca.crt"), &tls).expect("readable"), "");
         let pem = "\n-----BEGIN X509 CRL-----\nMAEC\n-----END X509 CRL-----\n";
         for content in [&[0x30, 1, 2], pem.as_bytes()] {

@@ -18,6 +18,7 @@
 //! that is actually in use. It fails before it requests to join.
 
 use super::error::BundleError;
+use super::listeners::InheritedListeners;
 use super::revocations;
 use crate::config::Config;
 use crate::config::ExtraOptions;
@@ -73,6 +74,9 @@ pub(crate) struct Settings {
     /// The contents of the admin token's file, if the member has one. Older versions ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) admin_token: Option<String>,
+    /// The member's `[[listener]]` tables, if it has any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) listeners: Option<InheritedListeners>,
     /// Whether these settings are incomplete, because the member that sent them runs an older
     /// version and sends only its access rules.
     #[serde(skip)]
@@ -123,9 +127,12 @@ impl Settings {
                 && files.len() == 2
                 && files.get(CLIENT_CA) == files.get(CLUSTER_CA)
                 && !files.values().any(|content| content.contains(revocations::BEGIN));
-        let json = serde_json::to_string(&Settings { options, files, admin_token, is_partial: false });
+        let listeners = InheritedListeners::collect(&config, &extra.listener, read)?;
+        let suits_old_versions = has_default_tls && listeners.is_none();
+        let json =
+            serde_json::to_string(&Settings { options, files, admin_token, listeners, is_partial: false });
         let json = json.map_err(BundleError::Json)?;
-        Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if has_default_tls { "" } else { NEEDS_UPGRADE }))
+        Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if suits_old_versions { "" } else { NEEDS_UPGRADE }))
     }
 
     /// Decodes `JoinBundle::rules`. `ca_pem` is the cluster's CA certificate in PEM.
@@ -137,7 +144,7 @@ impl Settings {
             let options = text.parse().map_err(BundleError::DecodeToml)?;
             let files =
                 BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), ca_pem.to_owned())));
-            return Ok(Settings { options, files, admin_token: None, is_partial: true });
+            return Ok(Settings { options, files, admin_token: None, listeners: None, is_partial: true });
         };
         serde_json::from_str(json).map_err(BundleError::Json)
     }

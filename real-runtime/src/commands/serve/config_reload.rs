@@ -9,7 +9,7 @@ use crate::access::limits::Limit;
 use crate::admin_api::{ReloadFiles, SharedGuard};
 use crate::admin_types::to_json;
 use crate::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
-use crate::config::{Config, ExtraOptions, LogOptions};
+use crate::config::{Config, ExtraOptions, Listeners, LogOptions};
 use crate::node::SharedNode;
 use crate::os::signals::ReloadSignal;
 use crate::transport::Stream;
@@ -57,6 +57,7 @@ struct Reloader<S> {
     args: ServeArgs,
     /// The configuration with which the node started.
     config: Arc<Config>,
+    listeners: Listeners,
     node: SharedNode<S>,
     keys: Keys,
     guard: SharedGuard,
@@ -68,6 +69,7 @@ struct Reloader<S> {
 pub(super) fn start<S: Stream>(
     mut signal: ReloadSignal,
     (args, config, values): (&ServeArgs, &Config, OptionValues),
+    listeners: &Listeners,
     node: &SharedNode<S>,
     keys: &Keys,
     guard: SharedGuard,
@@ -75,6 +77,7 @@ pub(super) fn start<S: Stream>(
     let reloader = Rc::new(Reloader {
         args: args.clone(),
         config: Arc::new(config.clone()),
+        listeners: listeners.clone(),
         node: node.clone(),
         keys: keys.clone(),
         guard,
@@ -106,8 +109,8 @@ impl<S: Stream> Reloader<S> {
         report.reloaded.extend(access.has_new_passwords.then(|| "passwords".to_owned()));
         report.errors.extend(access.errors);
         report.warnings.extend(access.warning);
-        if self.config.tls.is_some() {
-            match apply_certificates(self.config.clone(), &self.keys).await {
+        if self.listeners.with_tls().next().is_some() {
+            match apply_certificates(self.config.clone(), self.listeners.clone(), &self.keys).await {
                 Ok(()) => report.reloaded.push("certificates".to_owned()),
                 Err(error) => report.errors.push(error.to_string()),
             }

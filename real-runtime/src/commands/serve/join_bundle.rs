@@ -3,10 +3,11 @@
 use crate::commands::invitation::error::BundleError;
 use crate::commands::invitation::revocations;
 use crate::commands::invitation::settings::Settings;
-use crate::config::{Config, ExtraOptions, Source};
+use crate::config::{Config, ExtraOptions, Listeners, Source, TlsFiles};
 use crate::node::JoinBundleSource;
 use crate::peer::admin_protocol::JoinBundle;
 use crate::util::text_file;
+use std::collections::BTreeSet;
 use std::path::Path;
 
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -20,9 +21,10 @@ pub(super) fn source(
     config_path: Option<&Path>,
 ) -> Option<JoinBundleSource> {
     let cluster = config.cluster.as_ref().filter(|cluster| cluster.ca.is_some())?;
-    let (tls, cluster_ca) = (config.tls.clone()?, cluster.ca.clone());
+    let (tls, cluster_ca) = (TlsFiles::from(config.tls.as_ref()?), cluster.ca.clone());
     let secret_file = cluster.secret_file.clone()?;
     let (started_with, config_path) = (config.clone(), config_path.map(Path::to_owned));
+    let listeners = Listeners::new(config, &extra.listener);
     let extra = extra.clone();
     let load = move |has_replicated_rules: bool| -> Result<JoinBundle, BundleError> {
         let read = |path: &Path| {
@@ -39,9 +41,11 @@ pub(super) fn source(
             }
         }
         let with_revocations = |path: &Path| {
-            let is_ca = [&tls.client_ca, &cluster_ca].iter().any(|ca| ca.as_deref() == Some(path));
-            let crls = if is_ca { revocations::external_crls(path, &tls)? } else { String::new() };
-            Ok(read(path)? + &crls)
+            let of_clients = listeners.with_tls().map(|(_, tls)| (&tls.client_ca, tls));
+            let users = of_clients.chain([(&cluster_ca, &tls)]).filter(|(ca, _)| ca.as_deref() == Some(path));
+            let crls: BTreeSet<String> =
+                users.map(|(_, tls)| revocations::external_crls(path, tls)).collect::<Result<_, _>>()?;
+            Ok(read(path)? + &String::from_iter(crls))
         };
         let token_file = config.monitoring.as_ref().and_then(|monitoring| monitoring.token_file.as_deref());
         Ok(JoinBundle {

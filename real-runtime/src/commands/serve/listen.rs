@@ -1,6 +1,8 @@
 //! Binds the configured addresses, waiting for any that the host does not have yet.
 
-use crate::config::{Config, MonitoringOptions, WebSocketOptions};
+use crate::config::{
+    Config, ListenerConfig, ListenerSource, Listeners, LoginPolicy, MonitoringOptions, Protocol,
+};
 use crate::error::Failure;
 use crate::node::run::ShutdownSignal;
 use crate::os::systemd;
@@ -20,8 +22,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// All listeners of a node.
 pub(super) struct BoundListeners<L: Listener<Stream: Stream> + 'static> {
-    /// MQTT listeners, each with its protocol name.
-    pub(super) clients: Vec<(&'static str, SecureListener<L>)>,
+    /// MQTT listeners, each with its protocol name and its policy.
+    pub(super) clients: Vec<(&'static str, LoginPolicy, SecureListener<L>)>,
     /// Monitoring listeners (HTTP and HTTPS), each with its protocol name.
     pub(super) monitoring: Vec<(&'static str, SecureListener<L>)>,
     /// The listener for other members, if the node is in a cluster.
@@ -44,9 +46,10 @@ enum BindError {
 pub(super) async fn bind_all<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
+    listeners: &Listeners,
     stop: &mut impl ShutdownSignal,
 ) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
-    let mut binding = pin!(bind_with_retry(net, config));
+    let mut binding = pin!(bind_with_retry(net, config, listeners));
     // Poll `stop` throughout, so that a slow DNS lookup can be interrupted too.
     let bound = poll_fn(|context| match binding.as_mut().poll(context) {
         Poll::Ready(bound) => Poll::Ready(bound.map(Some)),
@@ -62,9 +65,10 @@ pub(super) async fn bind_all<N: Net + Clone>(
 pub(super) async fn bind_once<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
+    listeners: &Listeners,
 ) -> Result<Option<BoundListeners<N::Listener>>, Failure> {
-    match try_bind_all(net, config).await {
-        Ok(listeners) => Ok(Some(listeners)),
+    match try_bind_all(net, config, listeners).await {
+        Ok(bound) => Ok(Some(bound)),
         Err(BindError::Failed(failure)) => Err(failure),
         Err(BindError::Unavailable(message)) => {
             tracing::warn!(name: "address_awaited", target: "node", "{message}");
@@ -76,13 +80,14 @@ pub(super) async fn bind_once<N: Net + Clone>(
 async fn bind_with_retry<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
+    listeners: &Listeners,
 ) -> Result<BoundListeners<N::Listener>, Failure> {
     let mut reported = Vec::new();
     loop {
         // Bind all addresses or none. A listener kept open during the wait would leave clients
         // hanging in its listen backlog instead of refusing them.
-        match try_bind_all(net, config).await {
-            Ok(listeners) => return Ok(listeners),
+        match try_bind_all(net, config, listeners).await {
+            Ok(bound) => return Ok(bound),
             Err(BindError::Failed(failure)) => return Err(failure),
             Err(BindError::Unavailable(message)) if reported.contains(&message) => {}
             Err(BindError::Unavailable(message)) => {
@@ -98,38 +103,14 @@ async fn bind_with_retry<N: Net + Clone>(
 async fn try_bind_all<N: Net + Clone>(
     net: &SecureNet<N>,
     config: &Config,
+    listeners: &Listeners,
 ) -> Result<BoundListeners<N::Listener>, BindError> {
     // The handshake timeout equals the time that a client has to send CONNECT.
     let handshake_timeout = Duration::from_millis(u64::from(config.limits.connect_timeout_ms));
     let mut clients = Vec::new();
-    let (listen, option) = (config.plaintext_addresses(), "--listen or `listen`");
-    let bind_one = async |addr| net.bind(addr).await;
-    let plain = match listen == Config::default().plaintext_addresses() {
-        true => bind_default(&listen, option, bind_one).await?,
-        false => bind(net, &listen, option, bind_one).await?,
-    };
-    clients.extend(plain.into_iter().map(|listener| ("mqtt", listener)));
-    if let Some(tls) = &config.tls {
-        let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;
-        let encrypted = match tls.has_default_listen() {
-            true => bind_default(&tls.listen, "`tls.listen`", bind_one).await?,
-            false => bind(net, &tls.listen, "`tls.listen`", bind_one).await?,
-        };
-        clients.extend(encrypted.into_iter().map(|listener| ("mqtts", listener)));
-    }
-    let WebSocketOptions { listen, listen_tls, origins } = &config.websocket;
-    let websocket_limits =
-        WebSocketLimits { origins: origins.clone(), packet_bytes_max: config.limits.packet_bytes_max };
-    let websocket =
-        [("ws", listen, "`websocket.listen`", false), ("wss", listen_tls, "`websocket.listen_tls`", true)];
-    for (protocol, addresses, option, is_encrypted) in websocket {
-        let requires_authentication = config.password_file.is_some() && !config.allow_anonymous;
-        let bind_one = async |addr| {
-            let listener = net.bind_for_websockets(addr, is_encrypted, &websocket_limits, handshake_timeout);
-            Ok(listener.await?.with_authentication_required(requires_authentication))
-        };
-        let listeners = bind(net, addresses, option, bind_one).await?;
-        clients.extend(listeners.into_iter().map(|listener| (protocol, listener)));
+    for listener in listeners.iter() {
+        let bound = bind_clients(net, config, listener, handshake_timeout).await?;
+        clients.extend(bound.into_iter().map(|bound| (listener.protocol.scheme(), listener.login, bound)));
     }
     let mut monitoring = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
@@ -147,6 +128,39 @@ async fn try_bind_all<N: Net + Clone>(
         members = bind(net, &[cluster.listen_address()], "`cluster.listen`", bind_one).await?.pop();
     }
     Ok(BoundListeners { clients, monitoring, members })
+}
+
+/// Binds the addresses of one client listener.
+async fn bind_clients<N: Net + Clone>(
+    net: &SecureNet<N>,
+    config: &Config,
+    listener: &ListenerConfig,
+    handshake_timeout: Duration,
+) -> Result<Vec<SecureListener<N::Listener>>, BindError> {
+    let (net, protocol) = (&net.clone().with_listener(listener), listener.protocol);
+    let websocket_limits = WebSocketLimits {
+        origins: config.websocket.origins.clone(),
+        packet_bytes_max: config.limits.packet_bytes_max,
+    };
+    // A certificate that names no user does not count: a browser presents it for any page.
+    let requires_login = !listener.login.admits_anonymous(config.password_file.is_some());
+    let bind_one = async |addr| match protocol {
+        Protocol::Mqtt => net.bind(addr).await,
+        Protocol::Mqtts => net.bind_for_clients(addr, handshake_timeout).await,
+        Protocol::Ws | Protocol::Wss => {
+            let binding =
+                net.bind_for_websockets(addr, protocol.is_encrypted(), &websocket_limits, handshake_timeout);
+            Ok(binding.await?.with_authentication_required(requires_login))
+        }
+    };
+    let option = match (listener.source, protocol) {
+        (ListenerSource::Shorthand, Protocol::Mqtt) => "--listen or `listen`".to_owned(),
+        _ => listener.option_name(),
+    };
+    match listener.has_default_addresses {
+        true => bind_default(&listener.addresses, &option, bind_one).await,
+        false => bind(net, &listener.addresses, &option, bind_one).await,
+    }
 }
 
 /// Binds the default IPv4 and IPv6 loopback `addresses`. A missing one is skipped rather than
@@ -261,7 +275,7 @@ pub(super) fn local_address(listener: &impl Listener) -> Result<SocketAddr, Fail
 
 #[cfg(test)]
 mod tests {
-    use super::{Address, Config, Net, SecureNet, ShutdownSignal, bind_all};
+    use super::{Address, Config, Listeners, Net, SecureNet, ShutdownSignal, bind_all};
     use crate::transport::TokioNet;
     use crate::transport::tls::Keys;
     use std::future::pending;
@@ -306,7 +320,8 @@ mod tests {
         let config = Config { listen: Vec::new(), listen_names: vec![name], ..Config::default() };
         let net = SecureNet::new(HangingResolver, Keys::load(&config).expect("no TLS is configured"));
         let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
-        let bound = runtime.block_on(bind_all(&net, &config, &mut ImmediateShutdown));
+        let bound =
+            runtime.block_on(bind_all(&net, &config, &Listeners::new(&config, &[]), &mut ImmediateShutdown));
         assert!(matches!(bound, Ok(None)));
     }
 }

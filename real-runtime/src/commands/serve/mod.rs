@@ -23,10 +23,12 @@ use crate::access::users;
 use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
-use crate::config::{ClusterOptions, Config, DurabilityOption, ExtraOptions, Source};
+use crate::config::{
+    ClusterOptions, Config, DurabilityOption, ExtraOptions, ListenerConfig, Listeners, Source,
+};
 use crate::discovery::{Announcement, announce_listener, discover};
 use crate::error::Failure;
-use crate::node::run::{NodeHandles, RunError, run_node};
+use crate::node::run::{NodeHandles, RunError, run_with_policies};
 use crate::node::{JoinBundleSource, Membership, Node, SharedNode};
 use crate::observability::audit::Audit;
 use crate::observability::log;
@@ -80,7 +82,7 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     // are lowered to fit this process's file descriptor limit.
     let bundle_source = join_bundle::source(&config, &extra, args.config.as_deref());
     let options = OptionValues::of(&config, &extra);
-    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config);
+    let ReservedDescriptors { refused, handshakes } = reserve_file_descriptors(&mut config, &extra);
     let runtime = runtime(&config)?;
     let serving = async {
         let mut signals = StopSignals::install().map_err(|error| signals_failure(&error))?;
@@ -112,7 +114,7 @@ struct ReservedDescriptors {
 
 /// Raises the open file limit, and caps client connections so that the node keeps enough file
 /// descriptors for itself.
-fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
+fn reserve_file_descriptors(config: &mut Config, extra: &ExtraOptions) -> ReservedDescriptors {
     let files = limits::raise_open_files().unwrap_or_else(|error| {
         tracing::warn!(
             name: "open_files_not_raised", target: "node",
@@ -123,16 +125,8 @@ fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
     });
     let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes: HANDSHAKES_MAX } };
     let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
-    // A secure WebSocket listener has two handshake stages: TLS and the upgrade.
-    let websocket =
-        listener_count(&config.websocket.listen) + 2 * listener_count(&config.websocket.listen_tls);
-    let encrypted = config.tls.as_ref().map_or(0, |tls| listener_count(&tls.listen));
-    // Behind a proxy, each listener also holds connections that are waiting for their PROXY header.
-    let proxied = match config.proxy.from[..] {
-        [] => 0,
-        _ => listener_count(&config.plaintext_addresses()) + encrypted + websocket,
-    };
-    let listeners = encrypted + websocket + usize::from(peers_use_tls) + proxied;
+    let clients: usize = Listeners::new(config, &extra.listener).iter().map(handshake_pools).sum();
+    let listeners = clients + usize::from(peers_use_tls);
     let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
     let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
     let share = FdBudget::new(files - (handshakes * listeners) as u64, config.cluster.is_some());
@@ -146,6 +140,14 @@ fn reserve_file_descriptors(config: &mut Config) -> ReservedDescriptors {
         config.limits.connections_max = share.served;
     }
     ReservedDescriptors { refused: Some(share.refused), handshakes }
+}
+
+/// The number of handshake pools of `listener`. The PROXY header, TLS and the WebSocket upgrade each
+/// have one for every address.
+fn handshake_pools(listener: &ListenerConfig) -> usize {
+    let stages =
+        [!listener.proxies.is_empty(), listener.protocol.is_encrypted(), listener.protocol.is_websocket()];
+    stages.into_iter().map(usize::from).sum::<usize>() * listener_count(&listener.addresses)
 }
 
 /// Estimates the number of listeners for `addresses`. A host name usually resolves to one IPv4 and
@@ -168,7 +170,7 @@ fn load_config(args: &ServeArgs) -> Result<(Config, ExtraOptions), Failure> {
     if let Some(data) = &args.data {
         config.data.clone_from(data);
     }
-    config.check().and_then(|()| extra.check()).map_err(|error| match &source {
+    config.check_with(&extra).map_err(|error| match &source {
         Some(source) => source.failure(&error),
         None => Failure::usage(error.sentence),
     })?;
@@ -222,13 +224,14 @@ async fn serve(
     };
     let net = &net;
     let damaged_snapshots = data.damaged_snapshots();
-    let Opened { node, disk, boot_epoch } = open(config, data, passwords)?;
+    let configured = Listeners::new(config, &extra.listener);
+    let Opened { node, disk, boot_epoch } = open(config, &configured, data, passwords)?;
     let (admission, keys) = (net.admission().clone(), net.keys().clone());
     let apply_to_listeners = move |limits, revoked_keys| {
         admission.set_limits(limits);
         keys.set_revoked_keys(revoked_keys);
     };
-    node.borrow_mut().configure_access(config, Box::new(apply_to_listeners));
+    node.borrow_mut().configure_access(config, configured.clone(), Box::new(apply_to_listeners));
     if extra.admin.await_restore {
         await_restore::start(node.clone());
     }
@@ -246,13 +249,12 @@ async fn serve(
         node.borrow_mut().set_audit(audit);
     }
     refused.into_iter().for_each(|count| node.borrow_mut().limit_refusal_slots(count));
-    reload_on_sighup((args, config, options), &node, net.keys(), guard)?;
+    reload_on_sighup((args, config, options), &configured, &node, net.keys(), guard)?;
     if let Some(limit) = memory_monitor::limit_bytes(config.protection.memory_max_mib) {
         spawn_local(memory_monitor::watch(node.clone(), limit));
     }
     let needs_passwords = users::are_required(node.borrow().file_access(), &node.borrow().settings());
-    let needs_certificates = config.plaintext_addresses().is_empty() && config.needs_certificates();
-    if !needs_passwords && !needs_certificates {
+    if !needs_passwords && !configured.require_certificates() {
         tracing::warn!(
             name: "no_password_file", target: "auth",
             "no password file is configured, so any client can read and publish every message; set \
@@ -260,14 +262,15 @@ async fn serve(
         );
     }
     let mut lines = Vec::new();
-    for (protocol, listener) in &clients {
+    for (protocol, _, listener) in &clients {
         let address = listen::local_address(listener)?;
         lines.push(format!("listening {protocol} {address}"));
         if extra.balancing.announce {
             spawn_local(announce_listener(node.clone(), config.cluster.clone(), protocol, address));
         }
     }
-    let listeners = clients.into_iter().map(|(_, listener)| listener).collect();
+    let (logins, listeners): (Vec<_>, _) =
+        clients.into_iter().map(|(_, login, listener)| (login, listener)).unzip();
     let (mut peers, mut announcement) = (None, None);
     if let Some((cluster, listener)) = config.cluster.as_ref().zip(members) {
         let address = listen::local_address(&listener)?;
@@ -298,7 +301,7 @@ async fn serve(
     }
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
-    let outcome = run_node(net, handles, &mut signals).await;
+    let outcome = run_with_policies(net, handles, &logins, &mut signals).await;
     drop(announcement);
     // Remove the socket while this process still holds the lock on the data directory.
     drop(admin_socket);
@@ -315,12 +318,13 @@ async fn serve(
 /// Reloads users, access rules, certificates, tokens, limits and logging options on SIGHUP, and on request.
 fn reload_on_sighup<S: Stream>(
     (args, config, options): (&ServeArgs, &Config, OptionValues),
+    listeners: &Listeners,
     node: &SharedNode<S>,
     keys: &Keys,
     guard: admin_api::SharedGuard,
 ) -> Result<(), Failure> {
     let signal = ReloadSignal::install().map_err(|error| signals_failure(&error))?;
-    config_reload::start(signal, (args, config, options), node, keys, guard);
+    config_reload::start(signal, (args, config, options), listeners, node, keys, guard);
     Ok(())
 }
 

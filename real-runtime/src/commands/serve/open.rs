@@ -2,7 +2,7 @@
 
 use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
 use crate::config::ExtraOptions;
-use crate::config::{AclRule, ClusterOptions, Config};
+use crate::config::{AclRule, ClusterOptions, Config, Listeners};
 use crate::error::Failure;
 use crate::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use crate::storage::data_dir_identity;
@@ -120,12 +120,12 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
 pub(super) fn open<S: Stream>(
     config: &Config,
+    listeners: &Listeners,
     loaded: Loaded,
     passwords: Option<Passwords>,
 ) -> Result<Opened<S>, Failure> {
     let Loaded { mut broker, mut scanned, identity, clock, backlog } = loaded;
-    let requires_certificate = config.plaintext_addresses().is_empty() && config.needs_certificates();
-    broker.allow_anonymous((passwords.is_none() || config.allow_anonymous) && !requires_certificate);
+    broker.allow_anonymous(listeners.admit_anonymous(passwords.is_some()));
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
     broker.limit_rates(config.protection.rates());
@@ -152,7 +152,7 @@ pub(super) fn open<S: Stream>(
     let parts = NodeParts {
         broker: Box::new(broker),
         storage: Box::new(queue),
-        authenticator: authenticator(config, passwords),
+        authenticator: authenticator(config, listeners, passwords),
         clock,
         bounds: EventLoopLimits {
             connections_max: config.limits.connections_max,
@@ -190,10 +190,10 @@ pub(super) fn random_u64() -> Result<u64, Failure> {
     })
 }
 
-fn authenticator(config: &Config, passwords: Option<Passwords>) -> Authenticator {
+fn authenticator(config: &Config, listeners: &Listeners, passwords: Option<Passwords>) -> Authenticator {
     let acl: Arc<[AclRule]> = Arc::from(config.acl.as_slice());
     match passwords {
-        None if config.accepts_client_certificates() => {
+        None if listeners.have_certificate_users() => {
             Authenticator::anonymous(Anonymous::new(acl).reserve_user_names())
         }
         None => Authenticator::anonymous(Anonymous::new(acl)),

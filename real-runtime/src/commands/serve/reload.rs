@@ -4,7 +4,7 @@
 use crate::access::rules::RuleList;
 use crate::access::users::override_warning;
 use crate::auth::Passwords;
-use crate::config::{AclRule, Config, LogOptions, Source};
+use crate::config::{AclRule, Config, Listeners, LogOptions, Source};
 use crate::error::Failure;
 use crate::node::SharedNode;
 use crate::observability::log;
@@ -155,13 +155,17 @@ pub async fn reload_certificates(mut signal: ReloadSignal, config: Config, keys:
     let config = Arc::new(config);
     while signal.next().await.is_some() {
         // The failure is logged, and there is no caller to report it to.
-        apply_certificates(config.clone(), &keys).await.ok();
+        apply_certificates(config.clone(), Listeners::new(&config, &[]), &keys).await.ok();
     }
 }
 
 /// One reload of [`reload_certificates`]. Logs the result.
-pub(super) async fn apply_certificates(config: Arc<Config>, keys: &Keys) -> Result<(), Failure> {
-    let read = tokio::task::spawn_blocking(move || KeyFiles::load(&config)).await;
+pub(super) async fn apply_certificates(
+    config: Arc<Config>,
+    listeners: Listeners,
+    keys: &Keys,
+) -> Result<(), Failure> {
+    let read = tokio::task::spawn_blocking(move || KeyFiles::load_for(&config, &listeners)).await;
     let read = read.map_err(|error| Failure::run(format!("the task that reads the files failed: {error}")));
     let files = read.and_then(|files| Ok(files?)).inspect_err(|why| {
         tracing::error!(

@@ -9,7 +9,7 @@ use super::open::{self, Loaded};
 use super::{member_certificate, secret, writable};
 use crate::admin_api;
 use crate::auth::Passwords;
-use crate::config::{AclRule, Config, ExtraOptions};
+use crate::config::{AclRule, Config, ExtraOptions, Listeners};
 use crate::error::Failure;
 use crate::node::SharedNode;
 use crate::observability::alerts;
@@ -66,7 +66,8 @@ pub(super) async fn prepare<N: Net + Clone>(
     super::await_restore::check(config, extra)?;
     let passwords = passwords(config)?;
     let secret = secret(config)?;
-    let keys = Keys::load(config)?;
+    let clients = Listeners::new(config, &extra.listener);
+    let keys = Keys::load_for(config, &clients)?;
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.
     if let Err(why) = member_certificate::verify(config) {
         tracing::error!(name: "member_certificate_unusable", target: "tls", "{why}");
@@ -80,12 +81,11 @@ pub(super) async fn prepare<N: Net + Clone>(
     let admission = Admission::new(config.protection.admission());
     let net = SecureNet::new(net, keys)
         .with_handshakes(handshakes)
-        .with_proxies(&config.proxy.from)
         .with_admission(&admission, config.tls.as_ref().map_or(0, |tls| tls.connections_max));
     // Bind the addresses first, so that a port in use is reported before a long log is read.
     let listeners = match &mut mode {
-        Mode::Serve(signals) => listen::bind_all(&net, config, *signals).await?,
-        Mode::Check { .. } => listen::bind_once(&net, config).await?,
+        Mode::Serve(signals) => listen::bind_all(&net, config, &clients, *signals).await?,
+        Mode::Check { .. } => listen::bind_once(&net, config, &clients).await?,
     };
     let mut prepared = Prepared { net, secret, passwords, monitoring, watch_alerts, listeners, data: None };
     let disk = match mode {

@@ -6,7 +6,7 @@ use super::acl::AclTable;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, backlog, balancing, cluster, limits, log, monitoring, net, notifications,
+    admin, alerts, auth, backlog, balancing, cluster, limits, listener, log, monitoring, net, notifications,
     protection, proxy, sharding, storage, tls, websocket,
 };
 use serde::Serialize;
@@ -20,6 +20,7 @@ const SECTIONS: &[Section] = &[
     },
     tls::TlsOptions::SECTION,
     websocket::WebSocketOptions::SECTION,
+    listener::ListenerOptions::SECTION,
     monitoring::MonitoringOptions::SECTION,
     backlog::BacklogSection::SECTION,
     sharding::ShardingOptions::SECTION,
@@ -102,10 +103,15 @@ pub fn markdown() -> String {
     out
 }
 
+/// Whether the section `name` is an array of tables.
+pub(super) fn is_repeated(name: &str) -> bool {
+    matches!(name, "acl" | "listener")
+}
+
 /// The TOML header of a named section.
 fn header(section: &Section) -> String {
     match section.name {
-        "acl" => "[[acl]]".to_owned(),
+        name if is_repeated(name) => format!("[[{name}]]"),
         name => format!("[{name}]"),
     }
 }
@@ -137,7 +143,10 @@ fn shown_value(defaults: &Table, section: &Section, option: &OptionDoc) -> Strin
     match (option.shown, section.name) {
         (ShownValue::Example(text) | ShownValue::Shorthand(text), _) => text.to_owned(),
         (ShownValue::Default, "") => defaults[option.name].to_string(),
-        (ShownValue::Default, section) => defaults[section][option.name].to_string(),
+        (ShownValue::Default, section) => {
+            let value = &defaults[section];
+            value.get(0).unwrap_or(value)[option.name].to_string()
+        }
     }
 }
 

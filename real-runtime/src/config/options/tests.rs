@@ -12,7 +12,7 @@ fn every_option_is_documented_and_every_documented_option_exists() {
     let defaults = defaults();
     let mut existing = BTreeSet::new();
     for (key, value) in &defaults {
-        let table = if key == "acl" { &value[0] } else { value };
+        let table = value.get(0).filter(|first| first.is_table()).unwrap_or(value);
         match table.as_table() {
             Some(section) => existing.extend(section.keys().map(|name| (key.as_str(), name.as_str()))),
             None => drop(existing.insert(("", key.as_str()))),

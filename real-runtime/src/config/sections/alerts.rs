@@ -25,7 +25,7 @@ section! {
         pub queue_percent_max: u8 = 80,
         /// Alert when a replica lags by more than this many entries for 30 s.
         pub replica_behind_max: u32 = 10_000,
-        /// Alert when the node's certificate expires in fewer than this many days.
+        /// Alert when a server certificate of the node expires in fewer than this many days.
         pub certificate_days_min: u16 = 14,
         /// Alert when failed logins (wrong user name or password) per minute exceed this number.
         pub failed_logins_a_minute_max: u32 = 30,

@@ -7,6 +7,7 @@ pub(super) mod backlog;
 pub(super) mod balancing;
 pub(super) mod cluster;
 pub(super) mod limits;
+pub(super) mod listener;
 pub(super) mod log;
 pub(super) mod monitoring;
 pub(super) mod net;

@@ -36,6 +36,11 @@ pub struct Network {
 pub struct ParseNetworkError;
 
 impl Network {
+    /// Whether the network contains every address of its family.
+    pub(super) fn is_everything(&self) -> bool {
+        self.bits == 0
+    }
+
     /// Whether `address` is in this network.
     pub fn contains(&self, address: IpAddr) -> bool {
         let differing_bits = match (self.address, address.to_canonical()) {

@@ -14,8 +14,8 @@ const PORT: u16 = 8883;
 section! {
     name = "tls";
 
-    /// TLS listeners for clients, in addition to the plaintext listeners. Without this section
-    /// nothing is encrypted.
+    /// TLS listeners for clients, in addition to the plaintext listeners. A `[[listener]]` can use this
+    /// certificate or its own.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]
     pub struct TlsOptions {
@@ -73,8 +73,8 @@ impl Config {
     }
 }
 
-/// Validates the `[tls]` section.
-pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
+/// Validates the `[tls]` section. `has_tables` tells whether there is a `[[listener]]`.
+pub(in crate::config) fn check(config: &Config, has_tables: bool) -> Result<(), InvalidOption> {
     let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let Some(tls) = &config.tls else {
         if peers_use_tls {
@@ -85,7 +85,7 @@ pub(in crate::config) fn check(config: &Config) -> Result<(), InvalidOption> {
         return Ok(());
     };
     let refuse = |message: String| Err(invalid("tls.listen", message));
-    if tls.listen.is_empty() && (config.plaintext_addresses().is_empty() || !peers_use_tls) {
+    if !has_tables && tls.listen.is_empty() && (config.plaintext_addresses().is_empty() || !peers_use_tls) {
         return refuse(
             "`tls.listen` is empty; add at least one address, such as \"127.0.0.1:8883\"".to_owned(),
         );
@@ -111,7 +111,7 @@ mod tests {
 
     fn rejection(text: &str) -> Option<String> {
         let config: Config = toml::from_str(text).unwrap_or_else(|error| panic!("{error}"));
-        check(&config).err().map(|error| error.sentence)
+        check(&config, false).err().map(|error| error.sentence)
     }
 
     #[test]

@@ -8,6 +8,7 @@ use broker_core::time::Duration;
 use broker_core::view::NodeView;
 use broker_core::view::health::{GroupHealth, Health};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 /// An alert condition that currently holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +33,8 @@ pub(super) struct RuleInput {
     pub(super) queue_drops: u64,
     pub(super) view: NodeView,
     pub(super) host: HostStats,
-    /// The time until the certificate expires.
-    pub(super) certificate: Option<Duration>,
+    /// The file of the server certificate that expires first, and the time until then.
+    pub(super) certificate: Option<(PathBuf, Duration)>,
     /// Connections refused for bad credentials or missing authorization in the last minute.
     pub(super) failed_logins: u64,
     /// The damaged snapshots that a recent startup has skipped.
@@ -131,20 +132,16 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             add("disk_nearly_full", here(), text, Duration::ZERO, false);
         }
     }
-    if let Some(left) = input.certificate.filter(|left| *left < DAY * u32::from(options.certificate_days_min))
+    if let Some((file, left)) = &input.certificate
+        && *left < DAY * u32::from(options.certificate_days_min)
     {
-        let days = left.as_secs() / DAY.as_secs();
-        let text = match left.is_zero() {
-            true => {
-                "the node's certificate is expired or not yet valid; issue a new certificate and send SIGHUP"
-                    .to_owned()
-            }
-            false => {
-                format!(
-                    "the node's certificate expires in {days} days; issue a new certificate and send SIGHUP"
-                )
-            }
+        let state = match left.is_zero() {
+            true => "is expired or not yet valid".to_owned(),
+            false => format!("expires in {} days", left.as_secs() / DAY.as_secs()),
         };
+        let file = file.display();
+        let text =
+            format!("the node's certificate {state} ({file}); issue a new certificate and send SIGHUP");
         add("certificate_expires", here(), text, Duration::ZERO, false);
     }
     if !input.damaged_snapshots.is_empty() {
@@ -263,7 +260,7 @@ mod tests {
                 disk_total_bytes: Some(100),
                 ..HostStats::default()
             },
-            certificate: Some(DAY * 14),
+            certificate: Some(("a.crt".into(), DAY * 14)),
             failed_logins: 30,
             ..RuleInput::default()
         };
@@ -288,7 +285,10 @@ mod tests {
             ),
             (
                 "certificate_expires",
-                RuleInput { certificate: Some(DAY * 14 - Duration::from_secs(1)), ..healthy() },
+                RuleInput {
+                    certificate: Some(("a.crt".into(), DAY * 14 - Duration::from_secs(1))),
+                    ..healthy()
+                },
             ),
             ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
             ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),

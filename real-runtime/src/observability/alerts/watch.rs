@@ -79,7 +79,7 @@ pub(crate) fn watch<H: AlertHost>(
                 member_differences: node.member_differences(),
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 host: HostStats::sample_disk(&data),
-                certificate: keys.time_left(),
+                certificate: keys.next_expiry(),
                 failed_logins: refusals.in_last_minute(refused.sum(), now),
                 view,
                 health,

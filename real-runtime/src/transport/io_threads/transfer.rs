@@ -41,7 +41,10 @@ pub(super) fn pack(
             };
             Ok((Box::new(unpack), permit))
         }
-        SecureStream::Web(_) | SecureStream::Dialled(_) | SecureStream::Distant(..) => Err(stream),
+        SecureStream::Web(_)
+        | SecureStream::Certified(..)
+        | SecureStream::Dialled(_)
+        | SecureStream::Distant(..) => Err(stream),
     }
 }
 
@@ -73,7 +76,10 @@ pub(crate) fn restore_returned_socket(stream: &mut SecureStream<TcpStream>) {
     match &mut returned_socket {
         SecureStream::Plain(_, slot) => *slot = permit.take(),
         SecureStream::Accepted(accepted) => accepted.permit = permit.take(),
-        SecureStream::Web(_) | SecureStream::Dialled(_) | SecureStream::Distant(..) => {
+        SecureStream::Web(_)
+        | SecureStream::Certified(..)
+        | SecureStream::Dialled(_)
+        | SecureStream::Distant(..) => {
             unreachable!("only TCP and accepted TLS sockets are offloaded")
         }
     }

@@ -1,10 +1,10 @@
 //! A listener that may be behind load balancers. It strips the PROXY protocol header and reports
 //! the real client's address.
 
-use super::{ProxyHeaderError, read_client_address};
-use crate::config::Network;
+use super::{Header, ProxyHeaderError, read_header, tlv};
+use crate::config::{LoginPolicy, Network};
 use crate::transport::handshake_pool::{HandshakeLimits, HandshakePool};
-use crate::transport::{Listener, Stream};
+use crate::transport::{Listener, RejectedConnection, Stream};
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
@@ -28,8 +28,20 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    pool: HandshakePool<L, Option<L::Stream>>,
+    pool: HandshakePool<L, Outcome<L::Stream>>,
     proxies: Rc<[Network]>,
+    login: LoginPolicy,
+}
+
+/// The result of a valid header, or `None` for a health check. A refused certificate is not an error
+/// of the pool, which would report the proxy's address instead of the client's.
+type Outcome<S> = Option<Result<Forwarded<S>, tlv::CertificateError>>;
+
+/// A connection after its PROXY header.
+pub(in crate::transport) struct Forwarded<S> {
+    pub(in crate::transport) stream: S,
+    /// The user in the client certificate that the proxy has verified.
+    pub(in crate::transport) user: Option<Box<str>>,
 }
 
 impl<L> ProxyListener<L>
@@ -37,14 +49,60 @@ where
     L: Listener + 'static,
     L::Stream: Stream,
 {
-    /// Wraps `listener`, expecting a PROXY protocol header on connections from `proxies`.
-    pub(in crate::transport) fn new(listener: L, limits: HandshakeLimits, proxies: &Rc<[Network]>) -> Self {
-        match proxies.is_empty() {
+    /// Wraps `listener`, expecting a PROXY protocol header on connections from `proxies`. If `login`
+    /// uses client certificates, the proxies are trusted to verify them.
+    pub(in crate::transport) fn new(
+        listener: L,
+        limits: HandshakeLimits,
+        proxies: &Rc<[Network]>,
+        login: LoginPolicy,
+    ) -> Self {
+        match proxies.is_empty() && !login.requires_certificate {
             true => ProxyListener::Direct(listener),
             false => ProxyListener::Behind(Box::new(Proxied {
                 pool: HandshakePool::new(listener, limits),
                 proxies: proxies.clone(),
+                login,
             })),
+        }
+    }
+
+    /// Like [`Listener::accept`], and also returns the user that the proxy reports.
+    pub(in crate::transport) async fn accept_forwarded(
+        &mut self,
+    ) -> io::Result<(Forwarded<L::Stream>, SocketAddr)> {
+        let Proxied { pool, proxies, login } = match self {
+            ProxyListener::Direct(listener) => {
+                let (stream, peer) = listener.accept().await?;
+                return Ok((Forwarded { stream, user: None }, peer));
+            }
+            ProxyListener::Behind(proxied) => &mut **proxied,
+        };
+        let login = *login;
+        let begin = |mut stream, peer: SocketAddr| {
+            let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
+            Ok(async move {
+                let Header { client, tlvs } = match is_proxy {
+                    true => read_header(&mut stream).await?,
+                    false if login.requires_certificate => return Err(ProxyHeaderError::NotProxy),
+                    false => Header::from(Some(peer)),
+                };
+                // A proxy's health check closes the connection without sending data.
+                if client.is_none() && !L::speaks(&stream).await {
+                    return Ok((None, peer));
+                }
+                let forwarded = tlv::certified_user(&tlvs, login).map(|user| Forwarded { stream, user });
+                Ok((Some(forwarded), client.unwrap_or(peer)))
+            })
+        };
+        loop {
+            match pool.next(&begin).await? {
+                (Some(Ok(forwarded)), peer) => return Ok((forwarded, peer)),
+                (Some(Err(error)), peer) => {
+                    return Err(io::Error::other(RejectedConnection { peer, why: error.to_string() }));
+                }
+                (None, _) => {}
+            }
         }
     }
 }
@@ -64,30 +122,7 @@ where
     }
 
     async fn accept(&mut self) -> io::Result<(L::Stream, SocketAddr)> {
-        let Proxied { pool, proxies } = match self {
-            ProxyListener::Direct(listener) => return listener.accept().await,
-            ProxyListener::Behind(proxied) => &mut **proxied,
-        };
-        let begin = |mut stream, peer: SocketAddr| {
-            let is_proxy = proxies.iter().any(|network| network.contains(peer.ip()));
-            Ok(async move {
-                if !is_proxy {
-                    return Ok::<_, ProxyHeaderError>((Some(stream), peer));
-                }
-                match read_client_address(&mut stream).await? {
-                    Some(client) => Ok((Some(stream), client)),
-                    None if L::speaks(&stream).await => Ok((Some(stream), peer)),
-                    // The proxy closed the connection without sending data, so this was a health
-                    // check.
-                    None => Ok((None, peer)),
-                }
-            })
-        };
-        loop {
-            if let (Some(stream), peer) = pool.next(&begin).await? {
-                return Ok((stream, peer));
-            }
-        }
+        self.accept_forwarded().await.map(|(forwarded, peer)| (forwarded.stream, peer))
     }
 }
 

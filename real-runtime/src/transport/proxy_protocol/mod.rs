@@ -7,10 +7,12 @@
 //!               1 byte     0x20: from the proxy (LOCAL)   0x21: for a client (PROXY)
 //!               1 byte     0x11: TCP over IPv4   0x21: TCP over IPv6   others: no usable address
 //!               2 bytes    length of the rest, big-endian
-//!               addresses, then ports: source, destination. Trailing TLVs are skipped
+//!               addresses, then ports: source, destination
+//!               TLVs, which can describe the client's certificate
 //! ```
 
 pub(super) mod listener;
+mod tlv;
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -23,14 +25,31 @@ const LINE_BYTES_MAX: usize = 107;
 /// name.
 const REST_BYTES_MAX: usize = 4 << 10;
 
+/// The contents of a PROXY header.
+#[derive(Default)]
+struct Header {
+    /// `None` if the header has no IP address or the connection is empty, as with a health check.
+    client: Option<SocketAddr>,
+    /// The encoded TLVs of a version 2 header for a client.
+    tlvs: Vec<u8>,
+}
+
+impl From<Option<SocketAddr>> for Header {
+    fn from(client: Option<SocketAddr>) -> Self {
+        Header { client, tlvs: Vec::new() }
+    }
+}
+
 /// The reason why a PROXY protocol header was rejected.
 #[derive(Debug, thiserror::Error)]
 enum ProxyHeaderError {
     #[error(
-        "the peer is listed in `proxy.from` but sent no PROXY header; enable the PROXY protocol on the \
-         peer, or remove its address from `proxy.from`"
+        "the peer is listed in `proxy.from` or `listener.proxy_from` but sent no PROXY header; enable the \
+         PROXY protocol on the peer, or remove its address from the list"
     )]
     Missing,
+    #[error("the listener requires a certificate from a proxy, but the peer is not in its `proxy_from`")]
+    NotProxy,
     #[error("the PROXY header has {0} bytes, but the limit is {REST_BYTES_MAX}")]
     TooLong(usize),
     #[error("the PROXY header is too short for its address family")]
@@ -47,18 +66,15 @@ enum ProxyHeaderError {
     Io(io::Error),
 }
 
-/// Reads the PROXY header and no bytes beyond it. Returns the client's address, or `None` if the
-/// header has none or the connection is empty, as with a health check.
+/// Reads the PROXY header and no bytes beyond it.
 ///
 /// # Errors
 /// If the header is missing, malformed or truncated.
-async fn read_client_address(
-    stream: &mut (impl AsyncRead + Unpin),
-) -> Result<Option<SocketAddr>, ProxyHeaderError> {
+async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, ProxyHeaderError> {
     let mut start = [0; SIGNATURE.len()];
     match stream.read(&mut start[..1]).await {
         // Closed without any data: a TCP health check.
-        Ok(0) => return Ok(None),
+        Ok(0) => return Ok(Header::default()),
         Ok(_) => stream.read_exact(&mut start[1..]).await.map_err(read_error)?,
         Err(error) => return Err(read_error(error)),
     };
@@ -66,12 +82,12 @@ async fn read_client_address(
         return version_2(stream).await;
     }
     match start.strip_prefix(b"PROXY ") {
-        Some(line) => version_1(stream, line.to_vec()).await,
+        Some(line) => version_1(stream, line.to_vec()).await.map(Header::from),
         None => Err(ProxyHeaderError::Missing),
     }
 }
 
-async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, ProxyHeaderError> {
+async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Header, ProxyHeaderError> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await.map_err(read_error)?;
     let [command, family, high, low] = head;
@@ -82,21 +98,23 @@ async fn version_2(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<Socke
     let mut rest = vec![0; count];
     stream.read_exact(&mut rest).await.map_err(read_error)?;
     let short = || ProxyHeaderError::TooShort;
-    match (command, family) {
-        (0x20, _) => Ok(None),
+    let (client, address_bytes) = match (command, family) {
         (0x21, 0x11) => {
             let (source, ports) = rest.split_at_checked(8).ok_or_else(short)?;
             let source = source.first_chunk::<4>().ok_or_else(short)?;
-            Ok(Some(SocketAddr::new(Ipv4Addr::from(*source).into(), port(ports).ok_or_else(short)?)))
+            (Some(SocketAddr::new(Ipv4Addr::from(*source).into(), port(ports).ok_or_else(short)?)), 12)
         }
         (0x21, 0x21) => {
             let (source, ports) = rest.split_at_checked(32).ok_or_else(short)?;
             let source = source.first_chunk::<16>().ok_or_else(short)?;
-            Ok(Some(SocketAddr::new(Ipv6Addr::from(*source).into(), port(ports).ok_or_else(short)?)))
+            (Some(SocketAddr::new(Ipv6Addr::from(*source).into(), port(ports).ok_or_else(short)?)), 36)
         }
-        (0x21, _) => Ok(None),
-        _ => Err(ProxyHeaderError::UnknownCommand(command)),
-    }
+        // The client reached the proxy through a Unix socket.
+        (0x21, 0x31) => (None, 216),
+        (0x20 | 0x21, _) => return Ok(Header::default()),
+        _ => return Err(ProxyHeaderError::UnknownCommand(command)),
+    };
+    Ok(Header { client, tlvs: rest.get(address_bytes..).unwrap_or_default().to_vec() })
 }
 
 /// The source port. `None` unless both ports are present.
@@ -138,14 +156,14 @@ fn read_error(error: io::Error) -> ProxyHeaderError {
 
 #[cfg(test)]
 mod tests {
-    use super::{REST_BYTES_MAX, SIGNATURE, read_client_address};
+    use super::{REST_BYTES_MAX, SIGNATURE, read_header};
     use tokio::runtime::Builder;
 
     /// Parses `bytes` and returns the client address and the number of unread bytes.
     fn read(mut bytes: &[u8]) -> (Result<Option<String>, String>, usize) {
         let runtime = Builder::new_current_thread().build().expect("a runtime");
-        let client = runtime.block_on(read_client_address(&mut bytes)).map_err(|error| error.to_string());
-        (client.map(|client| client.map(|client| client.to_string())), bytes.len())
+        let header = runtime.block_on(read_header(&mut bytes)).map_err(|error| error.to_string());
+        (header.map(|header| header.client.map(|client| client.to_string())), bytes.len())
     }
 
     fn version_2(command: u8, family: u8, rest: &[u8]) -> Vec<u8> {

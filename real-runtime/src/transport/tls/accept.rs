@@ -61,7 +61,7 @@ pub(crate) async fn accept<S: Stream>(
     let peer_certificate = keys
         .admit(peer_kind, peer, connection, acceptor.config())
         .map_err(|error| AcceptError::Rejected(peer_kind, error))?;
-    let chain = connection.peer_certificates().filter(|_| peer_kind == PeerKind::Clients);
+    let chain = connection.peer_certificates().filter(|_| keys.uses_common_name(peer_kind));
     let user = chain.and_then(|chain| chain.first()).map(certificate::user).transpose()?;
     Ok(Accepted { stream, user, peer_certificate, permit: None })
 }

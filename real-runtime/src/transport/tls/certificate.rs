@@ -22,10 +22,15 @@ pub(super) fn user(certificate: &CertificateDer<'_>) -> Result<Box<str>, Invalid
         return Err(InvalidCertificate::AmbiguousCommonName(parsed.subject().to_string()));
     }
     let name = name.ok_or(InvalidCertificate::MissingCommonName)?;
-    if name.is_empty() || name.contains(char::is_control) {
+    if !is_user_name(&name) {
         return Err(InvalidCertificate::InvalidCommonName(name));
     }
     Ok(name.into())
+}
+
+/// Whether a common name can be a user name.
+pub(crate) fn is_user_name(name: &str) -> bool {
+    !name.is_empty() && !name.contains(char::is_control)
 }
 
 /// Decodes an attribute. Older CAs use the two legacy string types for names such as `sensor_7`.

@@ -99,7 +99,7 @@ pub(super) fn describe_tls_error(peer_kind: PeerKind, error: &Error) -> String {
         Error::InvalidMessage(
             InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion,
         ) => match peer_kind {
-            PeerKind::Clients => {
+            PeerKind::Clients(_) => {
                 "the client sent plaintext to a TLS port; enable TLS in the client, or use another port"
                     .to_owned()
             }

@@ -5,7 +5,7 @@ use super::error::{InvalidCertificate, TlsConfigError};
 use super::peer_certificates::{PeerCertificate, Registry};
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, provider};
-use crate::config::Config;
+use crate::config::{Config, ListenerSource, Listeners, TlsFiles};
 use crate::util::text_file;
 use rustls::client::{ClientConfig, ClientConnection, Resumption};
 use rustls::crypto::ring;
@@ -14,13 +14,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ServerConfig, ServerConnection};
 use rustls::{CertificateError, Error, HandshakeKind, RootCertStore};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -43,11 +43,11 @@ pub struct Keys {
 /// The TLS configurations built from one load of the certificate and key files.
 #[derive(Clone, Default)]
 pub struct KeyFiles {
-    clients: Option<Server>,
+    clients: BTreeMap<ListenerSource, Server>,
     /// The server and client configurations for links between members.
     members: Option<(Server, Arc<ClientConfig>)>,
-    /// When the node's own certificate expires.
-    valid_until: Option<SystemTime>,
+    /// When each server certificate expires, by its file.
+    valid_until: BTreeMap<PathBuf, SystemTime>,
     /// The fingerprint of the node's own key.
     fingerprint: Option<String>,
 }
@@ -57,6 +57,8 @@ pub struct KeyFiles {
 struct Server {
     config: Arc<ServerConfig>,
     verifier: Option<Arc<Verifier>>,
+    /// Whether the common name in a peer's certificate is its user name.
+    uses_common_name: bool,
 }
 
 impl Keys {
@@ -65,7 +67,12 @@ impl Keys {
     /// # Errors
     /// As [`KeyFiles::load`].
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        KeyFiles::load(config).map(|files| Keys {
+        Self::load_for(config, &Listeners::new(config, &[]))
+    }
+
+    /// Loads the certificates of the cluster and of `listeners`.
+    pub(crate) fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+        KeyFiles::load_for(config, listeners).map(|files| Keys {
             files: Rc::new(RefCell::new(files)),
             peer_certificates: Rc::default(),
             revoked_keys: Rc::default(),
@@ -102,11 +109,14 @@ impl Keys {
         self.files.borrow().fingerprint.clone()
     }
 
-    /// Digests of the CAs and CRLs for clients and for members. Empty where there is no CA.
-    pub(crate) fn trust_digests(&self) -> [Vec<u8>; 2] {
-        let files = self.files.borrow();
-        [PeerKind::Clients, PeerKind::Members]
-            .map(|kind| files.verifier(kind).map(Verifier::digest).unwrap_or_default())
+    /// A digest of the CAs and CRLs for `peer_kind`. Empty if there is no CA.
+    pub(crate) fn trust_digest(&self, peer_kind: PeerKind) -> Vec<u8> {
+        self.files.borrow().verifier(peer_kind).map(Verifier::digest).unwrap_or_default()
+    }
+
+    /// Whether the common name in a certificate of `peer_kind` is its user name.
+    pub(super) fn uses_common_name(&self, peer_kind: PeerKind) -> bool {
+        self.files.borrow().server(peer_kind).is_some_and(|server| server.uses_common_name)
     }
 
     fn check_key(&self, fingerprint: Option<&str>) -> Result<(), Error> {
@@ -118,14 +128,15 @@ impl Keys {
         }
     }
 
-    /// Time until the node's own certificate expires. `None` without a certificate.
-    pub(crate) fn time_left(&self) -> Option<Duration> {
-        Some(self.valid_until()?.duration_since(SystemTime::now()).unwrap_or_default())
+    /// The file of the server certificate that expires first, and the time until then.
+    pub(crate) fn next_expiry(&self) -> Option<(PathBuf, Duration)> {
+        let (file, until) = self.valid_until().into_iter().min_by_key(|(_, until)| *until)?;
+        Some((file, until.duration_since(SystemTime::now()).unwrap_or_default()))
     }
 
-    /// When the node's own certificate expires. `None` without a certificate.
-    pub(crate) fn valid_until(&self) -> Option<SystemTime> {
-        self.files.borrow().valid_until
+    /// When each server certificate expires, by its file.
+    pub(crate) fn valid_until(&self) -> BTreeMap<PathBuf, SystemTime> {
+        self.files.borrow().valid_until.clone()
     }
 
     /// Ends the accepted connections whose certificates the current files do not accept.
@@ -210,46 +221,52 @@ impl KeyFiles {
     /// # Errors
     /// If a certificate, key or CRL file is unusable.
     pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
-        let Some(tls) = &config.tls else { return Ok(KeyFiles::default()) };
-        let pair = CertifiedKeyFiles::read(&tls.certificate, &tls.key)?;
-        let client_ca = tls.client_ca.as_deref();
-        let member_ca = config.cluster.as_ref().and_then(|cluster| cluster.ca.as_deref());
-        let revocations = Arc::new(revocations(&pair, &client_ca.into_iter().chain(member_ca).collect())?);
-        if revocations.has_any(&pair.chain) {
-            tracing::warn!(
-                name: "certificate_revoked", target: "tls",
-                file = %tls.certificate.display(),
-                "this node's certificate is revoked, so other members refuse it; issue a new certificate, and send SIGHUP"
-            );
-        }
+        Self::load_for(config, &Listeners::new(config, &[]))
+    }
+
+    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.
+    pub(crate) fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+        let servers: BTreeMap<_, _> =
+            listeners.with_tls().map(|(listener, tls)| (listener.source, (listener.login, tls))).collect();
+        let paths: BTreeSet<_> = servers.values().map(|(_, tls)| (&tls.certificate, &tls.key)).collect();
+        let pairs = paths.into_iter().map(|(certificate, key)| CertifiedKeyFiles::read(certificate, key));
+        let pairs = pairs.collect::<Result<Vec<_>, _>>()?;
+        let pair_of = |tls: &TlsFiles| {
+            pairs.iter().find(|pair| pair.paths == (&tls.certificate, &tls.key)).expect("all pairs are read")
+        };
+        let own = servers.get(&ListenerSource::Shorthand).map(|(_, tls)| pair_of(tls));
+        let member_ca = own.and(config.cluster.as_ref()).and_then(|cluster| cluster.ca.as_deref());
+        let client_cas = servers.values().filter_map(|(_, tls)| tls.client_ca.as_deref());
+        let revocations = Arc::new(revocations(&pairs, &client_cas.chain(member_ca).collect())?);
         let verifier = |path, is_required| {
             Verifier::new(trust_anchors(path, &revocations)?, revocations.clone(), is_required)
         };
-        let client_verifier = client_ca
-            .map(|path| verifier(path, config.needs_certificates())?.accepting_version_1())
-            .transpose()?;
-        let clients = Some(pair.server_config(client_verifier)?);
-        let members = match member_ca.map(|path| verifier(path, true)).transpose()? {
-            Some(verifier) => Some((
-                pair.server_config(Some(verifier.clone()))?,
-                pair.client_config(verifier.roots.clone())?,
-            )),
-            None => None,
-        };
-        let now = SystemTime::now();
-        let left = certificate::time_left(&pair.chain[0], now)
-            .map_err(|error| TlsConfigError::Certificate(tls.certificate.clone(), error))?;
-        Ok(KeyFiles {
-            clients,
-            members,
-            fingerprint: certificate::leaf_fingerprint(&pair.chain),
-            valid_until: Some(now + left.unwrap_or_default()),
-        })
+        let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
+        let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
+        for pair in &pairs {
+            pair.warn_if_revoked(&revocations);
+            files.valid_until.insert(pair.paths.0.to_owned(), pair.valid_until()?);
+        }
+        for (source, (login, tls)) in &servers {
+            let verifier = tls
+                .client_ca
+                .as_deref()
+                .map(|path| verifier(path, login.requires_certificate)?.accepting_version_1());
+            let server = pair_of(tls).server_config(verifier.transpose()?)?;
+            let uses_common_name = login.authentication.uses_common_name();
+            files.clients.insert(*source, Server { uses_common_name, ..server });
+        }
+        if let Some((own, path)) = own.zip(member_ca) {
+            let verifier = verifier(path, true)?;
+            let roots = verifier.roots.clone();
+            files.members = Some((own.server_config(Some(verifier))?, own.client_config(roots)?));
+        }
+        Ok(files)
     }
 
     fn server(&self, peer_kind: PeerKind) -> Option<&Server> {
         match peer_kind {
-            PeerKind::Clients => self.clients.as_ref(),
+            PeerKind::Clients(source) => self.clients.get(&source),
             PeerKind::Members => self.members.as_ref().map(|(server, _)| server),
         }
     }
@@ -276,6 +293,25 @@ impl<'a> CertifiedKeyFiles<'a> {
         Ok(CertifiedKeyFiles { chain, key: private_key(key)?, paths: (certificate, key) })
     }
 
+    /// The expiry time, or the current time if the certificate is not valid now.
+    fn valid_until(&self) -> Result<SystemTime, TlsConfigError> {
+        let now = SystemTime::now();
+        let left = certificate::time_left(&self.chain[0], now)
+            .map_err(|error| TlsConfigError::Certificate(self.paths.0.to_owned(), error))?;
+        Ok(now + left.unwrap_or_default())
+    }
+
+    fn warn_if_revoked(&self, revocations: &Revocations) {
+        if revocations.has_any(&self.chain) {
+            tracing::warn!(
+                name: "certificate_revoked", target: "tls",
+                file = %self.paths.0.display(),
+                "this node's certificate is revoked, so other members refuse it; issue a new certificate, \
+                 and send SIGHUP"
+            );
+        }
+    }
+
     /// Builds the server configuration. With a verifier, peers can authenticate with a client
     /// certificate.
     fn server_config(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, TlsConfigError> {
@@ -291,7 +327,7 @@ impl<'a> CertifiedKeyFiles<'a> {
         // Session tickets let a reconnecting client skip the full handshake. Without them, only the
         // last 256 sessions could be resumed.
         config.ticketer = ring::Ticketer::new().map_err(TlsConfigError::setup)?;
-        Ok(Server { config: Arc::new(config), verifier })
+        Ok(Server { config: Arc::new(config), verifier, uses_common_name: false })
     }
 
     /// Builds the client configuration for dialling members whose certificates chain to
@@ -358,11 +394,12 @@ pub(super) fn trust_anchors(
 
 /// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.
 fn revocations(
-    pair: &CertifiedKeyFiles<'_>,
+    pairs: &[CertifiedKeyFiles<'_>],
     ca_files: &BTreeSet<&Path>,
 ) -> Result<Revocations, TlsConfigError> {
-    let (mut lists, mut cas) = (Vec::new(), pair.chain[1..].to_vec());
-    for path in ca_files.union(&BTreeSet::from([pair.paths.0, pair.paths.1])) {
+    let mut cas: Vec<_> = pairs.iter().flat_map(|pair| &pair.chain[1..]).cloned().collect();
+    let mut lists = Vec::new();
+    for path in ca_files.union(&pairs.iter().flat_map(|pair| [pair.paths.0, pair.paths.1]).collect()) {
         lists.extend(Crl::all_in(&pem(path)?, path)?);
     }
     for path in ca_files {

@@ -22,13 +22,14 @@ pub use error::{InvalidCertificate, TlsConfigError};
 pub use keys::{KeyFiles, Keys};
 pub(super) use peer_certificates::PeerCertificate;
 
+use crate::config::ListenerSource;
 use rustls::crypto::{CryptoProvider, ring};
 use std::sync::Arc;
 
 /// The kind of peer that a listener accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerKind {
-    Clients,
+    Clients(ListenerSource),
     Members,
 }
 

@@ -94,7 +94,7 @@ pub(in crate::admin_api::v1) async fn test(
     if BanIndex::read(&settings).matches(client, user, "", clock::wall().as_millis()) {
         warnings.push("this client is banned, so it cannot connect");
     }
-    if !call.config().accepts_client_certificates() {
+    if !call.server.listeners().have_certificate_users() {
         if !users::are_required(files, &settings) && user.take().is_some() {
             warnings.push("passwords are not checked, so every client counts as anonymous");
         } else if user.is_some_and(|user| !users::exists(files, &settings, user)) {

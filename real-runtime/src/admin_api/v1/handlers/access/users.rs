@@ -119,7 +119,7 @@ pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: Use
         _ => Err(no_such_user(&name)),
     })
     .await?;
-    if call.config().accepts_client_certificates() {
+    if call.server.listeners().have_certificate_users() {
         let warning = "a client certificate of this user stays valid; if there is one, use \
                        `quorate revocations add` or `quorate bans add --user`";
         changed.warnings.push(warning.to_owned());
