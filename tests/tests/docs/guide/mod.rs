@@ -19,15 +19,20 @@ use tests::installed::skip;
 use tests::sources::{files_in, read, relative, root, rust_files};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 8] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 13] = [
     ("curl", "curl"),
+    ("haproxy", "haproxy"),
     ("mosquitto", "mosquitto"),
     ("mosquitto_pub", "mosquitto_pub"),
     ("mosquitto_sub", "mosquitto_sub"),
     ("openssl", "openssl"),
+    ("paho_c_pub", "paho_c_pub"),
     ("promtool", "promtool"),
     ("python3", "python3"),
     ("real-runtime/deploy/debian/build", "dpkg-deb"),
+    ("record.sh", "jq"),
+    ("sqlite-utils", "sqlite-utils"),
+    ("start_nginx", "nginx"),
 ];
 
 /// Defines one test for each page, so that the pages run in parallel.
@@ -48,9 +53,12 @@ pages! {
     balancing: "balancing.md",
     bench: "bench.md",
     chaos: "chaos.md",
+    database: "database.md",
     deployment: "deployment.md",
+    listeners: "listeners.md",
     monitoring: "monitoring.md",
     operations: "operations.md",
+    proxies: "proxies.md",
     recovery: "recovery.md",
     security: "security.md",
     site_model: "site-model.md",
@@ -174,6 +182,9 @@ fn missing_program(shell: &mut Shell, step: &Step) -> Option<&'static str> {
     let words = step.words();
     if words.contains(&"fastest.py") && shell.run("/usr/bin/python3 -c 'import zeroconf'").0 != 0 {
         return Some("python3-zeroconf");
+    }
+    if words.contains(&"start_nginx") && shell.run("test -f \"$nginx_stream_module\"").0 != 0 {
+        return Some("libnginx-mod-stream");
     }
     let needed = EXTERNAL_PROGRAMS.iter().filter(|(word, _)| words.contains(word));
     needed.map(|(_, program)| *program).find(|program| shell.run(&format!("command -v {program}")).0 != 0)

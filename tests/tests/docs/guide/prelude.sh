@@ -45,6 +45,25 @@ start_lab() {
     for node in node-{1,2,3}; do await_line $node 'cluster ready' || return; done
 }
 
+# start_nginx MAIN HTTP: runs nginx with these files in its main and http contexts. It writes only to
+# the working directory.
+nginx_stream_module=/usr/lib/nginx/modules/ngx_stream_module.so
+start_nginx() {
+    cat >nginx.conf <<END
+load_module $nginx_stream_module;
+daemon off;
+pid nginx.pid;
+events {}
+include $1;
+http {
+    access_log off;
+    $(printf '%s_temp_path nginx-temp; ' client_body fastcgi proxy scgi uwsgi)
+    include $2;
+}
+END
+    nginx -e stderr -p "$PWD" -c nginx.conf -t && start nginx nginx -e stderr -p "$PWD" -c nginx.conf
+}
+
 # Stand-ins. Each fails on any usage that it does not know.
 
 # Builds nothing, and uses the binaries of this test run.
