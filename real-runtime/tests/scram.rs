@@ -49,13 +49,26 @@ fn sign(key: &[u8], text: &[u8]) -> [u8; 32] {
 /// Authenticates with SCRAM. Returns the CONNACK reason code, and whether the server signature is
 /// valid.
 fn log_in(address: SocketAddr, user: &str, password: &str) -> (ReasonCode, bool) {
-    let mut device = Device { stream: dial(address), framer: Framer::new(10_000) };
+    log_in_over(dial(address), user, password).expect("the node sends a challenge")
+}
+
+/// Like [`log_in`], over an existing stream. Fails if the node refuses the client without a challenge.
+pub(crate) fn log_in_over(
+    stream: TcpStream,
+    user: &str,
+    password: &str,
+) -> Result<(ReasonCode, bool), ReasonCode> {
+    let mut device = Device { stream, framer: Framer::new(10_000) };
     let bare = format!("n={user},r=fyko+d2lbbFgONRv9qkxdawL");
     let mut connect = Connect::new(Version::V5, "device");
     connect.properties.auth_method = Some(METHOD.into());
     connect.properties.auth_data = Some(Bytes::from(format!("n,,{bare}")));
     device.send(&Packet::Connect(Box::new(connect)));
-    let Packet::Auth(auth) = device.receive() else { panic!("no AUTH") };
+    let auth = match device.receive() {
+        Packet::Auth(auth) => auth,
+        Packet::ConnAck(ack) => return Err(ack.reason),
+        other => panic!("neither AUTH nor CONNACK: {other:?}"),
+    };
     let first = auth.properties.data.expect("a salt");
     let first = str::from_utf8(&first).expect("text");
     let part = |name: &str| first.split(',').find_map(|part| part.strip_prefix(name)).expect("a part");
@@ -71,7 +84,7 @@ fn log_in(address: SocketAddr, user: &str, password: &str) -> (ReasonCode, bool)
     device.send(&Packet::Auth(Auth { reason: ReasonCode::ContinueAuthentication, properties }));
     let Packet::ConnAck(ack) = device.receive() else { panic!("no CONNACK") };
     let own = format!("v={}", STANDARD.encode(sign(&sign(&salted, b"Server Key"), said.as_bytes())));
-    (ack.reason, ack.properties.auth_data.is_some_and(|data| data == own))
+    Ok((ack.reason, ack.properties.auth_data.is_some_and(|data| data == own)))
 }
 
 fn set_password(file: &Path, user: &str, password: &str, flags: &[&str]) {

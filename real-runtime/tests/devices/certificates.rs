@@ -69,6 +69,23 @@ impl Site {
 }
 
 #[test]
+fn listener_tables_accept_version_1_and_need_a_common_name_only_for_the_user() {
+    let Some(site) = Site::with_openssl_ca(EC) else { return };
+    assert_eq!(site.issue("lamp", EC, BY_CA), X509Version::V1);
+    succeed(
+        &mut site.openssl(&format!("req -new -newkey {EC} -nodes -keyout fleet.key -subj /O=lab -out csr")),
+    );
+    succeed(&mut site.openssl(&format!("x509 -req -in csr -out fleet.crt {BY_CA}")));
+    let table = TLS.replace("[tls]", "[[listener]]") + "protocol = 'mqtts'\nclient_ca = 'ca.crt'\n";
+    let (mut node, named) = site.serve_tls(&format!(
+        "{table}authentication = 'certificate'\n{table}authentication = 'none'\nrequire_certificate = true"
+    ));
+    let addresses = [named, node.address_of("mqtts")];
+    assert_eq!(addresses.map(|address| site.logs_in(address, "lamp", "")), [true, true]);
+    assert_eq!(addresses.map(|address| site.logs_in(address, "fleet", "")), [false, true]);
+}
+
+#[test]
 fn version_1_certificates_log_in_until_they_are_revoked() {
     for ca_key in [EC, "rsa:2048"] {
         let Some(site) = Site::with_openssl_ca(ca_key) else { return };

@@ -2,11 +2,13 @@
 
 use super::{ACCEPTED, ALICE, BAD_LOGIN, LAMP, Lab, NOT_AUTHORIZED, PASSWORDS, lab_with_users, start};
 use crate::encrypted::client_config;
+use crate::scram::log_in_over;
 use crate::support::{Client, dial};
+use broker_core::codec::ReasonCode;
 use rustls::{ClientConnection, StreamOwned};
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
-use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
+use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, HandshakeError, Message};
 
 /// The client flags of `PP2_TYPE_SSL`.
 const WITHOUT_CERTIFICATE: u8 = 1;
@@ -55,6 +57,7 @@ fn a_reported_certificate_counts_only_where_the_listener_asks_for_it() {
     let [ok, bad, denied] = [ACCEPTED, BAD_LOGIN, NOT_AUTHORIZED].map(Some);
     for (tlvs, login, expected) in [
         (lamp(), None, [ok, ok, bad, denied, denied]),
+        (ssl(WITH_CERTIFICATE, 0, &[b"02:00:5e:10:00:01"]), None, [ok, ok, bad, denied, denied]),
         (lamp(), ALICE, [ok, ok, bad, ok, ok]),
         ([tlv(4, b"padding"), ssl(RESUMED, 0, &[b"lamp"])].concat(), LAMP, [ok; 5]),
         (Vec::new(), LAMP, [None, ok, None, None, ok]),
@@ -117,4 +120,48 @@ fn the_report_applies_to_websocket_but_not_to_tls_that_is_passed_through() {
     let connection = ClientConnection::new(config, mqtts.ip().into()).expect("a configuration");
     let stream = StreamOwned::new(connection, forward(mqtts, 7, &lamp()));
     assert_eq!(Client::return_code_over(stream, None), Some(NOT_AUTHORIZED));
+}
+
+#[test]
+fn a_foreign_origin_is_allowed_only_where_the_page_needs_a_password() {
+    let lab = lab_with_users();
+    let options = [
+        proxied("password"),
+        proxied("password") + "; allow_anonymous = true",
+        proxied("none"),
+        proxied("none") + "; require_certificate = true",
+        proxied("certificate-or-password"),
+    ];
+    let (_node, addresses) = start(&lab, PASSWORDS, options.each_ref().map(|options| ("ws", &**options)));
+    for (origin, expected) in [
+        ("https://elsewhere.example", [101, 403, 403, 403, 403]),
+        ("https://broker.example", [101, 403, 403, 403, 101]),
+    ] {
+        let request = ClientRequestBuilder::new("ws://broker.example/".parse().expect("a URL"))
+            .with_sub_protocol("mqtt")
+            .with_header("Origin", origin);
+        let status = |address| match tungstenite::client(request.clone(), forward(address, 7, &lamp())) {
+            Ok((_, response)) => response.status().as_u16(),
+            Err(HandshakeError::Failure(tungstenite::Error::Http(response))) => response.status().as_u16(),
+            Err(error) => panic!("no HTTP response: {error}"),
+        };
+        assert_eq!(addresses.map(status), expected, "{origin}");
+    }
+}
+
+#[test]
+fn scram_proves_only_the_password_of_the_certificate_user() {
+    let lab = Lab::new();
+    lab.with_password("passwd --stdin --scram passwords alice", "one");
+    lab.with_password("passwd --stdin --scram passwords lamp", "two");
+    let tables = [("mqtt", &*proxied("certificate-and-password")), ("mqtt", &*proxied("none"))];
+    let (_node, [both, open]) = start(&lab, PASSWORDS, tables);
+    for (address, user, password, expected) in [
+        (both, "lamp", "two", Ok((ReasonCode::Success, true))),
+        (both, "lamp", "one", Ok((ReasonCode::NotAuthorized, false))),
+        (both, "alice", "one", Ok((ReasonCode::NotAuthorized, false))),
+        (open, "alice", "one", Err(ReasonCode::NotAuthorized)),
+    ] {
+        assert_eq!(log_in_over(forward(address, 7, &lamp()), user, password), expected, "{user}");
+    }
 }
