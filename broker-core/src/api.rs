@@ -320,6 +320,8 @@ pub enum TimerKind {
     Progress,
     /// The node's `$SYS` statistics are due to be published.
     Report,
+    /// A timer of a bridge: reconnect, keep alive or takeover.
+    Bridge,
 }
 
 /// Per-client rate limits; 0 means unlimited. A client that exceeds them is throttled by pausing

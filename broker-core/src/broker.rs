@@ -6,6 +6,7 @@
 //! it stores or replicates each intent, and tells the gateway when to respond.
 
 pub(crate) mod admin;
+pub(crate) mod bridges;
 pub(crate) mod browse;
 mod inspect;
 mod open_error;
@@ -26,6 +27,7 @@ use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant, WallTime};
+use crate::bridge::Bridges;
 use crate::event::Event;
 use crate::gateway::outbound::deliver::drop_event;
 use crate::gateway::{Gateway, PacketIdRanges};
@@ -58,6 +60,7 @@ pub struct Node {
     gateway: Gateway,
     routing: Box<dyn Architecture>,
     commands: admin::Commands,
+    bridges: Bridges,
 }
 
 /// Opens a node on the data recovered from its disk.
@@ -245,7 +248,8 @@ impl Node {
         gateway: Gateway,
         routing: Box<dyn Architecture>,
     ) -> Self {
-        Node { id, started: now, time_at_start, now, gateway, routing, commands: admin::Commands::default() }
+        let (commands, bridges) = Default::default();
+        Node { id, started: now, time_at_start, now, gateway, routing, commands, bridges }
     }
 
     /// Restricts each user to its own client identifiers. Call this before the first client
@@ -321,6 +325,19 @@ impl Node {
         self.gateway.len()
     }
 
+    fn drain_pass(&mut self, out: &mut Vec<Output>) {
+        loop {
+            self.settle();
+            self.routing.advance_turn(&mut self.gateway);
+            if !self.gateway.has_intents() && !self.routing.advance_backlog(&mut self.gateway) {
+                break;
+            }
+        }
+        self.routing.drain(self.now, &mut self.gateway);
+        self.gateway.drain(out);
+        self.routing.release(out, &mut self.gateway);
+    }
+
     fn settle(&mut self) {
         crate::architecture::settle(&mut *self.routing, &mut self.gateway);
     }
@@ -340,7 +357,10 @@ impl Broker for Node {
             Input::ClientBytes { conn, bytes } => self.gateway.on_bytes(conn, bytes),
             Input::ClientSent { conn, bytes } => self.gateway.on_sent(conn, bytes),
             Input::ClientClosed { conn } => self.gateway.on_connection_lost(conn),
-            Input::Authenticated { conn, decision } => self.gateway.authenticated(conn, decision),
+            Input::Authenticated { conn, decision } => {
+                self.update_site();
+                self.gateway.authenticated(conn, decision);
+            }
             Input::Persisted { write } => self.routing.on_persisted(write, &mut self.gateway),
             Input::SnapshotStored { .. } => self.routing.on_snapshot(true),
             Input::PeerUp { peer } => self.routing.on_peer_up(peer, &mut self.gateway),
@@ -363,16 +383,10 @@ impl Broker for Node {
     }
 
     fn drain(&mut self, out: &mut Vec<Output>) {
-        loop {
-            self.settle();
-            self.routing.advance_turn(&mut self.gateway);
-            if !self.gateway.has_intents() && !self.routing.advance_backlog(&mut self.gateway) {
-                break;
-            }
+        self.drain_pass(out);
+        while !self.bridges.is_empty() && self.advance_bridges(out) {
+            self.drain_pass(out);
         }
-        self.routing.drain(self.now, &mut self.gateway);
-        self.gateway.drain(out);
-        self.routing.release(out, &mut self.gateway);
     }
 
     fn set_wall(&mut self, now: Instant, wall: WallTime) {

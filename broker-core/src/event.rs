@@ -287,6 +287,34 @@ pub enum Event {
         /// A frequent shard key among them.
         key: String,
     },
+    /// A bridge is connected to its remote broker, and all its subscriptions are granted.
+    #[non_exhaustive]
+    BridgeConnected {
+        /// The name of the bridge.
+        bridge: String,
+        /// The address of the remote broker.
+        address: String,
+    },
+    /// A bridge has lost its connection, cannot connect, or is refused a request. It retries by itself.
+    #[non_exhaustive]
+    BridgeFailed {
+        /// The name of the bridge.
+        bridge: String,
+        /// The address of the remote broker.
+        address: String,
+        /// The cause.
+        reason: String,
+    },
+    /// A bridge has dropped messages that it can never forward.
+    #[non_exhaustive]
+    BridgeDropped {
+        /// The name of the bridge.
+        bridge: String,
+        /// The topic of the last such message, at its source.
+        topic: ByteString,
+        /// The cause.
+        reason: String,
+    },
 }
 
 /// The identity of a client, as far as it is known.

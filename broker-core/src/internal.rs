@@ -24,6 +24,14 @@ pub mod backup {
     pub use crate::backup::*;
 }
 
+/// The driver's interface to the bridges.
+pub mod bridge {
+    pub use crate::bridge::config::{BridgeConfig, Protocol, RULES_MAX, Rule};
+    pub use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
+    pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
+    pub use crate::broker::bridges::{BridgePort, statuses};
+}
+
 pub mod gateway {
     pub use crate::gateway::*;
 }

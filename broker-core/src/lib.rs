@@ -110,6 +110,7 @@ mod admin;
 mod api;
 mod architecture;
 mod backup;
+mod bridge;
 mod gateway;
 mod raft;
 

@@ -14,6 +14,13 @@ use std::rc::Rc;
 /// strings must not contain U+0000. \[MQTT-1.5.4-2\]
 const NODE_ID_PREFIX: char = '\0';
 
+/// The prefix of the client identifiers of this site's bridges. Clients may not use it.
+pub(crate) const BRIDGE_ID_PREFIX: &str = "$bridge/";
+
+/// The user property with which sites identify themselves to each other in CONNECT and CONNACK. A bridged
+/// message has one for each site that it has left. Only bridges receive it.
+pub(crate) const SITE_PROPERTY: &str = "quorate-site";
+
 /// The memory overhead of one user property, in addition to its name and value.
 const USER_PROPERTY_BYTES: usize = 64;
 
@@ -69,6 +76,14 @@ impl Message {
         }
     }
 
+    /// A copy without [`SITE_PROPERTY`], if the message has that property.
+    pub(crate) fn without_sites(&self) -> Option<Message> {
+        sites(&self.properties.user).next()?;
+        let mut copy = self.clone();
+        copy.properties.user.retain(|(name, _)| name != SITE_PROPERTY);
+        Some(copy)
+    }
+
     /// Whether its expiry interval has passed.
     pub fn is_expired(&self, now: WallTime) -> bool {
         self.expires_at.is_some_and(|at| at <= now)
@@ -94,6 +109,11 @@ impl Message {
         });
         (self.topic.as_str().len() + self.payload.len() + user.sum::<usize>() + extras) as u64
     }
+}
+
+/// The values of [`SITE_PROPERTY`].
+pub(crate) fn sites(properties: &[(ByteString, ByteString)]) -> impl Iterator<Item = &ByteString> {
+    properties.iter().filter(|(name, _)| name == SITE_PROPERTY).map(|(_, site)| site)
 }
 
 /// The time at which something with an expiry interval of `seconds`, received at `now`, expires.

@@ -39,6 +39,11 @@ pub trait AdminBackend {
     fn settings(&self) -> &Settings;
     /// The mapping of topics and sessions to shards.
     fn placement(&self) -> Placement;
+    /// The identity of the node's cluster, once it is known.
+    fn cluster_number(&self) -> Option<u64> {
+        None
+    }
+
     /// Whether the node forwards messages to peers that hold sessions of their own.
     fn is_federated(&self) -> bool {
         false

@@ -8,6 +8,7 @@ use crate::api::Broker;
 use crate::architecture::admin::{AdminBackend, Request, Response};
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
+use crate::bridge::Bridges;
 use crate::codec::ReasonCode;
 use crate::message::Message;
 use crate::shard::admin::{AdminOp, AdminVerdict};
@@ -66,9 +67,7 @@ impl Admin for Node {
     }
 
     fn take_outcomes(&mut self) -> Vec<(RequestId, Result<Outcome, AdminError>)> {
-        for (number, response) in self.routing.admin_mut().expect(HAS_BACKEND).take_responses() {
-            self.commands.on_response(number, response);
-        }
+        self.dispatch_responses();
         std::mem::take(&mut self.commands.outcomes)
     }
 
@@ -112,6 +111,17 @@ impl Admin for Node {
 }
 
 impl Node {
+    /// Passes the architecture's responses to the commands and bridges that await them.
+    pub(super) fn dispatch_responses(&mut self) {
+        for (number, response) in self.routing.admin_mut().expect(HAS_BACKEND).take_responses() {
+            if Bridges::owns_request(number) {
+                self.bridges.push_response(number, response);
+            } else {
+                self.commands.on_response(number, response);
+            }
+        }
+    }
+
     /// Submits the requests of a command, and returns their number.
     fn start(&mut self, number: u64, command: Command) -> Result<usize, AdminError> {
         // A joining node learns the shard key with its first directory.

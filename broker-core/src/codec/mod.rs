@@ -25,6 +25,7 @@ pub use decode::{
     Dialect, FILTERS_MAX, USER_PROPERTIES_MAX, answer_version, decode, decode_connect, dialect,
 };
 pub use direction::check_from_client;
+pub(crate) use encode::encode_connect;
 pub use encode::{PublishHead, encode, encoded_len, fit};
 pub use error::DecodeError;
 pub use framing::{Frame, Framer, PACKET_BYTES_MAX};

@@ -14,7 +14,7 @@ use super::outbound::retained_barrier::RetainedBarrier;
 use super::outbound::window::Window;
 use super::topic_alias;
 use crate::auth::Permissions;
-use crate::base::ids::{PacketId, Position};
+use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
 use crate::base::limits::Limits;
 use crate::codec::packet::Version;
@@ -129,6 +129,11 @@ impl ConnectedClient {
         self.limits.receive_max.saturating_sub(local.map_or(0, Window::in_flight) + self.cursors.in_flight())
     }
 
+    /// Whether the queue in `shard` must wait for the retransmissions of another shard.
+    pub(crate) fn awaits_retransmissions(&self, shard: ShardId) -> bool {
+        self.cold.retransmits_first && self.cursors.awaits_retransmissions(shard)
+    }
+
     /// Whether flow control allows sending the next message of a clean session's local queue.
     pub(crate) fn can_send_local(&self) -> bool {
         self.quota() > 0 && self.local.as_deref().is_none_or(Window::has_capacity)
@@ -184,6 +189,8 @@ pub(crate) struct ColdState {
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
     /// Whether the connection has asked for a shared subscription.
     pub(crate) has_joined_group: bool,
+    /// Whether the retransmissions of all shards must precede any new message.
+    pub(crate) retransmits_first: bool,
     /// The open QoS 2 exchanges of a session that was restored from a backup.
     pub(crate) restored: Option<Box<Exchanges>>,
 }
@@ -200,6 +207,7 @@ impl Empty for ColdState {
         retained_barrier: LazyBox::empty(),
         refusals: LazyBox::empty(),
         has_joined_group: false,
+        retransmits_first: false,
         restored: None,
     };
 }

@@ -52,6 +52,15 @@ pub(crate) struct Attaching {
     pub(crate) permissions: Arc<Permissions>,
 }
 
+/// The end of a bridge that a connection is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BridgeRole {
+    /// The internal connection of a bridge that this node runs. Access rules and rate limits do not apply.
+    Local,
+    /// A client that identifies itself as another site's bridge. It has no further rights.
+    Remote,
+}
+
 /// A connection of a client or peer node. In the federated architectures, a peer node is handled
 /// like a client, except that it needs no authentication, and that the only packets sent to it are
 /// PUBLISH, PUBACK, PUBREC, PUBREL and PUBCOMP.
@@ -63,6 +72,7 @@ pub(crate) struct Conn {
     pub(crate) auth: LazyBox<AuthState>,
     /// Whether the other end is another node.
     pub(crate) is_peer: bool,
+    pub(crate) bridge: Option<BridgeRole>,
     pub(crate) framer: Framer,
     pub(crate) send_buffer: SendBuffer,
     /// The protocol version, once it is known.
@@ -89,6 +99,7 @@ impl Conn {
             peer: peer.into(),
             auth: LazyBox::default(),
             is_peer,
+            bridge: None,
             framer: Framer::new(if is_peer {
                 limits.peer_packet_bytes_max()
             } else {
@@ -105,6 +116,15 @@ impl Conn {
             reconnect_risk: None,
             counters: ConnCounters { since: now, ..ConnCounters::default() },
         }
+    }
+
+    pub(crate) fn is_local_bridge(&self) -> bool {
+        self.bridge == Some(BridgeRole::Local)
+    }
+
+    /// Whether the other end is a client, and neither a peer node nor one of this node's bridges.
+    pub(crate) fn is_client(&self) -> bool {
+        !self.is_peer && !self.is_local_bridge()
     }
 
     /// The client identifier, once it is known.
@@ -152,7 +172,7 @@ impl Conn {
 
     /// Whether the client has used up its burst allowance, so that further packets must wait.
     pub(crate) fn is_rate_limited(&self, now: Instant) -> bool {
-        let connected = self.connected().filter(|_| !self.is_peer);
+        let connected = self.connected().filter(|_| self.is_client());
         connected.is_some_and(|connected| connected.cold.rate_limiter.is_exceeded(now))
     }
 

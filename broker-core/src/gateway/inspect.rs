@@ -144,7 +144,9 @@ fn sendable_item(conn: &Conn, connected: &ConnectedClient) -> Option<String> {
     let is_sendable = |cursor: &&DeliveryCursor| {
         let next = cursor.window.next();
         let received = cursor.cache.as_ref().map(QueueCache::received);
-        next >= cursor.dropped && received.is_some_and(|(tail, end)| next < tail.min(end))
+        !connected.awaits_retransmissions(cursor.shard)
+            && next >= cursor.dropped
+            && received.is_some_and(|(tail, end)| next < tail.min(end))
     };
     let cursor = connected.cursors.iter().find(is_sendable).filter(|_| connected.quota() > 0)?;
     Some(format!("item {} of its queue in shard {}", cursor.window.next(), cursor.shard))

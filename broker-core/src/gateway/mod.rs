@@ -140,6 +140,8 @@ impl Gateway {
                 TimerKind::Rate(id) => self.end_rate_pause(id),
                 TimerKind::Progress => self.propose_all_progress(),
                 TimerKind::Expiry => expiry = true,
+                // The bridges check their deadlines in every turn.
+                TimerKind::Bridge => {}
                 TimerKind::Report => self.sys.on_timer(&mut self.shared),
             }
         }

@@ -18,9 +18,9 @@ impl Gateway {
         self.shared.wide_subscriptions = accepted;
     }
 
-    /// Lists the authenticated clients, excluding peer nodes, which have no permissions to update.
+    /// Lists the authenticated clients, excluding peer nodes and bridges, which have no permissions to update.
     pub fn connected(&self) -> Vec<Connected> {
-        let clients = self.conns.iter().filter(|(_, conn)| !conn.is_peer).filter_map(|(id, conn)| {
+        let clients = self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
             let (client_id, user) = match &conn.state {
                 ConnState::Open(connected) | ConnState::Frozen(connected) => {
                     (&connected.client_id, connected.user_name().cloned())

@@ -36,6 +36,7 @@ const FLOORS: [&[&str]; 12] = [
     &["raft"],
     &["gateway"],
     &["architecture", "backup"],
+    &["bridge"],
     &["broker"],
 ];
 

@@ -7,7 +7,8 @@ mod subscribe;
 
 pub use publish::PublishHead;
 
-use super::packet::{AckProperties, Packet, UserProperties, Version};
+use super::decode::Dialect;
+use super::packet::{AckProperties, Connect, Packet, PacketType, UserProperties, Version};
 use super::write::{Count, Sink};
 use bytes::BytesMut;
 use bytestring::ByteString;
@@ -25,6 +26,15 @@ pub fn encode(version: Version, packet: &Packet, out: &mut BytesMut) {
     out.u8(first_byte(version, packet));
     out.varint(body_bytes);
     body(version, packet, out);
+}
+
+/// Like [`encode`], for a CONNECT that may use MQTT 3.1 or the bridge flag.
+pub(crate) fn encode_connect(connect: &Connect, dialect: Dialect, out: &mut BytesMut) {
+    let mut body = BytesMut::new();
+    connect::connect_in_dialect(connect, dialect, &mut body);
+    out.u8(PacketType::Connect.number() << 4);
+    out.varint(body.len());
+    out.slice(&body);
 }
 
 /// How many bytes [`encode`] would append.

@@ -11,7 +11,7 @@ use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectW
 use crate::codec::{Dialect, ReasonCode};
 use crate::gateway::connection::Attaching;
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
-use crate::message::{Message, is_node};
+use crate::message::{BRIDGE_ID_PREFIX, Message, is_node};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;
 use crate::shard::{Claim, Owner};
@@ -41,6 +41,8 @@ pub(crate) struct Admission {
     is_draining: bool,
     /// Whether the node refuses clients to keep the cluster empty for a restore.
     pub(super) awaits_restore: bool,
+    /// Identifies this cluster or standalone node to bridges.
+    pub(super) site: Option<u64>,
     /// Whether sessions are owned by users. If so, a user cannot take over another user's
     /// connection.
     sessions_have_owners: bool,
@@ -58,6 +60,7 @@ impl Admission {
             rng,
             is_draining: false,
             awaits_restore: false,
+            site: None,
             sessions_have_owners: false,
             allows_anonymous: true,
             blocking_owners: Vec::new(),
@@ -190,6 +193,13 @@ impl Admission {
         }
         let name = self.client_ids.resolve(&connect.client_id, login_name(connect.user_name.as_ref()));
         let name = name.map_err(|why| ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, &why))?;
+        if matches!(&name, ResolvedId::Given(client_id) if client_id.starts_with(BRIDGE_ID_PREFIX))
+            || matches!(&name, ResolvedId::Assigned(prefix) if prefix.starts_with(BRIDGE_ID_PREFIX))
+        {
+            let why =
+                "client identifiers that start with \"$bridge/\" are reserved for the broker's own bridges";
+            return Err(ConnRefusal::connect(ReasonCode::ClientIdentifierNotValid, why));
+        }
         let bytes = match &name {
             ResolvedId::Given(client_id) => client_id.len(),
             ResolvedId::Assigned(prefix) if prefix.is_empty() => 0,
@@ -209,6 +219,25 @@ impl Admission {
 
     fn assign_client_id(&mut self, prefix: &str) -> ByteString {
         ByteString::from(format!("{prefix}q-{:016x}", self.rng.next_u64()))
+    }
+}
+
+/// The connection parameters of one of this node's bridges, to which the limits for clients do not apply.
+pub(super) fn admit_bridge(
+    connect: Box<Connect>,
+    permissions: Arc<Permissions>,
+    limits: &Limits,
+) -> Attaching {
+    Attaching {
+        connect,
+        will_topic: None,
+        is_will_in_doubt: false,
+        assigned: false,
+        reconnect_risk: None,
+        expiry_s: NEVER_S,
+        keep_alive_s: 0,
+        receive_max: limits.inflight_max,
+        permissions,
     }
 }
 

@@ -8,6 +8,7 @@
 //! ```
 
 pub(super) mod admission;
+mod bridge;
 mod connack;
 mod disconnect;
 pub(super) mod enhanced_auth;
@@ -32,9 +33,10 @@ use crate::codec::packet::{Connect, Packet, Version};
 use crate::codec::{Dialect, Frame, ReasonCode};
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::gateway::connection::{Attaching, Conn, ConnState};
+use crate::gateway::connection::{Attaching, BridgeRole, Conn, ConnState};
 use crate::gateway::flow_control::backpressure::Pause;
 use crate::gateway::intent::Intent;
+use crate::message::sites;
 use crate::probe::Probe;
 use crate::replication::{Committed, Receipt, ResponseKind};
 use crate::shard::entry::Expected;
@@ -136,6 +138,7 @@ impl Gateway {
             conn.auth = Default::default();
         }
         conn.packet_bytes_max = connect.properties.packet_bytes_max.map_or(u32::MAX, NonZeroU32::get);
+        conn.bridge = sites(&connect.properties.user).next().map(|_| BridgeRole::Remote);
         let name = ClientName::of(&connect);
         self.begin_authentication(id, connect, dialect).inspect_err(|_| {
             if let Some(conn) = self.conns.get_mut(id) {
@@ -330,8 +333,11 @@ impl Gateway {
         connect: Box<Connect>,
         permissions: Arc<Permissions>,
     ) -> Result<(), ConnRefusal> {
-        let (attaching, will) =
-            self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?;
+        let (attaching, will) = if self.conns.get(id).is_some_and(Conn::is_local_bridge) {
+            (admission::admit_bridge(connect, permissions, &self.limits), None)
+        } else {
+            self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?
+        };
         let connect = &attaching.connect;
         let claim = self.admission.claim(connect);
         let attach = Attach {
@@ -407,6 +413,9 @@ impl Gateway {
             client.conn.state = ConnState::Open(Box::new(connected));
             client.conn.framer.raise_limit(client.limits.packet_bytes_max);
             client.conn.reconnect_risk = attaching.reconnect_risk;
+            if client.conn.is_local_bridge() {
+                client.connected().limits.receive_max = 0;
+            }
             client.schedule_delivery();
             client.report_read_rules();
         }
@@ -422,7 +431,8 @@ impl Gateway {
 
     /// Sends a successful CONNACK. Returns false if it exceeds the client's Maximum Packet Size.
     fn send_connack(&mut self, id: ConnId, attaching: &Attaching, present: bool) -> bool {
-        let connack = attaching.connack(present, &self.limits);
+        let mut connack = attaching.connack(present, &self.limits);
+        connack.properties.user = self.connack_properties(id);
         let mut client = self.client(id).expect("an attaching connection is in the table");
         client.mark_dirty();
         client.conn.write(attaching.connect.version, Packet::ConnAck(connack))

@@ -28,7 +28,7 @@ pub(super) fn reconnect_risk(
 impl Gateway {
     /// The connected clients that are not scheduled to close.
     pub(crate) fn redirect_entries(&self) -> impl Iterator<Item = RedirectEntry<'_>> {
-        self.conns.iter().filter(|(_, conn)| !conn.is_peer).filter_map(|(id, conn)| {
+        self.conns.iter().filter(|(_, conn)| conn.is_client()).filter_map(|(id, conn)| {
             let connected = conn.connected().filter(|connected| !connected.order.is_closing())?;
             let (client, risk) = (&*connected.client_id, conn.reconnect_risk);
             Some(RedirectEntry { conn: id, client, address: &conn.peer, risk })

@@ -36,10 +36,21 @@ impl Gateway {
         if !exchanges.inbound.is_empty() {
             client.shared.intents.push_back(Intent::ForgetExchanges { session, releases_too: false });
         }
-        let mut releases = exchanges.releases.iter();
-        let sent = releases
-            .try_for_each(|packet| client.send(Packet::PubRel(Ack::new(*packet, ReasonCode::Success))));
         client.connected().cold.restored = Some(Box::new(exchanges));
+        // A bridge has no remote connection yet.
+        if !client.conn.is_local_bridge() {
+            self.resend_restored_releases(id);
+        }
+    }
+
+    pub(super) fn resend_restored_releases(&mut self, id: ConnId) {
+        let Some(mut client) = self.client(id) else { return };
+        let Some(releases) = client.restored_exchanges().map(|exchanges| exchanges.releases.clone()) else {
+            return;
+        };
+        let sent = releases
+            .into_iter()
+            .try_for_each(|packet| client.send(Packet::PubRel(Ack::new(packet, ReasonCode::Success))));
         if let Err(refusal) = sent {
             self.close(id, refusal.reason, &refusal.why);
         }

@@ -81,7 +81,7 @@ impl Gateway {
         match conn.pauses.has(Pause::SendBuffer) {
             // Two peers that both paused would wait for each other forever. A peer's in-flight window
             // bounds the responses to it.
-            false if bytes > 2 * max && !conn.is_peer => {
+            false if bytes > 2 * max && conn.is_client() => {
                 let client_id = conn.client_id().cloned();
                 self.event(Event::LimitReached { limit: "outbox_bytes_max", client_id });
                 self.pause(id, Pause::SendBuffer, true);

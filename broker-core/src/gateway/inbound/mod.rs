@@ -8,7 +8,7 @@ pub mod acknowledge;
 mod admin_publish;
 mod dispatch;
 pub(super) mod order;
-pub(super) mod publish;
+pub(crate) mod publish;
 pub(super) mod refusal_order;
 
 use self::acknowledge::Answer;

@@ -65,7 +65,8 @@ impl Client<'_> {
         }
         let topic = self.resolve_topic(&publish)?;
         let (id, wall, limits) = (self.id, self.shared.wall, self.limits);
-        let receive_max = u32::from(limits.receive_max);
+        // An MQTT 3 broker behind a bridge knows no Receive Maximum. Backpressure limits it instead.
+        let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };
         let acknowledged = publish.id.map(|packet| (packet, publish.qos));
         let must_shed = self.shared.load_shedder.must_shed(&publish) && !self.conn.is_peer;
         if let Some(packet) = publish.id.filter(|_| self.repeats_restored_publish(&publish)) {

@@ -213,7 +213,7 @@ impl Client<'_> {
             let buffered = self.conn.send_buffer.bytes();
             let has_space = buffered <= self.send_high_watermark();
             let connected = self.connected();
-            let quota = connected.quota();
+            let quota = if connected.awaits_retransmissions(shard) { 0 } else { connected.quota() };
             let Some(cursor) = connected.cursors.get_mut(shard) else { return Ok(()) };
             let position = cursor.window.next();
             let pending = queue.pending(position);
@@ -394,6 +394,12 @@ impl Client<'_> {
         id: Option<PacketId>,
         maybe_sent: bool,
     ) -> Result<(), DropReason> {
+        if !message.properties.user.is_empty()
+            && self.conn.bridge.is_none()
+            && let Some(message) = message.without_sites()
+        {
+            return self.write(&message, options, id, maybe_sent);
+        }
         let head = head(message, options, id, maybe_sent, self.shared.wall);
         let (version, encoding) = self.sendable_as(message, &head, maybe_sent)?;
         self.mark_dirty();

@@ -141,6 +141,12 @@ impl DeliveryCursors {
         self.0.awaited.contains(&shard)
     }
 
+    /// Whether another shard than `shard` is, or may be, the first that has messages to retransmit.
+    pub(crate) fn awaits_retransmissions(&self, shard: ShardId) -> bool {
+        let first = self.iter().find(|cursor| cursor.window.has_retransmissions());
+        !self.0.awaited.is_empty() || first.is_some_and(|cursor| cursor.shard != shard)
+    }
+
     /// Whether `id` is in the packet identifier range of a shard that has not yet reported where
     /// the session's queue starts.
     pub(crate) fn awaits_id(&self, id_ranges: PacketIdRanges, id: PacketId) -> bool {

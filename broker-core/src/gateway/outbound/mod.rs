@@ -217,6 +217,9 @@ impl Gateway {
         if connected.cursors.get_mut(shard).is_none() {
             connected.cursors.add(DeliveryCursor::cached(id_ranges, shard, base, sent));
         }
+        if connected.cold.retransmits_first {
+            self.set_ready(session.incarnation, shard);
+        }
     }
 
     /// Caches queue items that a shard leader has pushed, starting at position `first`. `end` is
@@ -293,7 +296,13 @@ impl Gateway {
 
     /// Like [`Gateway::pump`], for queues that shard leaders push to this gateway.
     pub fn pump_queue_caches(&mut self) {
-        self.pump_ready(|client| client.pump_queue_caches());
+        self.pump_ready(|client| {
+            // The last retransmission unblocks the shards that the first pass has skipped.
+            if client.conn.connected().is_some_and(|connected| connected.cold.retransmits_first) {
+                client.pump_queue_caches()?;
+            }
+            client.pump_queue_caches()
+        });
     }
 
     /// Delivers to each ready connection, first from the queues that the gateway holds and then

@@ -118,6 +118,11 @@ impl Window {
         Position(self.base.0 + self.slots.len() as u64)
     }
 
+    /// Whether a message that may have been sent on an earlier connection has yet to be sent on this one.
+    pub(crate) fn has_retransmissions(&self) -> bool {
+        self.next() < self.sent_before
+    }
+
     /// Whether another message can be sent without risking reuse of a packet identifier. This is
     /// separate from Receive Maximum: the oldest message may stay unacknowledged while later ones
     /// complete.

@@ -7,6 +7,7 @@ pub mod restore;
 pub(crate) mod tests;
 
 use super::request_id::GatewayId;
+use super::session::attachment::Attachment;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::SharedMap;
 use crate::membership::settings::{Settings, SettingsChange, SettingsRefusal};
@@ -36,6 +37,13 @@ pub enum AdminOp {
         /// Whether the client has also answered all PUBRELs.
         releases_too: bool,
     },
+    /// Checks that a bridge's connection is still the latest of its session.
+    VerifyEpoch {
+        /// The connection.
+        session: Attachment,
+        /// Whether to also release the packet identifiers of the session's QoS 2 publishes.
+        release_inbound: bool,
+    },
 }
 
 /// The result of an [`AdminOp`]. The variant order is part of the on-disk format.
@@ -53,6 +61,8 @@ pub enum AdminVerdict {
     Restoring,
     /// The operation has no further result.
     Applied,
+    /// The session has a later connection.
+    Fenced,
 }
 
 /// Identifies an applied [`AdminOp::Barrier`] by its gateway and sequence number. Empty on a
@@ -75,7 +85,8 @@ impl AdminOp {
             | AdminOp::DeleteSessionsOf(_)
             | AdminOp::Barrier
             | AdminOp::Restore(_)
-            | AdminOp::ForgetExchanges { .. } => 0,
+            | AdminOp::ForgetExchanges { .. }
+            | AdminOp::VerifyEpoch { .. } => 0,
         }
     }
 }

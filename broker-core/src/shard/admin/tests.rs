@@ -113,6 +113,10 @@ fn operation_encodings_are_stable() {
         AdminOp::Restore(RestoreOp::Load { backup, first: 300, items }),
         AdminOp::Restore(RestoreOp::Finish { backup }),
         AdminOp::ForgetExchanges { session: SESSION, releases_too: true },
+        AdminOp::VerifyEpoch {
+            session: crate::shard::Attachment { incarnation: SESSION, epoch: crate::ids::Epoch(2) },
+            release_inbound: true,
+        },
     ];
     check_golden_nested("Op", &ops.map(|op| ("Admin", Op::Admin(Box::new(op)))));
 }
@@ -129,6 +133,7 @@ fn verdict_encodings_are_stable() {
         AdminVerdict::Restore(RestoreStatus { progress: Some(progress), sessions: 1, retained: 2 }),
         AdminVerdict::Restoring,
         AdminVerdict::Applied,
+        AdminVerdict::Fenced,
     ];
     check_golden_nested("Verdict", &verdicts.map(|verdict| ("Admin", Verdict::Admin(verdict))));
 }

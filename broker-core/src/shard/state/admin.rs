@@ -48,6 +48,15 @@ impl ShardState {
                 }
                 AdminVerdict::Applied
             }
+            AdminOp::VerifyEpoch { session, .. } if !self.admit(*session) => AdminVerdict::Fenced,
+            AdminOp::VerifyEpoch { session, release_inbound } => {
+                if *release_inbound
+                    && let Some(participant) = self.topics.participants.get_mut(session.incarnation)
+                {
+                    participant.inbound.clear();
+                }
+                AdminVerdict::Applied
+            }
             AdminOp::DeleteSession(client_id) => {
                 let session = self.sessions.find(client_id);
                 self.delete_sessions(session.as_slice(), effects)

@@ -44,6 +44,8 @@ pub struct EventLog {
     outdated_peers: LogLimiter<NodeId>,
     outdated_self: LogLimiter<()>,
     accepts: LogLimiter<&'static str>,
+    /// Failures by bridge and address, and dropped messages by bridge.
+    bridges: LogLimiter<(String, Option<String>)>,
     is_disk_full: bool,
     /// This node's ID, if it is a cluster member.
     own: Option<NodeId>,
@@ -70,6 +72,7 @@ impl Default for EventLog {
             outdated_peers: LogLimiter::new(PROBLEM_LOG_INTERVAL),
             outdated_self: LogLimiter::new(PROBLEM_LOG_INTERVAL),
             accepts: LogLimiter::new(PROBLEM_LOG_INTERVAL),
+            bridges: LogLimiter::new(PROBLEM_LOG_INTERVAL),
             is_disk_full: false,
             own: None,
         }
@@ -256,6 +259,23 @@ impl EventLog {
                         suppressed,
                         "node {peer} uses `sharding.key_levels = {theirs}`, and this node uses {own}; set the \
                          cluster's value on the node that has not served yet, and restart it"
+                    );
+                }
+            }
+            Event::BridgeConnected { bridge, address, .. } => {
+                info!(name: "bridge_connected", target: "bridges", bridge, address, "the bridge is connected");
+            }
+            Event::BridgeFailed { bridge, address, reason, .. } => {
+                if let Some(suppressed) = self.bridges.admit(now, (bridge.clone(), Some(address.clone()))) {
+                    warn!(name: "bridge_failed", target: "bridges", bridge, address, suppressed, "{reason}");
+                }
+            }
+            Event::BridgeDropped { bridge, topic, reason, .. } => {
+                if let Some(suppressed) = self.bridges.admit(now, (bridge.clone(), None)) {
+                    warn!(
+                        name: "bridge_dropped", target: "bridges",
+                        bridge, topic = &**topic, suppressed,
+                        "the bridge dropped a message: {reason}"
                     );
                 }
             }

@@ -45,6 +45,10 @@ impl AdminBackend for Ownership {
         self.placement
     }
 
+    fn cluster_number(&self) -> Option<u64> {
+        Some(self.cluster_id()?.number())
+    }
+
     fn is_level_raise_pending(&self) -> bool {
         Ownership::common_level(self.max_level, self.node, &self.peer_levels, &self.directory)
             .is_some_and(|common| common > self.directory.level())

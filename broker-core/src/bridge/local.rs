@@ -1,0 +1,117 @@
+//! A bridge's internal MQTT connection to its own gateway.
+
+use super::config::Rule;
+use super::context::Context;
+use super::election::home_shard;
+use crate::codec::packet::{Subscribe, SubscribeProperties, Unsubscribe};
+use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
+use crate::ids::{ConnId, PacketId};
+use crate::shard::SessionRecord;
+use bytes::{Bytes, BytesMut};
+use bytestring::ByteString;
+
+#[derive(Debug)]
+pub(super) struct Local {
+    pub(super) conn: ConnId,
+    /// The requests that bring the session's subscriptions up to date, the next one last.
+    setup: Vec<Packet>,
+    /// Whether the session is attached and subscribed.
+    pub(super) is_ready: bool,
+    /// Whether the gateway accepts more packets.
+    pub(super) is_writable: bool,
+    framer: Framer,
+    /// The received bytes that still count against the gateway's send buffer.
+    uncredited_bytes: usize,
+    outgoing: BytesMut,
+}
+
+impl Local {
+    /// Attaches to `session`. The gateway delivers no queued message until its window is opened.
+    pub(super) fn open(session: &ByteString, rules: &[Rule], cx: &mut Context<'_>) -> Self {
+        let setup =
+            setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), rules);
+        let conn = ConnId(cx.shared.next_id());
+        cx.gateway_mut().open_for_bridge(conn, session.clone());
+        Local {
+            conn,
+            setup,
+            is_ready: false,
+            is_writable: true,
+            framer: Framer::new(PACKET_BYTES_MAX),
+            uncredited_bytes: 0,
+            outgoing: BytesMut::new(),
+        }
+    }
+
+    pub(super) fn on_bytes(&mut self, bytes: Bytes) {
+        self.uncredited_bytes += bytes.len();
+        self.framer.push(bytes);
+    }
+
+    /// The next PUBLISH or acknowledgement. Other packets are handled here.
+    pub(super) fn next_packet(&mut self) -> Result<Option<Packet>, String> {
+        let invalid = |error| format!("this node sent an invalid packet to its bridge: {error}");
+        while let Some(frame) = self.framer.next_frame().map_err(invalid)? {
+            let (reasons, text) = match codec::decode(Version::V5, frame).map_err(invalid)? {
+                Packet::ConnAck(ack) => (vec![ack.reason], ack.properties.reason_string),
+                Packet::SubAck(ack) => (ack.reasons, ack.properties.reason_string),
+                Packet::UnsubAck(ack) => (ack.reasons, ack.properties.reason_string),
+                Packet::Disconnect(end) if end.reason == ReasonCode::SessionTakenOver => {
+                    return Err("another node has taken over the bridge".to_owned());
+                }
+                Packet::Disconnect(end) => (vec![end.reason], end.properties.reason_string),
+                packet => return Ok(Some(packet)),
+            };
+            if let Some(reason) = reasons.into_iter().find(|reason| reason.is_error()) {
+                return Err(format!(
+                    "the local session is unavailable: {}",
+                    text.as_deref().unwrap_or(reason.name())
+                ));
+            }
+            match self.setup.pop() {
+                Some(request) => self.send(&request),
+                None => self.is_ready = true,
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) fn send(&mut self, packet: &Packet) {
+        codec::encode(Version::V5, packet, &mut self.outgoing);
+    }
+
+    /// Passes the buffered packets to the gateway. Unless `is_congested`, also frees its send buffer.
+    pub(super) fn flush(&mut self, is_congested: bool, cx: &mut Context<'_>) {
+        if !self.outgoing.is_empty() {
+            cx.gateway_mut().on_bytes(self.conn, std::mem::take(&mut self.outgoing).freeze());
+        }
+        if self.uncredited_bytes > 0 && !is_congested {
+            cx.gateway_mut().on_sent(self.conn, std::mem::take(&mut self.uncredited_bytes));
+        }
+    }
+
+    pub(super) fn close(mut self, cx: &mut Context<'_>) {
+        // The last acknowledgements save retransmissions.
+        self.flush(true, cx);
+        cx.gateway_mut().on_connection_lost(self.conn);
+    }
+}
+
+/// The requests that make the subscriptions of `session` match `rules`, the first one last. New filters are
+/// added before old ones are removed, so that a topic that matches both has no gap.
+pub(super) fn setup_requests(session: Option<&SessionRecord>, rules: &[Rule]) -> Vec<Packet> {
+    let id = PacketId::new(1).expect("1 is not 0");
+    let stored = session.iter().flat_map(|session| session.subscriptions.keys());
+    let obsolete = stored.filter(|filter| !rules.iter().any(|rule| rule.filter() == *filter));
+    let unsubscribes = obsolete.map(|filter| {
+        Packet::Unsubscribe(Unsubscribe { id, user: Vec::new(), filters: vec![filter.to_string().into()] })
+    });
+    let subscribes = rules.iter().rev().filter_map(|rule| {
+        let (wanted, stored) =
+            (rule.subscription(), session.and_then(|session| session.subscriptions.get(rule.filter())));
+        let properties = SubscribeProperties::default();
+        let differs = stored.is_none_or(|stored| stored.options != wanted.options);
+        differs.then(|| Packet::Subscribe(Subscribe { id, properties, filters: vec![wanted] }))
+    });
+    unsubscribes.chain(subscribes).collect()
+}

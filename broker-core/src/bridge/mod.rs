@@ -1,0 +1,160 @@
+//! Bridges to other MQTT brokers. See `docs/internals/bridges.md`.
+//!
+//! A bridge is an MQTT client of two brokers: of the remote one through a socket of the driver, and of its own
+//! node through an internal connection to the durable session `$bridge/NAME`.
+
+mod backoff;
+pub(crate) mod config;
+mod context;
+mod election;
+mod local;
+pub(crate) mod port;
+mod relay;
+mod remote;
+mod retained_buffer;
+mod runner;
+pub(crate) mod status;
+mod subscriptions;
+
+use crate::admin::AdminError;
+use crate::api::{Output, TimerKind};
+use crate::architecture::Architecture;
+use crate::architecture::admin::{Response, Responses};
+use crate::base::rng::Rng;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::ids::{ConnId, NodeId};
+use crate::message::BRIDGE_ID_PREFIX;
+use config::BridgeConfig;
+use context::{Context, ID_RANGE, Shared};
+use port::{SocketCommand, SocketEvent, SocketId};
+use runner::Runner;
+use status::{BridgeState, BridgeStatus};
+use std::collections::BTreeMap;
+
+/// All bridges of a node.
+#[derive(Debug, Default)]
+pub(crate) struct Bridges {
+    runners: Vec<Runner>,
+    shared: Shared,
+    events: Vec<(SocketId, SocketEvent)>,
+    responses: Responses,
+}
+
+impl Bridges {
+    pub(crate) fn new(configs: Vec<BridgeConfig>, rng: &Rng) -> Self {
+        let runner = |(index, config): (usize, BridgeConfig)| {
+            let rng = rng.fork(&config.name);
+            Runner::new(index, config, rng)
+        };
+        Bridges { runners: configs.into_iter().enumerate().map(runner).collect(), ..Bridges::default() }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.runners.is_empty()
+    }
+
+    /// Whether a bridge has submitted the shard request with this number.
+    pub(crate) fn owns_request(number: u64) -> bool {
+        ID_RANGE.contains(&number)
+    }
+
+    pub(crate) fn push_response(&mut self, number: u64, response: Result<Response, AdminError>) {
+        self.responses.push((number, response));
+    }
+
+    pub(crate) fn push_event(&mut self, socket: SocketId, event: SocketEvent) {
+        self.events.push((socket, event));
+    }
+
+    pub(crate) fn take_commands(&mut self) -> Vec<(SocketId, SocketCommand)> {
+        std::mem::take(&mut self.shared.commands)
+    }
+
+    /// Handles the queued events, and removes the outputs for the bridges' local connections from `outputs`.
+    /// Returns true if the gateway or the shards have new work.
+    pub(crate) fn advance(
+        &mut self,
+        node: NodeId,
+        gateway: &mut Gateway,
+        routing: &mut dyn Architecture,
+        outputs: &mut Vec<Output>,
+    ) -> bool {
+        let cx = &mut Context { node, now: gateway.now(), gateway, routing, shared: &mut self.shared };
+        for output in outputs.extract_if(.., |output| local_conn(output).is_some()) {
+            let is_owner =
+                |runner: &&mut Runner| local_conn(&output).is_some_and(|conn| runner.has_conn(conn));
+            if let Some(runner) = self.runners.iter_mut().find(is_owner) {
+                runner.on_output(output, cx);
+            }
+        }
+        for (number, response) in self.responses.drain(..) {
+            self.runners.iter_mut().for_each(|runner| runner.on_response(number, &response, cx));
+        }
+        for (socket, event) in self.events.drain(..) {
+            if let Some(runner) = self.runners.iter_mut().find(|runner| runner.has_socket(socket)) {
+                runner.on_socket_event(event, cx);
+            }
+        }
+        self.runners.iter_mut().for_each(|runner| runner.advance(cx));
+        match self.runners.iter().filter_map(Runner::deadline).min() {
+            Some(at) => gateway.timers().set(TimerKind::Bridge, at),
+            None => gateway.timers().clear(TimerKind::Bridge),
+        }
+        std::mem::take(&mut self.shared.has_local_work)
+    }
+
+    /// Whether all bridges queue their outgoing messages, as far as this node's replicas show.
+    pub(crate) fn are_subscribed(&self, routing: &dyn Architecture) -> bool {
+        self.runners.iter().all(|runner| {
+            election::home_shard(routing, &runner.session).is_none_or(|home| {
+                local::setup_requests(home.session_of(&runner.session), &runner.config.outgoing).is_empty()
+                    && home.outbox_shards().next().is_none()
+            })
+        })
+    }
+
+    /// The configured bridges, and those that have only a session or a queue in the shards that this node leads.
+    pub(crate) fn statuses(&self, routing: &dyn Architecture) -> Vec<BridgeStatus> {
+        let mut all: BTreeMap<&str, BridgeStatus> =
+            self.runners.iter().map(|runner| (runner.config.name.as_str(), runner.status())).collect();
+        let unconfigured = |name: &&str| BridgeStatus { name: (*name).to_owned(), ..BridgeStatus::default() };
+        for shard in routing.led_machines() {
+            let detached = shard.sessions().filter(|session| session.gateway.is_none());
+            for name in detached.filter_map(|session| session.client_id.strip_prefix(BRIDGE_ID_PREFIX)) {
+                all.entry(name).or_insert_with_key(unconfigured).state = BridgeState::Stopped;
+            }
+            for runner in &self.runners {
+                let is_home = routing.admin().is_some_and(|backend| {
+                    backend.placement().session_shard(&runner.session) == shard.shard()
+                });
+                if is_home && shard.session_of(&runner.session).is_none() {
+                    all.entry(&runner.config.name).or_default().state = BridgeState::Stopped;
+                }
+            }
+            for queue in shard.queue_entries() {
+                let Some(name) = queue.client.strip_prefix(BRIDGE_ID_PREFIX) else { continue };
+                let status = all.entry(name).or_insert_with_key(unconfigured);
+                status.queued_messages += queue.messages;
+                status.queued_bytes += queue.bytes;
+            }
+        }
+        all.into_values().collect()
+    }
+}
+
+/// The bridge's local connection that `output` concerns, if any.
+fn local_conn(output: &Output) -> Option<ConnId> {
+    match output {
+        Output::SendClient { conn, .. }
+        | Output::ReadClient { conn, .. }
+        | Output::CloseClient { conn }
+        | Output::Event(
+            Event::Connected { conn, .. }
+            | Event::Refused { conn, .. }
+            | Event::Disconnected { conn, .. }
+            | Event::ClientTrouble { conn, .. },
+        ) => ID_RANGE.contains(&conn.0).then_some(*conn),
+        _ => None,
+    }
+}

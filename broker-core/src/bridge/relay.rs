@@ -1,0 +1,304 @@
+//! Forwards messages and their acknowledgements between the two connections of a bridge.
+//!
+//! Packet identifiers pass through unchanged, and a forwarded message is acknowledged only by its target. So
+//! the two sessions hold the whole state of every exchange, and the relay holds none that a crash could lose.
+
+use super::config::{BridgeConfig, Rule};
+use super::local::Local;
+use super::remote::{Remote, describe};
+use super::status::BridgeCounters;
+use crate::auth::Permissions;
+use crate::codec::packet::{Ack, ConnAck, Publish, UserProperties};
+use crate::codec::{Packet, PublishHead, QoS, ReasonCode, USER_PROPERTIES_MAX, Version};
+use crate::gateway::inbound::publish::validate_message;
+use crate::ids::PacketId;
+use crate::limits::Limits;
+use crate::message::{SITE_PROPERTY, sites};
+use crate::topic::TopicName;
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+use std::num::{NonZeroU16, NonZeroU32};
+
+/// The assumed Receive Maximum of an MQTT 3 broker. mosquitto acknowledges and discards all messages while it
+/// has this many QoS 2 exchanges open.
+const RECEIVE_MAX_V3: u16 = 20;
+
+#[derive(Debug)]
+pub(super) struct Relay {
+    local_site: ByteString,
+    /// Set if the remote broker is Quorate.
+    remote_site: Option<ByteString>,
+    receive_max: u16,
+    qos_max: QoS,
+    packet_bytes_max: u32,
+    retain: bool,
+    /// The local topic and QoS of each outgoing message that awaits PUBACK or PUBREC.
+    unacknowledged: BTreeMap<PacketId, (ByteString, QoS)>,
+    /// The temporary refusal that has stopped outgoing messages. Only a new connection makes their source
+    /// retransmit them. The other direction continues until then, since that may free the missing space.
+    outgoing_refusal: Option<String>,
+    incoming_refusal: Option<String>,
+}
+
+/// The connections and counters that a relay works on.
+pub(super) struct Endpoints<'a> {
+    pub(super) config: &'a BridgeConfig,
+    pub(super) limits: &'a Limits,
+    pub(super) local: &'a mut Local,
+    pub(super) remote: &'a mut Remote,
+    pub(super) counters: &'a mut BridgeCounters,
+    /// The topic of the last dropped message, and the reason.
+    pub(super) last_drop: &'a mut Option<(ByteString, String)>,
+}
+
+/// The reason why a message is not forwarded.
+enum Skip {
+    /// The target has the message already.
+    Loop,
+    Undeliverable(&'static str),
+}
+
+impl Relay {
+    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, local_site: ByteString) -> Self {
+        let offered = &connack.properties;
+        let unstated = if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
+        Relay {
+            local_site,
+            remote_site: sites(&offered.user).next().map(|site| ByteString::from(&**site)),
+            receive_max: offered.receive_max.map_or(unstated, NonZeroU16::get),
+            qos_max: offered.qos_max.unwrap_or(QoS::ExactlyOnce),
+            packet_bytes_max: offered
+                .packet_bytes_max
+                .map_or(u32::MAX, NonZeroU32::get)
+                .min(config.packet_bytes_max),
+            retain: config.retain && offered.retain_available != Some(false),
+            unacknowledged: BTreeMap::new(),
+            outgoing_refusal: None,
+            incoming_refusal: None,
+        }
+    }
+
+    /// Whether both ends belong to the same node or cluster.
+    pub(super) fn is_loopback(&self) -> bool {
+        self.remote_site.as_ref() == Some(&self.local_site)
+    }
+
+    /// The number of outgoing messages that may be in flight, and whether retransmissions must precede the
+    /// new messages of all shards.
+    ///
+    /// Other brokers count the open QoS 2 exchanges of earlier connections against their limit. After a crash
+    /// it is unknown which shards hold those exchanges, so the window leaves room for two crashes in a row.
+    pub(super) fn window(&self, config: &BridgeConfig, shards: u16) -> (u16, bool) {
+        let has_qos2 = config.outgoing.iter().any(|rule| rule.qos.min(self.qos_max) == QoS::ExactlyOnce);
+        if has_qos2 && shards > 1 && self.remote_site.is_none() {
+            return ((self.receive_max / 3).max(1), true);
+        }
+        (self.receive_max, false)
+    }
+
+    /// The temporary refusal that requires a new connection.
+    pub(super) fn refusal(&self) -> Option<&String> {
+        self.outgoing_refusal.as_ref().or(self.incoming_refusal.as_ref())
+    }
+
+    pub(super) fn on_local_packet(&mut self, packet: Packet, ends: &mut Endpoints<'_>) {
+        match packet {
+            Packet::Publish(publish) if publish.id.is_some() && self.outgoing_refusal.is_some() => {}
+            Packet::Publish(publish) => self.forward_outgoing(publish, ends),
+            // Incoming messages are validated before they are forwarded, so every refusal is temporary.
+            Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason.is_error() => {
+                self.incoming_refusal = Some(format!(
+                    "this site refuses incoming messages ({}); check its disk, memory and limits",
+                    ack.reason.name()
+                ));
+            }
+            // The QoS 2 exchange began with a broker that supported it.
+            Packet::PubRel(ack) if self.qos_max < QoS::ExactlyOnce => {
+                ends.local.send(&Packet::PubComp(success(ack.id)));
+            }
+            packet => ends.remote.send(&packet),
+        }
+    }
+
+    /// # Errors
+    /// If the remote broker has violated the protocol.
+    pub(super) fn on_remote_packet(
+        &mut self,
+        packet: Packet,
+        ends: &mut Endpoints<'_>,
+    ) -> Result<(), String> {
+        match packet {
+            Packet::Publish(publish) if publish.properties.topic_alias.is_some() => {
+                return Err(
+                    "the remote broker used a topic alias, although the bridge allows none".to_owned()
+                );
+            }
+            Packet::Publish(publish) if publish.id.is_some() && self.incoming_refusal.is_some() => {}
+            Packet::Publish(publish) => self.forward_incoming(publish, ends),
+            Packet::PubAck(ack) => self.on_acknowledgement(ack, false, ends),
+            Packet::PubRec(ack) => self.on_acknowledgement(ack, true, ends),
+            Packet::PubRel(ack) => ends.local.send(&Packet::PubRel(success(ack.id))),
+            Packet::PubComp(ack) => ends.local.send(&Packet::PubComp(success(ack.id))),
+            Packet::PingResp => {}
+            other => {
+                return Err(format!("the remote broker sent an unexpected {}", other.packet_type().name()));
+            }
+        }
+        Ok(())
+    }
+
+    fn forward_outgoing(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+        let (topic, qos, id) = (publish.topic.clone(), publish.qos, publish.id);
+        let awaits_pubrel = match self.translate_outgoing(&mut publish, ends.config) {
+            Ok(()) => {
+                let forwarded_id = publish.id;
+                ends.counters.sent += 1;
+                ends.remote.send(&Packet::Publish(publish));
+                if let Some(id) = forwarded_id {
+                    // The copy keeps the payload's buffer from staying allocated.
+                    self.unacknowledged.insert(id, (ByteString::from(&*topic), qos));
+                    return;
+                }
+                false
+            }
+            // The remote broker may hold the identifier, if the message was forwarded under earlier settings.
+            Err(skip) => {
+                ends.record_skip(topic, &skip);
+                publish.dup && publish.qos == QoS::ExactlyOnce
+            }
+        };
+        if let Some(id) = id {
+            ends.local.send(&acknowledgement(id, qos, awaits_pubrel));
+        }
+    }
+
+    fn translate_outgoing(&self, publish: &mut Publish, config: &BridgeConfig) -> Result<(), Skip> {
+        let user = &mut publish.properties.user;
+        match &self.remote_site {
+            Some(remote_site) => record_hop(user, &self.local_site, remote_site)?,
+            None => user.retain(|(name, _)| name != SITE_PROPERTY),
+        }
+        let (topic, rule) =
+            map(&config.outgoing, publish).ok_or(Skip::Undeliverable("no `out` rule maps its topic"))?;
+        publish.topic = topic.into_text();
+        publish.retain &= self.retain;
+        publish.qos = publish.qos.min(rule.qos).min(self.qos_max);
+        if publish.qos == QoS::AtMostOnce {
+            (publish.id, publish.dup) = (None, false);
+        }
+        if !PublishHead::of(publish).fits(config.protocol.version(), self.packet_bytes_max) {
+            return Err(Skip::Undeliverable("it exceeds the remote broker's maximum packet size"));
+        }
+        Ok(())
+    }
+
+    /// Handles the remote broker's PUBACK or PUBREC.
+    fn on_acknowledgement(&mut self, ack: Ack, is_pubrec: bool, ends: &mut Endpoints<'_>) {
+        // mosquitto repeats its PUBRECs after a reconnect. The gateway retransmits those exchanges anyway.
+        let Some((topic, qos)) = self.unacknowledged.remove(&ack.id) else { return };
+        if ack.reason.is_error() {
+            let reason = describe(ack.reason, ack.properties.reason_string);
+            if !is_permanent(ack.reason) {
+                self.outgoing_refusal = Some(format!("the remote broker refuses messages: {reason}"));
+                return;
+            }
+            ends.record_drop(topic, format!("the remote broker refused it: {reason}"));
+        }
+        ends.local.send(&acknowledgement(ack.id, qos, is_pubrec && !ack.reason.is_error()));
+    }
+
+    fn forward_incoming(&self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+        let topic = publish.topic.clone();
+        ends.counters.received += 1;
+        match self.translate_incoming(&mut publish, ends.config, ends.limits) {
+            Ok(()) => ends.local.send(&Packet::Publish(publish)),
+            Err(skip) => {
+                ends.record_skip(topic, &skip);
+                if let Some(id) = publish.id {
+                    ends.remote.send(&acknowledgement(id, publish.qos, true));
+                }
+            }
+        }
+    }
+
+    fn translate_incoming(
+        &self,
+        publish: &mut Publish,
+        config: &BridgeConfig,
+        limits: &Limits,
+    ) -> Result<(), Skip> {
+        if let Some(remote_site) = &self.remote_site {
+            record_hop(&mut publish.properties.user, remote_site, &self.local_site)?;
+        }
+        let (topic, _) = map(&config.incoming, publish).ok_or(Skip::Undeliverable(
+            "no `in` rule maps its topic; to remove an old subscription, connect once with `clean_start`",
+        ))?;
+        let format = publish.properties.payload_format;
+        validate_message(limits, &Permissions::all(), &topic, format, &publish.payload).map_err(
+            |reason| {
+                Skip::Undeliverable(match reason {
+                    ReasonCode::NotAuthorized => "its topic is reserved; map it with `local_prefix`",
+                    ReasonCode::PayloadFormatInvalid => "its payload is declared as UTF-8, but is not",
+                    _ => "its topic exceeds `limits.topic_bytes_max` or `limits.topic_levels_max`",
+                })
+            },
+        )?;
+        publish.topic = topic.into_text();
+        publish.properties.subscription_ids.clear();
+        if !PublishHead::of(publish).fits(Version::V5, limits.peer_packet_bytes_max()) {
+            return Err(Skip::Undeliverable("it exceeds `limits.packet_bytes_max`"));
+        }
+        Ok(())
+    }
+}
+
+impl Endpoints<'_> {
+    fn record_skip(&mut self, topic: ByteString, skip: &Skip) {
+        if let Skip::Undeliverable(reason) = skip {
+            self.record_drop(topic, (*reason).to_owned());
+        }
+    }
+
+    fn record_drop(&mut self, topic: ByteString, reason: String) {
+        self.counters.dropped += 1;
+        *self.last_drop = Some((topic, reason));
+    }
+}
+
+fn map<'r>(rules: &'r [Rule], publish: &Publish) -> Option<(TopicName, &'r Rule)> {
+    let topic = TopicName::parse(publish.topic.clone()).ok()?;
+    rules.iter().find_map(|rule| Some((rule.map(&topic)?, rule)))
+}
+
+/// Adds `source` to the sites that a message has visited, unless the message has visited `target`.
+fn record_hop(user: &mut UserProperties, source: &ByteString, target: &ByteString) -> Result<(), Skip> {
+    if sites(user).any(|site| site == target) {
+        return Err(Skip::Loop);
+    }
+    if user.len() >= USER_PROPERTIES_MAX {
+        return Err(Skip::Undeliverable("it has too many user properties"));
+    }
+    user.push((ByteString::from_static(SITE_PROPERTY), source.clone()));
+    Ok(())
+}
+
+/// Whether a retransmission would be refused too, and so would block all later messages.
+fn is_permanent(reason: ReasonCode) -> bool {
+    matches!(
+        reason,
+        ReasonCode::NotAuthorized | ReasonCode::TopicNameInvalid | ReasonCode::PayloadFormatInvalid
+    )
+}
+
+/// The response to a PUBLISH. Unless PUBREL is awaited, an error ends a QoS 2 exchange. \[MQTT-4.4.0-2\]
+fn acknowledgement(id: PacketId, qos: QoS, awaits_pubrel: bool) -> Packet {
+    match qos {
+        QoS::ExactlyOnce if awaits_pubrel => Packet::PubRec(success(id)),
+        QoS::ExactlyOnce => Packet::PubRec(Ack::new(id, ReasonCode::ImplementationSpecificError)),
+        QoS::AtMostOnce | QoS::AtLeastOnce => Packet::PubAck(success(id)),
+    }
+}
+
+fn success(id: PacketId) -> Ack {
+    Ack::new(id, ReasonCode::Success)
+}

@@ -1,0 +1,64 @@
+//! Keeps the retained QoS 0 messages of a disconnected bridge. No session queues them, but the remote broker
+//! would otherwise retain outdated values.
+
+use crate::base::time::WallTime;
+use crate::codec::QoS;
+use crate::codec::packet::Publish;
+use crate::message::{Message, expires_at};
+use crate::topic::TopicName;
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+
+/// Maximum memory of one buffer. Further messages are lost, as QoS 0 allows.
+const BYTES_MAX: u64 = 64 << 20;
+
+/// The latest message of each topic.
+#[derive(Debug, Default)]
+pub(super) struct RetainedBuffer {
+    messages: BTreeMap<ByteString, Message>,
+    bytes: u64,
+}
+
+impl RetainedBuffer {
+    pub(super) fn insert(&mut self, publish: Publish, now: WallTime) {
+        self.remove(&publish.topic);
+        let message = Message {
+            topic: TopicName::of_parsed(publish.topic),
+            payload: publish.payload,
+            qos: QoS::AtMostOnce,
+            retain: true,
+            expires_at: expires_at(now, publish.properties.message_expiry_s),
+            properties: publish.properties,
+            publisher: ByteString::new(),
+        };
+        if self.bytes + memory(&message) <= BYTES_MAX {
+            let message = message.owned();
+            self.bytes += memory(&message);
+            self.messages.insert(message.topic.text().clone(), message);
+        }
+    }
+
+    pub(super) fn remove(&mut self, topic: &ByteString) {
+        self.bytes -= self.messages.remove(topic).as_ref().map_or(0, memory);
+    }
+
+    /// Removes and returns a message that has not expired.
+    pub(super) fn pop(&mut self, now: WallTime) -> Option<Publish> {
+        loop {
+            let (topic, mut message) = self.messages.pop_first()?;
+            self.bytes -= memory(&message);
+            if !message.is_expired(now) {
+                message.properties.message_expiry_s = message.expiry_left_s(now);
+                return Some(Publish {
+                    retain: true,
+                    properties: message.properties,
+                    ..Publish::new(topic, message.payload)
+                });
+            }
+        }
+    }
+}
+
+fn memory(message: &Message) -> u64 {
+    message.size() + size_of::<(ByteString, Message)>() as u64
+}

@@ -1,0 +1,67 @@
+//! Connects a node's bridges to its event-loop turn and to the driver.
+
+use super::Node;
+use crate::api::{Broker, Output};
+use crate::architecture::admin::AdminBackend;
+use crate::base::rng::Rng;
+use crate::bridge::Bridges;
+use crate::bridge::config::BridgeConfig;
+use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
+use crate::bridge::status::BridgeStatus;
+use crate::wal::DataId;
+
+/// The driver's access to the bridges of a node.
+pub struct BridgePort<'n>(&'n mut Node);
+
+impl<'n> BridgePort<'n> {
+    /// The port of `broker`, if it is a [`Node`].
+    pub fn of(broker: &'n mut dyn Broker) -> Option<Self> {
+        broker.inspect_mut()?.downcast_mut().map(BridgePort)
+    }
+
+    /// Sets the bridges, before the first turn. A node without bridges needs the call too, because other
+    /// sites identify a standalone node by its `data`.
+    pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataId) {
+        self.0.bridges = Bridges::new(bridges, &Rng::from_seed(data.0));
+        if self.0.routing.directory().is_none() {
+            self.0.gateway.set_site(data.0);
+        }
+    }
+
+    /// Queues an event for the next [`Broker::drain`].
+    pub fn push(&mut self, socket: SocketId, event: SocketEvent) {
+        self.0.bridges.push_event(socket, event);
+    }
+
+    /// Takes the commands for the sockets. Call this after each [`Broker::drain`].
+    pub fn take_commands(self) -> Vec<(SocketId, SocketCommand)> {
+        self.0.bridges.take_commands()
+    }
+
+    /// Whether all bridges queue their outgoing messages, as far as this node's replicas show.
+    pub fn are_subscribed(&self) -> bool {
+        self.0.bridges.are_subscribed(&*self.0.routing)
+    }
+}
+
+/// The bridges as `broker` sees them, by name. The cost grows with the number of sessions.
+pub fn statuses(broker: &dyn Broker) -> Vec<BridgeStatus> {
+    let node = broker.inspect().and_then(|node| node.downcast_ref::<Node>());
+    node.map(|node| node.bridges.statuses(&*node.routing)).unwrap_or_default()
+}
+
+impl Node {
+    /// Gives the gateway the cluster's identity, which a new member learns after it has started.
+    pub(super) fn update_site(&mut self) {
+        if let Some(id) = self.routing.admin().and_then(AdminBackend::cluster_number) {
+            self.gateway.set_site(id);
+        }
+    }
+
+    /// Runs the bridges on the `outputs` so far. Returns true if the turn needs another pass.
+    pub(super) fn advance_bridges(&mut self, outputs: &mut Vec<Output>) -> bool {
+        self.update_site();
+        self.dispatch_responses();
+        self.bridges.advance(self.id, &mut self.gateway, &mut *self.routing, outputs)
+    }
+}
