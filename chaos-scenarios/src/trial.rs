@@ -155,7 +155,8 @@ impl Trial {
         // A violation in the internal state already names its cause, unless it involves two nodes.
         let needs_cause =
             |it: &&ViolatedInvariant| !state::is_safety(it.number) || diagnosis::is_disagreement(&it.because);
-        let first = self.finding().filter(needs_cause)?.number;
+        // The diagnosis follows a message through one cluster.
+        let first = self.finding().filter(needs_cause).filter(|_| scenario.bridge_count() == 0)?.number;
         let ranked = self.ranked().into_iter().flatten();
         let violations: Vec<_> = ranked.map(|violated| (violated.name, &violated.because)).collect();
         let diagnosis = diagnosis::diagnose(scenario, opener, self.trace, &violations)?;
@@ -242,7 +243,9 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
         *faults.entry(window.kind.name()).or_default() += 1;
     }
     let mut coverage = Coverage::of(scenario, &outcome.history);
-    crate::latency::sample(&model, &mut coverage);
+    if scenario.bridge_count() == 0 {
+        crate::latency::sample(&model, &mut coverage);
+    }
     Trial {
         story: story.name,
         seed: scenario.seed,

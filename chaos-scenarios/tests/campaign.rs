@@ -34,8 +34,10 @@ fn single_node() {
 #[test]
 fn cluster() {
     let mut tasks = campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 });
-    // The swarms also run the seeds that the backup family takes from them, so that their reach is not reduced.
-    let taken = tasks.iter().filter(|task| task.story.name == "backup-and-restore" && !task.regression);
+    // The swarms also run the seeds that two other families take from them, so that their reach is not reduced.
+    let taken = tasks.iter().filter(|task| {
+        ["backup-and-restore", "bridged-sites"].contains(&task.story.name) && !task.regression
+    });
     let swarms: Vec<Task> =
         taken.map(|task| Task { story: families::cluster::turn(task.seed), ..*task }).collect();
     tasks.extend(swarms);
@@ -48,6 +50,12 @@ fn cluster() {
         let mixed = summary.situations[situations::MIXED];
         assert!(mixed >= 2_000, "only {mixed} seeds had {}", situations::MIXED);
     }
+}
+
+#[test]
+fn bridged_sites() {
+    let family = families::find("bridged-sites").expect("the family exists");
+    run("bridged sites", &campaign::tasks(0, if is_full() { 400 } else { 100 }, Some(family)));
 }
 
 #[test]

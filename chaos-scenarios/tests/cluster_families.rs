@@ -47,6 +47,7 @@ fn needs_others(family: &ScenarioFamily, seed: u64) -> bool {
                     | FaultKind::PermanentFailure { .. }
                     | FaultKind::RestoreCopy { .. }
                     | FaultKind::Backup { .. }
+                    | FaultKind::BridgedSites { .. }
                     | FaultKind::MemoryPressure { .. }
                     | FaultKind::RateLimit { .. }
             )

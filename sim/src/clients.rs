@@ -79,6 +79,12 @@ impl Clients {
         (1..=self.traffic.connections).contains(&conn.0)
     }
 
+    /// Accounts for a connection that a bridge has opened, which takes the next number.
+    pub(crate) fn on_bridge_dialled(&mut self, now: Instant) {
+        self.traffic.connections += 1;
+        self.traffic.last_packet_at = now;
+    }
+
     /// Whether the clients have exchanged nothing but pings since `since`.
     pub(crate) fn is_silent_since(&self, since: Instant) -> bool {
         self.traffic.last_packet_at < since

@@ -8,6 +8,7 @@
 mod client;
 mod derived;
 mod fault;
+mod sites;
 mod step;
 
 #[doc(hidden)]
@@ -18,6 +19,7 @@ pub use sans_io_sim::world::LinkConfig;
 /// The former name of [`LinkConfig`].
 #[doc(hidden)]
 pub use sans_io_sim::world::LinkConfig as PeerRoads;
+pub(crate) use sites::Sites;
 pub use step::{Action, Milestone, Misdeed, PublishSpec, Step, StepId, When};
 
 use crate::history::ClientNo;
@@ -289,10 +291,12 @@ impl Scenario {
             // A federation replicates nothing.
             Architecture::Federated(_) => Some((1, 1)),
         };
-        match shape {
+        let site = self.sites().map(|sites| sites.nodes[sites.of(node.node)]);
+        match shape.filter(|_| site.is_none_or(|nodes| nodes.len() > 1)) {
             None => None,
             Some((shards, replicas)) => {
-                let founders = self.topology.nodes.iter().filter(|spec| !spec.joins && !node.joins);
+                let founders =
+                    site.unwrap_or(&self.topology.nodes).iter().filter(|spec| !spec.joins && !node.joins);
                 let founders = founders.map(|spec| (spec.node, Member::plain(spec.node, ""))).collect();
                 Some(ClusterSetup { founders, shards, replicas, groups: node.groups })
             }
@@ -353,7 +357,9 @@ impl Scenario {
         let numbers = (0..self.clients.len()).map(|index| ClientNo(index as u32));
         numbers.filter(|number| {
             let connects = self.clients[number.index()].connect_at.is_some();
-            connects || self.steps.iter().any(|step| step.client == *number)
+            connects
+                || self.sites().is_some_and(|sites| sites.client == *number)
+                || self.steps.iter().any(|step| step.client == *number)
         })
     }
 

@@ -1,6 +1,7 @@
 //! The broker cluster and its MQTT clients, as a [`System`] for the simulation engine.
 
 mod backup;
+mod bridges;
 mod points;
 
 use crate::backup::Backup;
@@ -14,7 +15,7 @@ use crate::nemesis::Nemesis;
 use crate::node::{DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
 use crate::operator::{self, Operator};
-use crate::scenario::{FaultKind, Scenario};
+use crate::scenario::{FaultKind, Scenario, Sites};
 use crate::world_config::{engine_fault, engine_node, fault_kind};
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::{FeatureLevel, Input, Output};
@@ -34,7 +35,10 @@ pub(crate) struct BrokerSystem<'a> {
     member_in: Vec<Option<u64>>,
     pub(crate) clients: Clients,
     view: ClusterView,
-    monitor: Monitor,
+    /// One monitor for each site.
+    monitors: Vec<Monitor>,
+    sites: Option<Sites<'a>>,
+    sockets: bridges::BridgeSockets,
     operator: Operator,
     pub(crate) backup: Backup,
     pub(crate) hooks: Rc<CoreHooks>,
@@ -71,8 +75,9 @@ impl<'a> System for BrokerSystem<'a> {
             copy.restore(&world.host_mut(node).0.disk).map_err(|error| Exit::Error(error.to_string()))?;
             self.restores.remove(&id);
         }
+        let site = self.site(node);
         let mut process = Process::open(
-            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitor, node),
+            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitors[site], node),
             self.opener,
             program,
         )?;
@@ -89,7 +94,8 @@ impl<'a> System for BrokerSystem<'a> {
     fn on_stopped(&mut self, node: Node) {
         self.processes[node.0] = None;
         self.observe_stop(node);
-        self.monitor.on_topology_change();
+        self.sockets.retain(|_, (owner, _)| *owner != node);
+        self.monitors.iter_mut().for_each(Monitor::on_topology_change);
         self.view.directories.remove(&self.id(node));
     }
 
@@ -113,9 +119,13 @@ impl<'a> System for BrokerSystem<'a> {
             }
             SimEvent::Backup(step) => self.poll_backup(world, step),
             SimEvent::QuiescenceCheck => {
-                let running = running_nodes(self.scenario, &self.processes);
-                self.monitor.check_progress(&mut world.context, self.scenario, &running);
-                let is_settled = self.view.is_settled(self.scenario) && self.backup.command.is_none();
+                for (site, monitor) in self.monitors.iter_mut().enumerate() {
+                    let running = running_nodes(self.scenario, &self.processes, self.sites, site);
+                    monitor.check_progress(&mut world.context, self.scenario, &running);
+                }
+                let is_settled = self.view.is_settled(self.scenario)
+                    && self.backup.command.is_none()
+                    && self.are_bridges_settled();
                 if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {
                     world.end_run();
                 }
@@ -139,9 +149,13 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn on_peer_event(&mut self, world: &mut World<Self>, node: Node, peer: Node, event: PeerEvent<Bytes>) {
+        let site = self.site(node);
+        if site != self.site(peer) {
+            return;
+        }
         let peer = self.id(peer);
         if !matches!(event, PeerEvent::Message(_)) {
-            self.monitor.on_topology_change();
+            self.monitors[site].on_topology_change();
         }
         let input = match event {
             PeerEvent::Up => Input::PeerUp { peer },
@@ -174,6 +188,9 @@ impl<'a> System for BrokerSystem<'a> {
         stream: StreamId,
         event: ClientEvent,
     ) {
+        if self.sockets.contains_key(&stream) {
+            return self.on_bridge_stream_event(world, stream, event);
+        }
         let (streams, client, conn) =
             (&mut Streams(world, self.scenario), ClientNo(client as u32), conn_of(stream));
         match event {
@@ -195,7 +212,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn on_fault(&mut self, world: &mut World<Self>, id: FaultId, phase: FaultPhase) {
         let kind = &self.fault_kind(id).clone();
         self.hooks.on_fault(id, kind, phase, self.scenario.seed, world.context.core_now());
-        self.monitor.on_fault(kind);
+        self.monitors.iter_mut().for_each(|monitor| monitor.on_fault(kind));
         self.clients.on_fault(&mut Streams(world, self.scenario), id, kind, phase);
         if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
             && phase == FaultPhase::Started
@@ -228,7 +245,11 @@ impl<'a> BrokerSystem<'a> {
             member_in: vec![None; nodes.len()],
             clients: Clients::new(scenario, context),
             view: ClusterView::default(),
-            monitor: Monitor::new(),
+            monitors: std::iter::once(Monitor::new())
+                .chain(scenario.sites().map(|_| Monitor::new()))
+                .collect(),
+            sites: scenario.sites(),
+            sockets: BTreeMap::new(),
             operator: Operator::default(),
             backup: Backup::default(),
             hooks: Rc::default(),
@@ -244,12 +265,15 @@ impl<'a> BrokerSystem<'a> {
 
     /// The clients that have unfinished work.
     pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
-        self.clients.unfinished().collect()
+        let bridge = self.sites.filter(|_| !self.are_bridges_settled()).map(|sites| sites.client);
+        self.clients.unfinished().chain(bridge).collect()
     }
 
     /// Runs the state monitor's final checks.
     pub(crate) fn finish(&mut self, context: &mut SimContext) {
-        self.monitor.finish(context, &running_nodes(self.scenario, &self.processes));
+        for (site, monitor) in self.monitors.iter_mut().enumerate() {
+            monitor.finish(context, &running_nodes(self.scenario, &self.processes, self.sites, site));
+        }
     }
 
     /// A description of each shard on each node. A node that is down has none.
@@ -277,10 +301,11 @@ impl<'a> BrokerSystem<'a> {
         node: Node,
         action: impl FnOnce(&mut Process, &mut NodeContext<'_>) -> T,
     ) -> Option<T> {
+        let site = self.site(node);
         let process = self.processes[node.0].as_deref_mut()?;
         Some(action(
             process,
-            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitor, node),
+            &mut node_context(world, self.scenario, &mut self.view, &mut self.monitors[site], node),
         ))
     }
 
@@ -295,18 +320,21 @@ impl<'a> BrokerSystem<'a> {
         self.hooks.enter(self.id(node));
         self.hooks.set_time(world.context.core_now());
         let result = self.with_process(world, node, |process, cx| process.handle(cx, event, &mut outputs));
+        let site = self.site(node);
         if let Some(message) = self.hooks.take_failed_audit() {
-            self.monitor.on_failed_audit(&mut world.context, message);
+            self.monitors[site].on_failed_audit(&mut world.context, message);
         }
         if matches!(result, Some(Ok(()))) {
             let id = self.id(node);
-            self.monitor
-                .check_links(&mut world.context, id, || running_nodes(self.scenario, &self.processes));
+            self.monitors[site].check_links(&mut world.context, id, || {
+                running_nodes(self.scenario, &self.processes, self.sites, site)
+            });
         }
         self.observe_step(world, node, &outputs);
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;
         self.collect_backup_response(world, node);
+        self.execute_bridge_commands(world, node);
         result.expect("the engine delivers events only to running processes")
     }
 
@@ -405,8 +433,14 @@ impl<'a> BrokerSystem<'a> {
     }
 }
 
-fn running_nodes<'a>(scenario: &'a Scenario, processes: &'a [Option<Box<Process>>]) -> Vec<RunningNode<'a>> {
+fn running_nodes<'a>(
+    scenario: &'a Scenario,
+    processes: &'a [Option<Box<Process>>],
+    sites: Option<Sites<'_>>,
+    site: usize,
+) -> Vec<RunningNode<'a>> {
     let nodes = scenario.topology.nodes.iter().zip(processes);
+    let nodes = nodes.filter(|(spec, _)| sites.is_none_or(|sites| sites.of(spec.node) == site));
     nodes.filter_map(|(spec, process)| Some(process.as_deref()?.for_monitor(spec))).collect()
 }
 

@@ -195,9 +195,37 @@ pub const ALL: &[Checker] = &[
     backup::RESTORE_ADDS_NOTHING,
 ];
 
-/// Judges a run by all checkers, in the order of their numbers.
+/// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others
+/// assume a single cluster, or would object to the QoS 1 duplicates and the delays that a bridge may cause.
+const ACROSS_BRIDGES: [u8; 13] = [
+    delivery::ACK_OWNED.number,
+    delivery::NO_SILENT_DROP.number,
+    qos2::QOS2_NO_DUPLICATE.number,
+    delivery::QOS2_NEW_AFTER_COMP.number,
+    delivery::QOS1_NEW_AFTER_ACK.number,
+    qos2::NO_PUBLISH_AFTER_REL.number,
+    qos2::OWED_PUBREL.number,
+    flow::ID_UNIQUE.number,
+    acknowledgements::ACK_ID_MATCHES.number,
+    order::ORDER.number,
+    CONVERGES,
+    acknowledgements::WELL_FORMED.number,
+    causes::NODE_FAILURE_JUSTIFIED.number,
+];
+
+/// Judges a run by all checkers that apply to it, in the order of their numbers.
 pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
-    ALL.iter().map(|checker| (checker, (checker.check)(model))).collect()
+    let is_bridged = model.scenario.bridge_count() > 0;
+    let applies = |number| {
+        !is_bridged
+            || ACROSS_BRIDGES.contains(&number)
+            || state::is_safety(number)
+            || state::is_liveness(number)
+    };
+    ALL.iter()
+        .filter(|checker| applies(checker.number))
+        .map(|checker| (checker, (checker.check)(model)))
+        .collect()
 }
 
 impl Violation {

@@ -2,6 +2,7 @@
 
 mod backup;
 mod bounds;
+mod bridged_sites;
 mod busy_shard;
 mod clients;
 mod delayed_refusal;
@@ -90,19 +91,23 @@ const OWN: [ScenarioFamily; 63] = [
 /// Single-node families that are meaningless or too slow in a cluster.
 const SINGLE_NODE_ONLY: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
 
-/// All families for clusters: the swarm first, then the others, and the backup family last.
+/// All families for clusters: the swarm first, then the others, and those for backups and bridges last.
 pub fn all() -> &'static [ScenarioFamily] {
     static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
         let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
         let portable = portable.map(ScenarioFamily::in_cluster);
-        OWN.into_iter().chain(endurance::ALL).chain(portable).chain([backup::FAMILY]).collect()
+        OWN.into_iter()
+            .chain(endurance::ALL)
+            .chain(portable)
+            .chain([backup::FAMILY, bridged_sites::FAMILY])
+            .collect()
     });
     &FAMILIES
 }
 
-/// The named families that take turns. The backup family has turns of its own, in the simulator only.
+/// The named families that take turns. The last two have turns of their own, in the simulator only.
 fn named() -> &'static [ScenarioFamily] {
-    &all()[2..all().len() - 1]
+    &all()[2..all().len() - 2]
 }
 
 /// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
@@ -115,10 +120,13 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
 
 /// Like [`turn`], but the guided swarm takes the second to fourth turn of each named family. A named family
 /// seldom finds a bug that its first run has missed, so this shortens the time to the first failure.
-/// The backup family takes one seed in 50 from the swarms.
+/// The families for backups and bridges each take one seed in 50 from the swarms.
 pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
     if seed % 50 == 46 {
         return &backup::FAMILY;
+    }
+    if seed % 50 == 48 {
+        return &bridged_sites::FAMILY;
     }
     let round = seed / 2 / named().len() as u64;
     if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }

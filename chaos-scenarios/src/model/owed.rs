@@ -5,7 +5,7 @@ use super::publishes::Published;
 use super::subscriptions::Sub;
 use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
-use broker_core::event::DropReason;
+use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Qos, Tag, What};
@@ -56,13 +56,29 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
     let nobody = BTreeSet::new();
     let mut subscribers: BTreeMap<&TopicName, Vec<Subscriber<'_, '_>>> = BTreeMap::new();
     let mut owed = Vec::new();
-    let binding = model.published.values().filter(|message| is_binding(model, message));
+    let bridged_from = bridged_from(model);
+    let binding = model
+        .published
+        .values()
+        .filter(|message| message.first().place >= bridged_from && is_binding(model, message));
     for message in binding {
         let receivers = received.get(&message.tag).unwrap_or(&nobody);
         let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
         owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
     }
     owed
+}
+
+/// The record by which every bridge has connected once, and so has its subscriptions. 0 without bridges.
+fn bridged_from(model: &Model<'_>) -> RecordIndex {
+    let (mut connected, count) = (BTreeSet::new(), model.scenario.bridge_count());
+    let found = model.history.records.iter().position(|record| {
+        if let What::Broker { event: Event::BridgeConnected { bridge, .. }, .. } = &record.what {
+            connected.insert(bridge);
+        }
+        connected.len() == count
+    });
+    found.unwrap_or(RecordIndex::MAX)
 }
 
 /// A subscription to a topic, with what is the same for all messages of that topic.

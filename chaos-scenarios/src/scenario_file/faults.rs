@@ -90,6 +90,7 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
         ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
+        ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
         ("upgrade-from", FaultKind::UpgradeFrom { node, orderly: true, level: FeatureLevel::FIRST }),
@@ -159,6 +160,7 @@ fn changes_membership(kind: &FaultKind) -> bool {
             | FaultKind::Drain { .. }
             | FaultKind::Replace { .. }
             | FaultKind::SetReplicas { .. }
+            | FaultKind::BridgedSites { .. }
     )
 }
 
@@ -176,6 +178,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
             | FaultKind::Backup { .. }
+            | FaultKind::BridgedSites { .. }
     )
 }
 
@@ -336,6 +339,11 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
             fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
             fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
+        }
+        FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
+            fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));
+            fields.required("client", client, &clients);
+            fields.optional("both_dial", both_dial, false, &Flag);
         }
         FaultKind::Upgrade { node, orderly } => {
             visit_node(fields, node, nodes);

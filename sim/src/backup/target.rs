@@ -87,6 +87,7 @@ fn is_repeated(kind: &FaultKind, nodes: u8) -> bool {
             | FaultKind::FailWrite { .. }
             | FaultKind::Buggify { .. }
             | FaultKind::Backup { .. }
+            | FaultKind::BridgedSites { .. }
     );
     is_of_a_node || (nodes > 1 && kind.is_between_nodes())
 }

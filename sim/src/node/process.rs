@@ -19,6 +19,7 @@ use broker_core::auth::Credentials;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
 use broker_core::internal::backup::BackupRequest;
+use broker_core::internal::bridge::BridgePort;
 use broker_core::time::{Duration, Instant};
 use broker_core::wal::{Backlog, DataId, DiskSpace, Snapshot, Wal, WalError, WalOptions};
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
@@ -101,6 +102,9 @@ impl Process {
                 cx.scenario.backlog_options(spec),
                 wal.recover_message_segments().map_err(wal_error)?,
             );
+        }
+        if let Some(port) = BridgePort::of(&mut *broker) {
+            port.configure(cx.scenario.bridge(spec.node).into_iter().collect(), wal.data_id());
         }
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
@@ -208,6 +212,10 @@ impl Process {
         }
         guarded(|| self.permissions.review(&mut *self.broker, &mut self.inbox, cx.scenario, cx.now()))?;
         self.turn(cx, network)
+    }
+
+    pub(crate) fn bridge_port(&mut self) -> Option<BridgePort<'_>> {
+        BridgePort::of(&mut *self.broker)
     }
 
     /// A description of each shard.

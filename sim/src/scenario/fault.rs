@@ -423,4 +423,15 @@ pub enum FaultKind {
         /// The target's replica count.
         replicas: u8,
     },
+    /// The last nodes of the topology form a second site for the whole run, and an MQTT bridge forwards all
+    /// topics in both directions with QoS 2. A site with one node is standalone. Only the first such fault counts.
+    BridgedSites {
+        /// The number of nodes of the second site. Each site keeps at least one.
+        remote_nodes: u8,
+        /// The client whose protocol version, keep alive and network faults apply to the bridge.
+        client: ClientNo,
+        /// Whether each site runs a bridge for its outgoing messages. If not, the first site runs one
+        /// bridge for both directions.
+        both_dial: bool,
+    },
 }

@@ -221,7 +221,7 @@ impl Reader<'_, '_> {
             | FaultKind::WallJump { .. }
             | FaultKind::Join { .. }
             | FaultKind::Drain { .. }
-            | FaultKind::Backup { .. }
+            | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
             FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),

@@ -13,6 +13,7 @@ impl FaultKind {
         "bit rot",
         "block between nodes",
         "bridge",
+        "bridged sites",
         "buggify",
         "client crash",
         "client stall",
@@ -117,6 +118,7 @@ impl FaultKind {
             FaultKind::EnhancedAuth { .. } => "enhanced authentication",
             FaultKind::RestoreCopy { .. } => "restored copy",
             FaultKind::Backup { .. } => "backup",
+            FaultKind::BridgedSites { .. } => "bridged sites",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -174,6 +176,7 @@ impl FaultKind {
             FaultKind::EnhancedAuth { .. } => "a client authenticates with AUTH packets",
             FaultKind::RestoreCopy { .. } => "a node restarts from an earlier copy of its data directory",
             FaultKind::Backup { .. } => "the operator takes a backup, and restores it into another cluster",
+            FaultKind::BridgedSites { .. } => "the nodes form two sites, which an MQTT bridge connects",
             FaultKind::LateAck { .. } => "a client answers late",
             FaultKind::NoAck { .. } => "a client does not answer",
             FaultKind::PeerLatency { .. } => "frames from one node to another take longer",
@@ -280,6 +283,7 @@ impl FaultKind {
             | FaultKind::ClientStall { client }
             | FaultKind::EnhancedAuth { client }
             | FaultKind::LateAck { client, .. }
+            | FaultKind::BridgedSites { client, .. }
             | FaultKind::NoAck { client } => *client = other,
             _ => {}
         }
@@ -373,6 +377,7 @@ impl FaultKind {
             | FaultKind::EnhancedAuth { client }
             | FaultKind::LateAck { client, .. }
             | FaultKind::NoAck { client }
+            | FaultKind::BridgedSites { client, .. }
             | FaultKind::Stranger { client } => Some(*client),
             _ => None,
         }
