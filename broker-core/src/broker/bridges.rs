@@ -38,9 +38,10 @@ impl<'n> BridgePort<'n> {
         self.0.bridges.take_commands()
     }
 
-    /// Whether all bridges queue their outgoing messages, as far as this node's replicas show.
+    /// Whether all bridges queue their outgoing messages, as far as this node's replicas show, or
+    /// wait for a restore.
     pub fn are_subscribed(&self) -> bool {
-        self.0.bridges.are_subscribed(&*self.0.routing)
+        self.0.gateway.restore_refusal(false).is_some() || self.0.bridges.are_subscribed(&*self.0.routing)
     }
 }
 

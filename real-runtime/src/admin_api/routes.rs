@@ -76,7 +76,7 @@ impl Server {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect();
         let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };
-        let text = metrics::text(node.metrics(), node.health(), alert_metrics);
+        let text = metrics::text(node.metrics(), node.health(), node.bridge_statuses(), alert_metrics);
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 

@@ -8,6 +8,7 @@ use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
 use super::sections::backlog::BacklogSection;
 use super::sections::balancing::BalancingOptions;
+use super::sections::bridge::BridgeOptions;
 use super::sections::listener::ListenerOptions;
 use super::sections::notifications::{EmailOptions, WebhookOptions};
 use super::sections::sharding::ShardingOptions;
@@ -21,6 +22,8 @@ use toml::de::DeTable;
 pub(crate) struct ExtraOptions {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) listener: Vec<ListenerOptions>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) bridge: Vec<BridgeOptions>,
     pub(crate) admin: AdminOptions,
     pub(crate) backlog: BacklogSection,
     pub(crate) sharding: ShardingOptions,
@@ -32,7 +35,8 @@ pub(crate) struct ExtraOptions {
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] = &["listener", "admin", "backlog", "balancing", "sharding", "webhooks", "email"];
+    const SECTIONS: &[&str] =
+        &["listener", "bridge", "admin", "backlog", "balancing", "sharding", "webhooks", "email"];
 
     /// Rejects contradictory or unsafe values.
     pub(crate) fn check(&self) -> Result<(), InvalidOption> {
@@ -50,6 +54,7 @@ impl ExtraOptions {
     pub(crate) fn input_files(&mut self) -> Vec<(&'static str, &mut PathBuf)> {
         let mut files = vec![("admin.token_file", self.admin.token_file.as_mut())];
         files.extend(self.listener.iter_mut().flat_map(ListenerOptions::input_files));
+        files.extend(self.bridge.iter_mut().flat_map(BridgeOptions::input_files));
         if let Some(email) = &mut self.email {
             files.push(("email.ca", email.ca.as_mut()));
             files.push(("email.password_file", email.password_file.as_mut()));

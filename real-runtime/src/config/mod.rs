@@ -41,6 +41,9 @@ pub(crate) use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
 pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::auth::AuthOptions;
+#[cfg(not(madsim))]
+pub(crate) use sections::bridge::BridgeOptions;
+pub(crate) use sections::bridge::bridge_configs;
 pub use sections::cluster::{ClusterOptions, MemberOption};
 pub(crate) use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
 pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
@@ -203,7 +206,15 @@ impl Config {
 
     /// Validates the configuration together with the other sections of its file.
     pub(crate) fn check_with(&self, extra: &ExtraOptions) -> Result<(), InvalidOption> {
-        check::check(self, &extra.listener).and_then(|()| extra.check())
+        check::check(self, &extra.listener).and_then(|()| extra.check())?;
+        if !extra.bridge.is_empty()
+            && self.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some())
+        {
+            let message =
+                "a federated architecture cannot run bridges; use the default `cluster.architecture`";
+            return Err(invalid_option::invalid("bridge", message.to_owned()));
+        }
+        bridge_configs(&extra.bridge, &self.limits).map(drop)
     }
 
     /// Whether no client identifier is available to a client without a user name.

@@ -35,6 +35,14 @@ pub(super) enum ShownValue {
     Example(&'static str),
 }
 
+/// The key of a field, which may be a raw identifier.
+pub(super) const fn key_of(field: &str) -> &str {
+    match field.as_bytes() {
+        [b'r', b'#', ..] => field.split_at(2).1,
+        _ => field,
+    }
+}
+
 /// Joins the first paragraph of a doc comment into one line, without rustdoc's bracket escapes.
 pub(super) fn description(doc: &[&str]) -> String {
     let lines: Vec<&str> = doc.iter().map(|line| line.trim()).take_while(|line| !line.is_empty()).collect();
@@ -102,7 +110,7 @@ macro_rules! section {
                     name: $section,
                     doc: &[$($intro),+],
                     options: &[$(OptionDoc {
-                        name: stringify!($field),
+                        name: $crate::config::schema::key_of(stringify!($field)),
                         doc: &[$($doc),+],
                         shown: [
                             $(ShownValue::Example($example),)?

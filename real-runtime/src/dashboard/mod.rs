@@ -29,6 +29,7 @@ const FILES: &[File] = files! {
     "login.js": SCRIPT,
     "numbers.js": SCRIPT,
     "panels/bans.js": SCRIPT,
+    "panels/bridges.js": SCRIPT,
     "panels/clients.js": SCRIPT,
     "panels/retained.js": SCRIPT,
     "panels/rules.js": SCRIPT,

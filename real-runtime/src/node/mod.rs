@@ -18,6 +18,8 @@ pub mod accept_loop;
 mod admin_commands;
 mod admin_connection;
 mod auth;
+#[cfg(not(madsim))]
+mod bridges;
 mod client;
 mod idle_socket_parking;
 mod incidents;
@@ -118,6 +120,8 @@ pub struct Node<S> {
     /// Connections with output to flush at the end of the current turn.
     to_flush: Vec<Rc<ClientConnection<S>>>,
     peers: Peers<S>,
+    #[cfg(not(madsim))]
+    bridges: bridges::BridgeSockets,
     admin: AdminState,
     commands: admin_commands::Commands,
     offload_pool: Option<Box<dyn OffloadPool<S>>>,
@@ -156,6 +160,8 @@ impl<S: Stream> Node<S> {
             outputs: Vec::new(),
             to_flush: Vec::new(),
             peers: Peers::default(),
+            #[cfg(not(madsim))]
+            bridges: bridges::BridgeSockets::default(),
             admin: AdminState::default(),
             commands: admin_commands::Commands::default(),
             offload_pool: None,
@@ -325,6 +331,8 @@ impl<S: Stream> Node<S> {
         if !self.storage.is_full() {
             self.stalled.drain(..).for_each(|client| client.resume());
             self.peers.resume();
+            #[cfg(not(madsim))]
+            self.resume_bridges();
         }
         let now = self.clock.now();
         let has_reported = self.exchange_segments() | self.report_disk_space(now);
@@ -373,6 +381,8 @@ impl<S: Stream> Node<S> {
         // Flush peers first, so that they process their frames while this node writes to clients.
         self.flush_peers();
         self.flush_clients();
+        #[cfg(not(madsim))]
+        self.execute_bridge_commands();
         if self.stopping && !self.idle {
             // Schedule another event-loop turn, because shutdown completes only after a turn in
             // which the core produces no output.

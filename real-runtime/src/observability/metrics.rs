@@ -2,6 +2,7 @@
 
 use crate::observability::node_metrics::NodeMetrics;
 use broker_core::event::DropReason;
+use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use broker_core::view::health::Health;
 use broker_core::view::{LATENCY_BOUNDS_US, Latency, ShardStats};
 use prometheus_client::collector::Collector;
@@ -26,9 +27,14 @@ pub(crate) struct AlertMetrics {
 }
 
 /// Renders the metrics in the Prometheus text format.
-pub(crate) fn text(node: NodeMetrics, health: Health, alert_metrics: AlertMetrics) -> String {
+pub(crate) fn text(
+    node: NodeMetrics,
+    health: Health,
+    bridges: Vec<BridgeStatus>,
+    alert_metrics: AlertMetrics,
+) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape { node, health, alert_metrics }));
+    registry.register_collector(Box::new(Scrape { node, health, bridges, alert_metrics }));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).expect("writing to a String cannot fail");
     text
@@ -38,6 +44,7 @@ pub(crate) fn text(node: NodeMetrics, health: Health, alert_metrics: AlertMetric
 struct Scrape {
     node: NodeMetrics,
     health: Health,
+    bridges: Vec<BridgeStatus>,
     alert_metrics: AlertMetrics,
 }
 
@@ -106,6 +113,7 @@ impl Collector for Scrape {
         out.histogram("quorate_sync_seconds", "Duration of an fsync of the write-ahead log", fsync_latency)?;
 
         encode_health(&mut out, &self.health)?;
+        encode_bridges(&mut out, &self.bridges)?;
         out.gauge("quorate_shards_led", "Shards that this node leads", led().count() as u64)?;
         let by_shard = |number: fn(&ShardStats) -> u64| {
             led().map(move |(shard, stats)| ([("shard", shard.0.to_string())], number(stats)))
@@ -149,6 +157,47 @@ impl Collector for Scrape {
         }
         out.counter("process_cpu_seconds", "CPU time used", host.cpu_ms as f64 / 1_000.0)
     }
+}
+
+fn encode_bridges(out: &mut MetricWriter<'_, '_>, bridges: &[BridgeStatus]) -> fmt::Result {
+    let each = |number: fn(&BridgeStatus) -> u64| {
+        bridges.iter().map(move |bridge| ([("bridge", bridge.name.clone())], number(bridge)))
+    };
+    out.gauges(
+        "quorate_bridge_connected",
+        "1 if this node runs the bridge and forwards messages",
+        each(|bridge| (bridge.state == BridgeState::Connected).into()),
+    )?;
+    out.gauges(
+        "quorate_bridge_queued_messages",
+        "Outgoing messages queued in the shards that this node leads",
+        each(|bridge| bridge.queued_messages),
+    )?;
+    out.gauges(
+        "quorate_bridge_queued_bytes",
+        "Outgoing bytes queued in the shards that this node leads",
+        each(|bridge| bridge.queued_bytes),
+    )?;
+    out.counters(
+        "quorate_bridge_messages_sent",
+        "PUBLISH packets to the remote broker",
+        each(|bridge| bridge.counters.sent),
+    )?;
+    out.counters(
+        "quorate_bridge_messages_received",
+        "PUBLISH packets from the remote broker",
+        each(|bridge| bridge.counters.received),
+    )?;
+    out.counters(
+        "quorate_bridge_messages_dropped",
+        "Messages that the bridge could never forward",
+        each(|bridge| bridge.counters.dropped),
+    )?;
+    out.counters(
+        "quorate_bridge_connects",
+        "Established connections to the remote broker",
+        each(|bridge| bridge.counters.connects),
+    )
 }
 
 /// Writes the metrics that describe the cluster's health.

@@ -9,6 +9,8 @@ mod offload;
 mod tcp;
 
 #[cfg(not(madsim))]
+pub(crate) mod bridge_dialer;
+#[cfg(not(madsim))]
 mod handshake_pool;
 #[cfg(not(madsim))]
 pub(crate) mod host_header;

@@ -18,6 +18,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/events", "Get the latest log lines of all nodes", handlers::status::events),
         Route::new(Method::GET, "/trace", "Stream the packets of a client or topic filter", handlers::status::trace),
         Route::new(Method::GET, "/history", "Get the statistics of the last hour", handlers::status::history),
+        Route::new(Method::GET, "/bridges", "List the bridges and their backlogs", handlers::status::bridges),
         Route::new(Method::GET, "/clients", "List the connected clients", handlers::clients::list),
         Route::new(Method::GET, "/client", "Get a connected client", handlers::clients::show),
         Route::new(Method::POST, "/clients/kick", "Disconnect clients, keeping their sessions", handlers::clients::kick),

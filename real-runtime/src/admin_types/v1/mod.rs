@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub(crate) mod balancing;
+pub(crate) mod bridges;
 pub(crate) mod clients;
 pub(crate) mod messages;
 pub(crate) mod monitoring;

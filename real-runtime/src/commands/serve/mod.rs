@@ -232,6 +232,7 @@ async fn serve(
         keys.set_revoked_keys(revoked_keys);
     };
     node.borrow_mut().configure_access(config, configured.clone(), Box::new(apply_to_listeners));
+    node.borrow_mut().set_bridges(&extra.bridge);
     if extra.admin.await_restore {
         await_restore::start(node.clone());
     }
@@ -348,6 +349,7 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 async fn announce_ready<S: Stream>(node: SharedNode<S>) {
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
+    Node::await_bridge_subscriptions(&node).await;
     systemd::status(SERVING);
     if let Err(error) = print_line("cluster ready") {
         tracing::warn!(

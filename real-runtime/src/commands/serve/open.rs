@@ -2,7 +2,7 @@
 
 use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
 use crate::config::ExtraOptions;
-use crate::config::{AclRule, ClusterOptions, Config, Listeners};
+use crate::config::{AclRule, ClusterOptions, Config, Listeners, bridge_configs};
 use crate::error::Failure;
 use crate::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
 use crate::storage::data_dir_identity;
@@ -15,6 +15,7 @@ use crate::util::clock::Clock;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
+use broker_core::internal::bridge::{BridgeConfig, BridgePort};
 use broker_core::membership::Directory;
 use broker_core::view::health::replacement_advice;
 use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, Wal, WalOptions};
@@ -49,6 +50,7 @@ pub(super) struct Loaded {
     identity: PendingIdentity,
     clock: Clock,
     backlog: BacklogOptions,
+    bridges: Vec<BridgeConfig>,
 }
 
 impl Loaded {
@@ -114,7 +116,9 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
         extra.sharding.warn_if_ignored(directory);
     }
-    Ok(Loaded { broker, scanned, identity, clock, backlog: extra.backlog.options(config) })
+    let bridges =
+        bridge_configs(&extra.bridge, &config.limits).map_err(|error| Failure::usage(error.sentence))?;
+    Ok(Loaded { broker, scanned, identity, clock, bridges, backlog: extra.backlog.options(config) })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
@@ -124,7 +128,7 @@ pub(super) fn open<S: Stream>(
     loaded: Loaded,
     passwords: Option<Passwords>,
 ) -> Result<Opened<S>, Failure> {
-    let Loaded { mut broker, mut scanned, identity, clock, backlog } = loaded;
+    let Loaded { mut broker, mut scanned, identity, clock, backlog, bridges } = loaded;
     broker.allow_anonymous(listeners.admit_anonymous(passwords.is_some()));
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
@@ -134,6 +138,7 @@ pub(super) fn open<S: Stream>(
     }
     identity.write(scanned.disk_mut())?;
     let mut wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
+    BridgePort::of(&mut broker).expect("a node has a port").configure(bridges, wal.data_id());
     if let Some(port) = broker.segment_port() {
         port.connect(backlog, wal.recover_message_segments().map_err(|error| data_failure(config, &error))?);
     }

@@ -18,6 +18,7 @@ use crate::peer::Secret;
 use crate::storage::file_disk::FileDisk;
 use crate::transport::Net;
 use crate::transport::admission::Admission;
+use crate::transport::bridge_dialer;
 use crate::transport::tls::Keys;
 use crate::transport::{SecureNet, SecureStream};
 use tokio::task::spawn_local;
@@ -66,6 +67,10 @@ pub(super) async fn prepare<N: Net + Clone>(
     super::await_restore::check(config, extra)?;
     let passwords = passwords(config)?;
     let secret = secret(config)?;
+    for bridge in &extra.bridge {
+        bridge_dialer::Credentials::read(bridge)
+            .map_err(|why| Failure::run(format!("bridge {}: {why}", bridge.name)))?;
+    }
     let clients = Listeners::new(config, &extra.listener);
     let keys = Keys::load_for(config, &clients)?;
     // Not fatal: the clock may not be set yet, and SIGHUP can load a new certificate.

@@ -6,8 +6,8 @@ use super::acl::AclTable;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
-    admin, alerts, auth, backlog, balancing, cluster, limits, listener, log, monitoring, net, notifications,
-    protection, proxy, sharding, storage, tls, websocket,
+    admin, alerts, auth, backlog, balancing, bridge, cluster, limits, listener, log, monitoring, net,
+    notifications, protection, proxy, sharding, storage, tls, websocket,
 };
 use serde::Serialize;
 use toml::Table;
@@ -37,6 +37,7 @@ const SECTIONS: &[Section] = &[
     proxy::ProxyOptions::SECTION,
     balancing::BalancingOptions::SECTION,
     cluster::ClusterOptions::SECTION,
+    bridge::BridgeOptions::SECTION,
     AclTable::SECTION,
 ];
 
@@ -105,7 +106,7 @@ pub fn markdown() -> String {
 
 /// Whether the section `name` is an array of tables.
 pub(super) fn is_repeated(name: &str) -> bool {
-    matches!(name, "acl" | "listener")
+    matches!(name, "acl" | "bridge" | "listener")
 }
 
 /// The TOML header of a named section.

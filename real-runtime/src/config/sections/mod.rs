@@ -5,6 +5,7 @@ pub(super) mod alerts;
 pub(super) mod auth;
 pub(super) mod backlog;
 pub(super) mod balancing;
+pub(super) mod bridge;
 pub(super) mod cluster;
 pub(super) mod limits;
 pub(super) mod listener;

@@ -11,6 +11,7 @@ import { History } from "./history.js";
 import { showLoad } from "./load.js";
 import { isTokenFormOpen, refreshRole, showTokenForm } from "./login.js";
 import { bansPanel } from "./panels/bans.js";
+import { bridgesPanel } from "./panels/bridges.js";
 import { clientsPanel } from "./panels/clients.js";
 import { retainedPanel } from "./panels/retained.js";
 import { rulesPanel } from "./panels/rules.js";
@@ -37,6 +38,7 @@ const panels = {
   sessions: sessionsPanel($("panel-sessions"), startTrace),
   retained: retainedPanel($("panel-retained"), startTrace),
   subscriptions: subscriptionsPanel($("panel-subscriptions"), startTrace),
+  bridges: bridgesPanel($("panel-bridges")),
   users: usersPanel($("panel-users")),
   rules: rulesPanel($("panel-rules")),
   bans: bansPanel($("panel-bans")),

@@ -182,6 +182,10 @@ impl<S: Stream> AlertHost for Node<S> {
         self.access.member_differences.clone()
     }
 
+    fn bridges(&self) -> Vec<broker_core::internal::bridge::BridgeStatus> {
+        self.bridge_statuses()
+    }
+
     fn damaged_segments(&mut self) -> usize {
         self.broker.segment_port().map_or(0, |port| port.damaged_files)
     }

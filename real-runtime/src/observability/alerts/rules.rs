@@ -3,6 +3,7 @@
 use crate::config::AlertOptions;
 use crate::os::host_stats::HostStats;
 use broker_core::ids::NodeId;
+use broker_core::internal::bridge::{BridgeState, BridgeStatus};
 use broker_core::internal::message::node_of;
 use broker_core::time::Duration;
 use broker_core::view::NodeView;
@@ -43,6 +44,9 @@ pub(super) struct RuleInput {
     pub(super) damaged_segments: usize,
     /// The files and security settings in which the members differ.
     pub(super) member_differences: Vec<String>,
+    pub(super) bridges: Vec<BridgeStatus>,
+    /// Messages that bridges have dropped in the last minute.
+    pub(super) bridge_drops: u64,
 }
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
@@ -159,6 +163,36 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             input.damaged_segments
         );
         add("segment_damaged", here(), text, Duration::ZERO, false);
+    }
+    for BridgeStatus { name, state, address, .. } in &input.bridges {
+        // The error itself may quote the remote broker, whose text must not reach a chat service.
+        let problem = match (state, address) {
+            (BridgeState::Standby | BridgeState::Connected, _) => continue,
+            (BridgeState::Stopped, None) => format!(
+                "is not in this node's configuration and runs nowhere, but still queues messages; add its table, or run \
+                 `quorate sessions delete '$bridge/{name}'`"
+            ),
+            (BridgeState::Stopped, Some(_)) => {
+                "runs on no node; `quorate bridges` shows the cause".to_owned()
+            }
+            (BridgeState::Connecting | BridgeState::Degraded, _) => {
+                "cannot forward its messages; `quorate bridges` shows the cause and the backlog".to_owned()
+            }
+        };
+        add(
+            "bridge_down",
+            format!("bridge {name}"),
+            format!("the bridge {name} {problem}"),
+            OUTAGE_ALERT_DELAY,
+            false,
+        );
+    }
+    if input.bridge_drops > 0 {
+        let text = format!(
+            "bridges dropped {} messages in the last minute; see `bridge_dropped` in the log",
+            input.bridge_drops
+        );
+        add("bridge_messages_dropped", here(), text, Duration::ZERO, false);
     }
     if !input.member_differences.is_empty() {
         let text = format!(

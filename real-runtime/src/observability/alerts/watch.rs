@@ -12,6 +12,7 @@ use crate::transport::tls::Keys;
 use crate::util::clock;
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
+use broker_core::internal::bridge::BridgeStatus;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::NodeView;
 use broker_core::view::health::Health;
@@ -38,6 +39,9 @@ pub(crate) trait AlertHost {
 
     /// The number of files with queued messages that cannot be read.
     fn damaged_segments(&mut self) -> usize;
+
+    /// The bridges as this node sees them.
+    fn bridges(&self) -> Vec<BridgeStatus>;
     /// The current time on the core's clock.
     fn now(&self) -> Instant;
     /// The alerts raised on this node.
@@ -62,7 +66,8 @@ pub(crate) fn watch<H: AlertHost>(
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
-        let (mut refusals, mut drops) = (RecentCount::new(), RecentCount::new());
+        let (mut refusals, mut drops, mut bridge_drops) =
+            (RecentCount::new(), RecentCount::new(), RecentCount::new());
         loop {
             sleep(EVALUATION_INTERVAL).await;
             let mut node = node.borrow_mut();
@@ -73,7 +78,11 @@ pub(crate) fn watch<H: AlertHost>(
             if now.saturating_since(started) >= SNAPSHOT_ALERT_DURATION {
                 damaged_snapshots.clear();
             }
+            let bridges = node.bridges();
             let input = RuleInput {
+                bridge_drops: bridge_drops
+                    .in_last_minute(bridges.iter().map(|bridge| bridge.counters.dropped).sum(), now),
+                bridges,
                 damaged_snapshots: damaged_snapshots.clone(),
                 damaged_segments: node.damaged_segments(),
                 member_differences: node.member_differences(),

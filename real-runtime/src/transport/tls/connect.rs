@@ -23,7 +23,7 @@ pub(crate) async fn connect<S: Stream>(
 }
 
 /// The server name against which the certificate of `address` is verified.
-fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
+pub(super) fn server_name(address: &Address) -> io::Result<ServerName<'static>> {
     match address.host() {
         Host::Number(number) => Ok(ServerName::from(number)),
         Host::Name(name) => {

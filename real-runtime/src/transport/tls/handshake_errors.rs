@@ -158,7 +158,7 @@ fn describe_incompatibility(cause: &PeerIncompatible) -> String {
     text.to_owned()
 }
 
-fn describe_certificate_error(error: &CertificateError) -> String {
+pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::UnknownIssuer => "it is not signed by the configured CA",
         CertificateError::Revoked => "it is revoked",

@@ -4,6 +4,7 @@
 //! Either all members of a cluster use TLS between them, or none does.
 
 mod accept;
+pub(crate) mod bridge;
 pub(crate) mod certificate;
 mod connect;
 pub(crate) mod crl;

@@ -4,10 +4,13 @@ use crate::admin_api::trace_stream;
 use crate::admin_api::v1::body::{Json, JsonLines};
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
+use crate::admin_api::v1::member::bridges::{self, ListBridges};
 use crate::admin_api::v1::member::history::{self, INTERVAL_MS, ReadHistory};
+use crate::admin_api::v1::page::Pager;
 use crate::admin_types::cluster::{Cluster, Events};
-use crate::admin_types::v1::WhoAmI;
+use crate::admin_types::v1::bridges::Bridge;
 use crate::admin_types::v1::monitoring::{EventsQuery, History, HistoryQuery, TraceQuery};
+use crate::admin_types::v1::{List, PageQuery, WhoAmI};
 use crate::node::inspect::request::Query;
 use crate::util::clock;
 
@@ -20,6 +23,17 @@ pub(in crate::admin_api::v1) async fn whoami(call: Call, (): (), (): ()) -> Resu
 
 pub(in crate::admin_api::v1) async fn cluster(call: Call, (): (), (): ()) -> Result<Json<Cluster>, ApiError> {
     Ok(Json(call.cluster().overview().await?))
+}
+
+pub(in crate::admin_api::v1) async fn bridges(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<List<Bridge>>, ApiError> {
+    let pager = Pager::new(query.limit, query.cursor.as_deref())?;
+    let members = call.cluster().read_shards(&ListBridges).await;
+    let page = pager.page(bridges::merge(&members.responses), |bridge| bridge.name.clone());
+    Ok(Json(List { is_complete: members.has_all_shards, ..page }))
 }
 
 pub(in crate::admin_api::v1) async fn events(

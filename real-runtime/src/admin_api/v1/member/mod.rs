@@ -1,6 +1,7 @@
 //! The part of a route that runs on every member, as a [`MemberCall`]. Each member reports its own
 //! connections and the shards that it leads, and the handler merges the responses.
 
+pub(super) mod bridges;
 pub(super) mod clients;
 pub(super) mod history;
 pub(super) mod payload;
@@ -21,5 +22,6 @@ pub(in crate::admin_api) fn start(node: &ApiNode, own: u32) {
     register_shard_read(node, |call: topics::CountFilters, browser| Ok(call.run(browser)));
     register(node, async |call: clients::Kick, node| call.run(&node));
     register(node, sessions::DeleteSession::run);
+    register(node, bridges::ListBridges::run);
     history::start(node);
 }

@@ -1,6 +1,7 @@
 //! The commands for clients, sessions and messages.
 
 mod balance;
+pub(in crate::commands) mod bridges;
 pub(in crate::commands) mod clients;
 mod listing;
 pub(in crate::commands) mod publish;

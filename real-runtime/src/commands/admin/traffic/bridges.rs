@@ -1,0 +1,39 @@
+//! `quorate bridges`: shows the state and backlog of each bridge.
+
+use crate::admin_types::v1::bridges::Bridge;
+use crate::commands::admin::api::{Api, connection_args};
+use crate::commands::admin::render::{json_arg, print_result, table};
+use crate::error::Failure;
+use clap::{ArgMatches, Command};
+
+/// Defines the subcommand.
+pub(in crate::commands) fn command() -> Command {
+    Command::new("bridges")
+        .about("Show the state and backlog of each bridge")
+        .args(connection_args())
+        .arg(json_arg())
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let row = |bridge: &Bridge| {
+        [
+            bridge.name.clone(),
+            bridge.state.clone(),
+            optional(bridge.node.map(|node| node.to_string())),
+            optional(bridge.address.clone()),
+            bridge.queued_messages.to_string(),
+            bridge.sent.to_string(),
+            bridge.received.to_string(),
+            bridge.dropped.to_string(),
+            optional(bridge.error.clone()),
+        ]
+    };
+    print_result(matches, &Api::connect(matches)?.list::<Bridge>("/bridges", None)?, |list| {
+        table(
+            ["bridge", "state", "node", "address", "queued", "sent", "received", "dropped", "problem"],
+            list.items.iter().map(row),
+        )
+    })
+}

@@ -1,0 +1,28 @@
+// The bridges to other brokers, with their state and backlog.
+
+import { make, sentence, untrusted } from "../dom.js";
+import { Listing } from "../listing.js";
+import { bytes, count } from "../numbers.js";
+import { NUMBER, optional } from "../tables.js";
+
+const STYLES = { connected: "good", degraded: "caution", connecting: "error", stopped: "error" };
+
+export const bridgesPanel = panel =>
+  new Listing(panel, {
+    path: "bridges",
+    noun: ["bridge", "bridges"],
+    key: bridge => bridge.name,
+    empty: "No bridge is configured. A [[bridge]] table forwards messages to and from another broker.",
+    columns: [
+      { name: "Bridge", cell: bridge => untrusted(bridge.name) },
+      { name: "State", cell: bridge => make("span", { class: STYLES[bridge.state] }, bridge.state) },
+      { name: "Node", cell: bridge => bridge.node?.toString() },
+      { name: "Remote broker", cell: bridge => optional(bridge.address) },
+      { name: "Queued", attributes: NUMBER, cell: bridge => count(bridge.queued_messages) },
+      { name: "Size", attributes: NUMBER, cell: bridge => bytes(bridge.queued_bytes) },
+      { name: "Sent", attributes: NUMBER, cell: bridge => count(bridge.sent) },
+      { name: "Received", attributes: NUMBER, cell: bridge => count(bridge.received) },
+      { name: "Dropped", attributes: NUMBER, cell: bridge => count(bridge.dropped) },
+      { name: "Problem", attributes: { class: "wrap" }, cell: bridge => bridge.error && sentence(bridge.error) },
+    ],
+  });

@@ -1,0 +1,73 @@
+//! The client side of a bridge's TLS connection.
+
+use super::crl::Revocations;
+use super::error::TlsConfigError;
+use super::handshake_errors::describe_certificate_error;
+use super::{connect, keys, provider, trust};
+use crate::config::BridgeOptions;
+use crate::transport::Stream;
+use crate::util::address::Address;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{ClientConfig, Error, RootCertStore};
+use std::io;
+use std::sync::Arc;
+use tokio_rustls::{TlsConnector, client};
+
+/// Reads the TLS files of a bridge.
+///
+/// # Errors
+/// If a file is unusable.
+pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConfigError> {
+    let roots = match &options.ca {
+        Some(path) => keys::trust_anchors(path, &Revocations::default())?,
+        None => {
+            let mut roots = RootCertStore::empty();
+            roots.add_parsable_certificates(trust::system_roots()?);
+            Arc::new(roots)
+        }
+    };
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .map_err(TlsConfigError::setup)?
+        .with_root_certificates(roots);
+    let mut config = match options.certificate.as_ref().zip(options.key.as_ref()) {
+        Some((certificate, key)) => {
+            let signer = provider()
+                .key_provider
+                .load_private_key(keys::private_key(key)?)
+                .map_err(TlsConfigError::setup)?;
+            let pair = CertifiedKey::new(keys::certificates(certificate)?, signer);
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(pair)))
+        }
+        None => builder.with_no_client_auth(),
+    };
+    config.alpn_protocols.extend(options.alpn.clone().map(String::into_bytes));
+    Ok(TlsConnector::from(Arc::new(config)))
+}
+
+/// Performs the handshake, and verifies the certificate for the host of `name`.
+pub(crate) async fn handshake<S: Stream>(
+    connector: &TlsConnector,
+    name: &Address,
+    stream: S,
+) -> io::Result<client::TlsStream<S>> {
+    connector.connect(connect::server_name(name)?, stream).await
+}
+
+/// Describes an error of a bridge's socket. TLS 1.3 reports a rejected client certificate only after the handshake.
+pub(crate) fn describe_error(error: &io::Error) -> String {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(Error::InvalidCertificate(why)) => format!(
+            "the remote broker's certificate was rejected: {}; check the bridge's `ca` and `server_name`",
+            describe_certificate_error(why)
+        ),
+        Some(Error::AlertReceived(alert)) => {
+            format!("the remote broker aborted TLS ({alert:?}); check the bridge's `certificate` and `key`")
+        }
+        Some(other) => format!("TLS failed: {other}; check the bridge's `address` and `tls`"),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            "the remote broker closed the connection".to_owned()
+        }
+        None => error.to_string(),
+    }
+}
