@@ -2,6 +2,7 @@
 
 mod backlog;
 mod backup;
+mod bridge;
 mod fan_out;
 mod federated_timeouts;
 mod leadership_transfer;

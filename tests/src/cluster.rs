@@ -295,7 +295,8 @@ impl Cluster {
         self.processes.get_mut(&node).expect("it was started once")
     }
 
-    fn configuration(&self, node: u8) -> PathBuf {
+    /// The path of a node's configuration file.
+    pub fn configuration(&self, node: u8) -> PathBuf {
         self.folder.path().join(format!("{node}.toml"))
     }
 

@@ -2,6 +2,7 @@
 
 mod architectures;
 mod bench;
+mod bridges;
 mod clients;
 mod cluster;
 mod cluster_kill9;

@@ -1,6 +1,7 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
 pub(crate) mod memory_disk;
+pub(crate) mod remote;
 
 use self::memory_disk::MemoryDisk;
 use broker_core::FeatureLevel;
@@ -17,6 +18,7 @@ use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
 use broker_core::internal::backup::{self, BackupError, BackupRequest, BackupResponse, CallError, Cluster};
 use broker_core::internal::backup::{Restored, SettingsEntries};
+use broker_core::internal::bridge::{BridgeConfig, BridgePort};
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
@@ -57,6 +59,9 @@ pub(crate) struct Testbed {
     /// By default, a few messages fill a segment.
     pub(crate) backlog: BacklogPolicy,
     pub(crate) events: Vec<Event>,
+    /// The bridges of the nodes that start from now on.
+    pub(crate) bridges: Vec<BridgeConfig>,
+    sockets: Vec<remote::Socket>,
     pub(crate) snapshot_log_bytes: u64,
     received: BTreeMap<ConnId, (NodeId, Framer)>,
     /// The number of calls after which the connection of a backup or a restore fails for good.
@@ -90,6 +95,8 @@ impl Testbed {
                 overflow: Overflow::DropNewest,
             },
             events: Vec::new(),
+            bridges: Vec::new(),
+            sockets: Vec::new(),
             snapshot_log_bytes: 1 << 20,
             received: BTreeMap::new(),
             calls_left: usize::MAX,
@@ -132,6 +139,7 @@ impl Testbed {
             .segment_port()
             .expect("a port")
             .connect(options, wal.recover_message_segments().expect("the disk works"));
+        BridgePort::of(&mut broker).expect("a port").configure(self.bridges.clone(), wal.data_id());
         self.nodes.insert(node, (broker, wal));
         for other in others {
             self.input(node, Input::PeerUp { peer: other });
@@ -186,6 +194,7 @@ impl Testbed {
         while let Some(input) = inputs.pop_front() {
             node.handle(self.now, input);
             node.drain(&mut outputs);
+            remote::execute(&mut self.sockets, to, node);
             let port = node.segment_port().expect("a port");
             port.completions.extend(
                 port.requests.drain(..).filter_map(|request| wal.execute(request).expect("the disk works")),

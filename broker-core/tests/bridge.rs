@@ -1,0 +1,297 @@
+//! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
+
+use crate::testbed::memory_disk::MemoryDisk;
+use crate::testbed::remote::Remote;
+use crate::testbed::{SINGLE, Shape, THREE, Testbed, ack, durable, id, message, payload};
+use broker_core::codec::packet::{Ack, ConnAck, Publish, SubAck};
+use broker_core::codec::{Packet, QoS, ReasonCode, dialect};
+use broker_core::ids::ConnId;
+use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol, Rule, SocketEvent};
+use broker_core::time::Duration;
+use proptest::collection::vec;
+use proptest::prelude::{any, proptest};
+
+fn rule(filter: &str, source: &str, target: &str) -> Rule {
+    Rule::new(filter, QoS::ExactlyOnce, source, target).expect("a valid rule")
+}
+
+fn config() -> BridgeConfig {
+    BridgeConfig {
+        outgoing: vec![rule("out/#", "", "site/")],
+        incoming: vec![rule("in/#", "site/", "")],
+        ..BridgeConfig::new("central".to_owned(), vec!["first".to_owned(), "second".to_owned()])
+    }
+}
+
+/// Starts the nodes, and connects a client.
+fn start(shape: Shape, config: BridgeConfig) -> (Testbed, ConnId) {
+    let mut bed = Testbed::stopped(shape);
+    bed.bridges.push(config);
+    let mut bed = bed.started();
+    let client = bed.connect("client", false);
+    (bed, client)
+}
+
+fn connack(session_present: bool) -> ConnAck {
+    ConnAck::new(session_present, ReasonCode::Success)
+}
+
+fn qos2(topic: &str, text: &str) -> Packet {
+    Packet::Publish(Publish { qos: QoS::ExactlyOnce, id: Some(id(1)), ..message(topic, text) })
+}
+
+fn publish_qos2(bed: &mut Testbed, client: ConnId, topic: &str, text: &str) {
+    bed.send(client, qos2(topic, text));
+    assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if !ack.reason.is_error()));
+    bed.send(client, Packet::PubRel(ack(id(1))));
+    assert!(matches!(bed.next(client), Some(Packet::PubComp(_))));
+}
+
+fn publishes(bed: &mut Testbed, remote: Remote) -> Vec<Publish> {
+    let packets = bed.remote_receive(remote).into_iter();
+    packets
+        .filter_map(|packet| if let Packet::Publish(publish) = packet { Some(publish) } else { None })
+        .collect()
+}
+
+fn payloads(bed: &mut Testbed, remote: Remote) -> Vec<String> {
+    publishes(bed, remote).iter().map(payload).collect()
+}
+
+fn answer(publish: &Publish, reason: ReasonCode) -> Ack {
+    Ack::new(publish.id.expect("QoS 1 or 2"), reason)
+}
+
+fn queued(bed: &Testbed) -> u64 {
+    bed.bridge_statuses().iter().map(|status| status.queued_messages).sum()
+}
+
+#[test]
+fn another_node_continues_the_open_exchanges() {
+    let (mut bed, client) = start(THREE, config());
+    ["received", "in flight"].into_iter().for_each(|text| publish_qos2(&mut bed, client, "out/a", text));
+    let first = bed.accept(connack(false));
+    let sent = publishes(&mut bed, first);
+    assert_eq!(sent[0].topic, "site/out/a");
+    bed.remote_send(first, &Packet::PubRec(answer(&sent[0], ReasonCode::Success)));
+    let release = Packet::PubRel(answer(&sent[0], ReasonCode::Success));
+    assert!(bed.remote_receive(first).contains(&release));
+
+    bed.kill(first.node);
+    let second = bed.accept(connack(true));
+    bed.advance(Duration::from_secs(3));
+    assert_eq!(
+        bed.remote_receive(second)[1..],
+        [release, Packet::Publish(Publish { dup: true, ..sent[1].clone() })]
+    );
+}
+
+#[test]
+fn a_superseded_node_forwards_nothing() {
+    let (mut bed, client) = start(THREE, config());
+    publish_qos2(&mut bed, client, "out/a", "once");
+    let (stale, _) = bed.await_dial();
+    bed.while_suspended(stale.node, |bed| {
+        let current = bed.accept(connack(true));
+        bed.advance(Duration::from_secs(2));
+        assert_eq!(payloads(bed, current), ["once"]);
+    });
+    assert!(bed.is_open(stale));
+    bed.remote_send(stale, &Packet::ConnAck(connack(true)));
+    assert_eq!(bed.remote_receive(stale), []);
+}
+
+#[test]
+fn any_member_with_the_configuration_runs_the_bridge() {
+    for configured in 1..=3 {
+        let mut bed = Testbed::stopped(THREE);
+        for node in 1..=3 {
+            bed.bridges = (node == configured).then(config).into_iter().collect();
+            bed.start(node, MemoryDisk::default());
+        }
+        assert_eq!(bed.await_dial().0.node, configured);
+    }
+}
+
+#[test]
+fn incoming_identifiers_last_as_long_as_the_remote_session() {
+    for shape in [SINGLE, THREE] {
+        let (mut bed, _) = start(shape, config());
+        bed.add_absent_subscriber("logger", "in/#");
+        for (is_present, text) in [(false, "first"), (true, "retransmission"), (false, "second")] {
+            let remote = bed.accept(connack(is_present));
+            bed.remote_send(remote, &qos2("site/in/a", text));
+            assert!(matches!(bed.remote_receive(remote).last(), Some(Packet::PubRec(_))));
+            bed.remote_close(remote);
+        }
+        assert_eq!(bed.payloads_of("logger"), ["first", "second"]);
+    }
+}
+
+#[test]
+fn only_a_permanent_refusal_drops_a_message() {
+    let (mut bed, client) = start(SINGLE, config());
+    ["forbidden", "postponed"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
+    let remote = bed.accept(connack(false));
+    let sent = publishes(&mut bed, remote);
+    bed.remote_send(remote, &Packet::PubAck(answer(&sent[0], ReasonCode::NotAuthorized)));
+    bed.remote_send(remote, &Packet::PubAck(answer(&sent[1], ReasonCode::QuotaExceeded)));
+    bed.publish(client, message("out/a", "later"));
+    bed.remote_send(remote, &qos2("site/in/a", "the other direction continues"));
+    assert!(matches!(bed.remote_receive(remote)[..], [Packet::PubRec(_)]));
+    let status = &bed.bridge_statuses()[0];
+    assert_eq!((status.state, status.counters.dropped), (BridgeState::Degraded, 1));
+
+    let remote = bed.accept(connack(true));
+    assert_eq!(payloads(&mut bed, remote), ["postponed", "later"]);
+}
+
+#[test]
+fn the_limits_in_connack_are_respected() {
+    let (mut bed, client) = start(SINGLE, config());
+    publish_qos2(&mut bed, client, "out/a", &"large".repeat(100));
+    publish_qos2(&mut bed, client, "out/a", "downgraded");
+    bed.publish(client, Publish { retain: true, ..message("out/a", "retained") });
+    let mut limited = connack(false);
+    limited.properties.qos_max = Some(QoS::AtLeastOnce);
+    limited.properties.retain_available = Some(false);
+    limited.properties.receive_max = 1.try_into().ok();
+    limited.properties.packet_bytes_max = 100.try_into().ok();
+    let remote = bed.accept(limited);
+    for expected in ["downgraded", "retained"] {
+        let [Packet::Publish(sent)] = &bed.remote_receive(remote)[usize::from(expected == "downgraded")..]
+        else {
+            panic!("expected only {expected}");
+        };
+        assert_eq!((&*payload(sent), sent.qos, sent.retain), (expected, QoS::AtLeastOnce, false));
+        bed.remote_send(remote, &Packet::PubAck(answer(sent, ReasonCode::Success)));
+    }
+    assert_eq!(bed.remote_receive(remote), []);
+    assert_eq!((queued(&bed), bed.bridge_statuses()[0].counters.dropped), (0, 1));
+}
+
+#[test]
+fn reconnects_do_not_accumulate_open_exchanges_at_the_remote_broker() {
+    let (mut bed, client) = start(THREE, BridgeConfig { protocol: Protocol::V311, ..config() });
+    let mut open = std::collections::BTreeSet::new();
+    for topic in 0..8 {
+        (0..6).for_each(|_| publish_qos2(&mut bed, client, &format!("out/{topic}"), "unanswered"));
+        let remote = bed.accept(connack(true));
+        open.extend(publishes(&mut bed, remote).iter().map(|publish| publish.id));
+        bed.remote_close(remote);
+        bed.advance(Duration::from_secs(1));
+    }
+    assert_eq!(open.len(), 6);
+}
+
+#[test]
+fn addresses_are_tried_in_turn_and_a_silent_connection_is_replaced() {
+    let (mut bed, _) = start(SINGLE, config());
+    for expected in [0, 1, 0] {
+        assert_eq!(bed.accept(ConnAck::new(false, ReasonCode::BadUserNameOrPassword)).address, expected);
+    }
+    assert!(bed.bridge_statuses()[0].error.as_ref().is_some_and(|error| error.contains("`password_file`")));
+    let remote = bed.accept(connack(false));
+    bed.advance(Duration::from_secs(44));
+    assert!(bed.is_open(remote));
+    assert_eq!((remote.address, bed.await_dial().0.address), (1, 0));
+}
+
+#[test]
+fn a_refused_bridge_flag_is_omitted() {
+    let (mut bed, _) = start(SINGLE, BridgeConfig { protocol: Protocol::V31, ..config() });
+    for is_bridge in [true, false] {
+        let (remote, connect) = bed.await_dial();
+        assert_eq!((dialect(&connect).level, dialect(&connect).is_bridge), (3, is_bridge));
+        bed.remote_send(
+            remote,
+            &Packet::ConnAck(ConnAck::new(false, ReasonCode::UnsupportedProtocolVersion)),
+        );
+    }
+}
+
+#[test]
+fn a_refused_subscription_is_reported_and_repeated() {
+    let (mut bed, _) = start(SINGLE, config());
+    let remote = bed.accept(connack(false));
+    for (reason, state) in [
+        (ReasonCode::NotAuthorized, BridgeState::Degraded),
+        (ReasonCode::GrantedQoS2, BridgeState::Connected),
+    ] {
+        let [Packet::Subscribe(request)] = &bed.remote_receive(remote)[..] else {
+            panic!("expected SUBSCRIBE")
+        };
+        assert_eq!(request.filters[0].filter, "site/in/#");
+        bed.remote_send(
+            remote,
+            &Packet::SubAck(SubAck { id: request.id, properties: Default::default(), reasons: vec![reason] }),
+        );
+        assert_eq!(bed.bridge_statuses()[0].state, state);
+        bed.advance(config().backoff_max);
+    }
+}
+
+#[test]
+fn only_the_latest_retained_qos0_message_waits() {
+    let (mut bed, client) = start(SINGLE, config());
+    for (text, retain) in [("old", true), ("new", true), ("volatile", false)] {
+        bed.send(client, Packet::Publish(Publish { retain, ..message("out/a", text) }));
+    }
+    let remote = bed.accept(connack(false));
+    assert_eq!(publishes(&mut bed, remote), [Publish { retain: true, ..message("site/out/a", "new") }]);
+}
+
+#[test]
+fn the_session_follows_the_configuration() {
+    let (mut bed, _) = start(THREE, config());
+    bed.bridges[0].outgoing = vec![rule("new/#", "", "")];
+    bed.restart();
+    let client = bed.connect("client", true);
+    ["out/a", "out/b", "new/a"].into_iter().for_each(|topic| bed.publish(client, message(topic, "text")));
+    assert_eq!(queued(&bed), 1);
+
+    bed.bridges.clear();
+    bed.restart();
+    bed.advance(Duration::from_secs(15));
+    assert!(bed.bridge_statuses().iter().any(|status| status.state == BridgeState::Stopped));
+    assert_eq!(bed.connect_with(durable("$bridge/central")).1, ReasonCode::ClientIdentifierNotValid);
+    assert_eq!(queued(&bed), 1);
+}
+
+#[test]
+fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
+    let (mut bed, client) = start(SINGLE, config());
+    bed.add_absent_subscriber("logger", "in/#");
+    let site = |name: &str| ("quorate-site".into(), name.into());
+    let mut quorate = connack(false);
+    quorate.properties.user.push(site("remote"));
+    let remote = bed.accept(quorate);
+    for origin in ["remote", "third"] {
+        let mut publish = message("out/a", origin);
+        publish.properties.user.push(site(origin));
+        bed.publish(client, publish);
+    }
+    let [sent] = &publishes(&mut bed, remote)[..] else { panic!("expected one message") };
+    assert_eq!((&*payload(sent), sent.properties.user.len()), ("third", 2));
+
+    bed.remote_send(remote, &Packet::Publish(Publish { topic: "site/in/a".into(), ..sent.clone() }));
+    bed.remote_send(remote, &qos2("site/in/a", "new"));
+    let logger = bed.connect("logger", true);
+    let [received] = &bed.drain(logger)[..] else { panic!("expected one message") };
+    assert_eq!((&*payload(received), received.properties.user.len()), ("new", 0));
+}
+
+proptest! {
+    #[test]
+    fn arbitrary_packets_from_the_remote_broker_lose_no_message(frames in vec((any::<u8>(), vec(0..6u8, 0..8)), 1..6)) {
+        let (mut bed, client) = start(SINGLE, config());
+        bed.publish(client, message("out/a", "kept"));
+        let remote = bed.accept(connack(false));
+        for (first, body) in frames {
+            bed.socket_event(remote, SocketEvent::Received([&[first, body.len() as u8], &body[..]].concat().into()));
+        }
+        bed.remote_close(remote);
+        let remote = bed.accept(connack(true));
+        assert_eq!(payloads(&mut bed, remote), ["kept"]);
+    }
+}

@@ -1,0 +1,49 @@
+//! TCP proxies whose traffic a test can cut off without a reset, as in a network partition.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+#[derive(Clone, Default)]
+pub(super) struct Wan {
+    is_cut: Arc<AtomicBool>,
+}
+
+impl Wan {
+    pub(super) fn set_cut(&self, is_cut: bool) {
+        self.is_cut.store(is_cut, Ordering::SeqCst);
+    }
+
+    /// Returns an address that leads to `target`.
+    pub(super) fn proxy(&self, target: SocketAddr) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let (address, wan) = (listener.local_addr().expect("the socket is bound"), self.clone());
+        thread::spawn(move || {
+            for client in listener.incoming().map_while(Result::ok) {
+                // If the target is down, the client sees its connection close.
+                let Ok(server) = TcpStream::connect(target) else { continue };
+                let (client, server) = (Arc::new(client), Arc::new(server));
+                for (from, to) in [(client.clone(), server.clone()), (server, client)] {
+                    let wan = wan.clone();
+                    thread::spawn(move || wan.copy(&from, &to));
+                }
+            }
+        });
+        address
+    }
+
+    /// A connection that has lost bytes stays silent, and does not pass its end on.
+    fn copy(&self, mut from: &TcpStream, mut to: &TcpStream) -> io::Result<()> {
+        to.set_nodelay(true)?;
+        let (mut buffer, mut is_dead) = ([0; 16 << 10], false);
+        while let Ok(count @ 1..) = from.read(&mut buffer) {
+            is_dead |= self.is_cut.load(Ordering::SeqCst);
+            if !is_dead {
+                to.write_all(&buffer[..count])?;
+            }
+        }
+        if is_dead { Ok(()) } else { to.shutdown(Shutdown::Both) }
+    }
+}
