@@ -105,6 +105,40 @@ fn version_1_certificates_log_in_until_they_are_revoked() {
 }
 
 #[test]
+fn version_1_certificates_serve_a_listener_and_a_bridge() {
+    let Some(site) = Site::with_openssl_ca(EC) else { return };
+    for (name, signing) in [("broker", BY_CA), ("branch", BY_CA), ("other", "-signkey other.key")] {
+        assert_eq!(site.issue(name, EC, signing), X509Version::V1);
+    }
+    let (_central, address) = site.serve_tls(&format!("{TLS}client_ca = 'ca.crt'"));
+    for (ca, name, expected) in [
+        ("ca.crt", "broker", "the bridge is connected"),
+        ("ca.crt", "elsewhere", "not valid for name"),
+        ("other.crt", "broker", "not signed by the configured CA"),
+    ] {
+        let [ca, certificate, key] = [ca, "branch.crt", "branch.key"].map(|name| site.path(name));
+        let branch = Site::new();
+        let (mut node, _) = branch.serve(&format!(
+            "[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nserver_name = '{name}'\n\
+             ca = {ca:?}\ncertificate = {certificate:?}\nkey = {key:?}"
+        ));
+        node.log_line(expected);
+    }
+}
+
+#[test]
+fn a_bridge_accepts_a_self_signed_certificate_as_its_ca() {
+    let Some(site) = is_installed("openssl").then(Site::new) else { return };
+    succeed(&mut site.openssl(&format!(
+        "req -x509 -newkey {EC} -nodes -keyout broker.key -subj /CN=127.0.0.1 -out broker.crt"
+    )));
+    let ((_central, address), ca, branch) = (site.serve_tls(TLS), site.path("broker.crt"), Site::new());
+    let (mut node, _) = branch
+        .serve(&format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {ca:?}"));
+    node.log_line("the bridge is connected");
+}
+
+#[test]
 fn version_1_certificates_get_the_full_path_validation() {
     let Some(site) = Site::with_openssl_ca(EC) else { return };
     let (mut node, address) = site.serve_tls(&format!("{TLS}client_ca = 'ca.crt'"));

@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 
 /// The message for an X.509 version 1 certificate, which openssl creates when given no extensions.
-const VERSION_1: &str = "X.509 version 1 is not supported for brokers; issue a version 3 \
+const VERSION_1: &str = "X.509 version 1 is not supported between members; issue a version 3 \
                          certificate with the names as subjectAltName, as `quorate certs` does";
 
 /// The reason why a certificate cannot be parsed, or yields no user name.

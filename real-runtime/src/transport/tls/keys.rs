@@ -1,25 +1,22 @@
 //! The node's certificate and private key, and the CAs that it trusts for clients and members.
 
-use super::crl::{Crl, FILE_BYTES_MAX, Revocations};
+use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
 use super::peer_certificates::{PeerCertificate, Registry};
+use super::pem::{certificates, certified_key, pem, private_key};
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, provider};
 use crate::config::{Config, ListenerSource, Listeners, TlsFiles};
-use crate::util::text_file;
 use rustls::client::{ClientConfig, ClientConnection, Resumption};
 use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ServerConfig, ServerConnection};
 use rustls::{CertificateError, Error, HandshakeKind, RootCertStore};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -322,8 +319,8 @@ impl<'a> CertifiedKeyFiles<'a> {
             None => builder.with_no_client_auth(),
             Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
         };
-        let config = builder.with_single_cert(self.chain.clone(), self.key.clone_key());
-        let mut config = config.map_err(|error| self.unusable(error))?;
+        let mut config =
+            builder.with_cert_resolver(certified_key(&self.chain, self.key.clone_key(), self.paths)?);
         // Session tickets let a reconnecting client skip the full handshake. Without them, only the
         // last 256 sessions could be resumed.
         config.ticketer = ring::Ticketer::new().map_err(TlsConfigError::setup)?;
@@ -333,26 +330,18 @@ impl<'a> CertifiedKeyFiles<'a> {
     /// Builds the client configuration for dialling members whose certificates chain to
     /// `trust_anchors`.
     fn client_config(&self, trust_anchors: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsConfigError> {
-        let config = ClientConfig::builder_with_provider(provider())
+        let unusable = |error| TlsConfigError::Certificate(self.paths.0.to_owned(), error);
+        if certificate::is_version_1(&self.chain[0]).map_err(unusable)? {
+            return Err(unusable(InvalidCertificate::Version1));
+        }
+        let mut config = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(TlsConfigError::setup)?
             .with_root_certificates(trust_anchors)
-            .with_client_auth_cert(self.chain.clone(), self.key.clone_key());
-        let mut config = config.map_err(|error| self.unusable(error))?;
+            .with_client_cert_resolver(certified_key(&self.chain, self.key.clone_key(), self.paths)?);
         // A resumed session would skip the verification of the member's certificate.
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
-    }
-
-    fn unusable(&self, error: Error) -> TlsConfigError {
-        let (certificate, key) = (self.paths.0.to_owned(), self.paths.1.to_owned());
-        match error {
-            Error::InconsistentKeys(_) if self.chain.len() > 1 => {
-                TlsConfigError::ChainMismatch { certificate, key }
-            }
-            Error::InconsistentKeys(_) => TlsConfigError::KeyMismatch { certificate, key },
-            other => TlsConfigError::UnsupportedKey { certificate, key, error: other.into() },
-        }
     }
 }
 
@@ -409,49 +398,10 @@ fn revocations(
     Revocations::of(&lists, &cas)
 }
 
-pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
-    let text = pem(path)?;
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    match found {
-        Ok(found) if !found.is_empty() => Ok(found),
-        Ok(_) => Err(TlsConfigError::NoCertificate(path.to_owned())),
-        Err(_) => Err(TlsConfigError::DamagedCertificate(path.to_owned())),
-    }
-}
-
-pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsConfigError> {
-    let text = pem(path)?;
-    if fs::metadata(path).is_ok_and(|file| file.mode() & 0o004 != 0) {
-        let file = path.display();
-        tracing::warn!(
-            name: "key_readable_by_all", target: "tls",
-            %file, "the private key file is world-readable; restrict it with `chmod 600`"
-        );
-    }
-    PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-        if text.contains("ENCRYPTED") {
-            TlsConfigError::EncryptedKey(path.to_owned())
-        } else {
-            TlsConfigError::NoKey(path.to_owned())
-        }
-    })
-}
-
-fn pem(path: &Path) -> Result<String, TlsConfigError> {
-    text_file::read(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
-        io::ErrorKind::InvalidData => TlsConfigError::NotPem(path.to_owned()),
-        _ => TlsConfigError::Unreadable(path.to_owned(), error),
-    })
-}
-
-/// Rejects an X.509 version 1 certificate, and warns if the certificate is not valid now or expires
-/// soon.
+/// Warns if the certificate is not valid now or expires soon.
 fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), TlsConfigError> {
     let file = path.display();
     let unusable = |error| TlsConfigError::Certificate(path.to_owned(), error);
-    if certificate::is_version_1(certificate).map_err(unusable)? {
-        return Err(unusable(InvalidCertificate::Version1));
-    }
     match certificate::time_left(certificate, SystemTime::now()).map_err(unusable)? {
         None => {
             tracing::warn!(

@@ -12,6 +12,7 @@ mod error;
 mod handshake_errors;
 mod keys;
 mod peer_certificates;
+mod pem;
 pub(crate) mod trust;
 mod verifier;
 mod version_1;
