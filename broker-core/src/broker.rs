@@ -358,7 +358,7 @@ impl Broker for Node {
             Input::ClientSent { conn, bytes } => self.gateway.on_sent(conn, bytes),
             Input::ClientClosed { conn } => self.gateway.on_connection_lost(conn),
             Input::Authenticated { conn, decision } => {
-                self.update_site();
+                self.check_remote_bridge(conn);
                 self.gateway.authenticated(conn, decision);
             }
             Input::Persisted { write } => self.routing.on_persisted(write, &mut self.gateway),

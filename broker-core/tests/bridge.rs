@@ -114,23 +114,31 @@ fn any_member_with_the_configuration_runs_the_bridge() {
 }
 
 #[test]
-fn incoming_identifiers_last_as_long_as_the_remote_session() {
+fn a_reused_incoming_identifier_is_a_duplicate_only_in_a_retransmission() {
     for shape in [SINGLE, THREE] {
         let (mut bed, _) = start(shape, config());
         bed.add_absent_subscriber("logger", "in/#");
-        for (is_present, text) in [(false, "first"), (true, "retransmission"), (false, "second")] {
+        for (is_present, dup, text) in [
+            (false, false, "first"),
+            (true, true, "retransmission"),
+            (false, true, "new session"),
+            (true, false, "rolled back"),
+        ] {
             let remote = bed.accept(connack(is_present));
-            bed.remote_send(remote, &qos2("site/in/a", text));
-            assert!(matches!(bed.remote_receive(remote).last(), Some(Packet::PubRec(_))));
+            let publish =
+                Publish { dup, qos: QoS::ExactlyOnce, id: Some(id(1)), ..message("site/in/a", text) };
+            bed.remote_send(remote, &Packet::Publish(publish));
+            assert!(matches!(bed.remote_receive(remote)[..], [Packet::Subscribe(_), Packet::PubRec(_)]));
             bed.remote_close(remote);
         }
-        assert_eq!(bed.payloads_of("logger"), ["first", "second"]);
+        assert_eq!(bed.payloads_of("logger"), ["first", "new session", "rolled back"]);
     }
 }
 
 #[test]
 fn only_a_permanent_refusal_drops_a_message() {
     let (mut bed, client) = start(SINGLE, config());
+    bed.publish(client, message("out/a\n", "malformed for mosquitto"));
     ["forbidden", "postponed"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
     let remote = bed.accept(connack(false));
     let sent = publishes(&mut bed, remote);
@@ -140,7 +148,7 @@ fn only_a_permanent_refusal_drops_a_message() {
     bed.remote_send(remote, &qos2("site/in/a", "the other direction continues"));
     assert!(matches!(bed.remote_receive(remote)[..], [Packet::PubRec(_)]));
     let status = &bed.bridge_statuses()[0];
-    assert_eq!((status.state, status.counters.dropped), (BridgeState::Degraded, 1));
+    assert_eq!((status.state, status.counters.dropped), (BridgeState::Degraded, 2));
 
     let remote = bed.accept(connack(true));
     assert_eq!(payloads(&mut bed, remote), ["postponed", "later"]);
@@ -252,7 +260,8 @@ fn the_session_follows_the_configuration() {
 
     bed.bridges.clear();
     bed.restart();
-    bed.advance(Duration::from_secs(15));
+    // The lease of the former runner starts over with each new leader.
+    bed.advance(Duration::from_secs(30));
     assert!(bed.bridge_statuses().iter().any(|status| status.state == BridgeState::Stopped));
     assert_eq!(bed.connect_with(durable("$bridge/central")).1, ReasonCode::ClientIdentifierNotValid);
     assert_eq!(queued(&bed), 1);
@@ -279,6 +288,55 @@ fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
     let logger = bed.connect("logger", true);
     let [received] = &bed.drain(logger)[..] else { panic!("expected one message") };
     assert_eq!((&*payload(received), received.properties.user.len()), ("new", 0));
+}
+
+#[test]
+fn invalid_packets_of_mosquitto_do_not_block_the_bridge() {
+    let (mut bed, client) = start(SINGLE, config());
+    bed.publish(client, message("out/a", "above message_size_limit"));
+    let remote = bed.accept(connack(false));
+    let refusal = answer(&publishes(&mut bed, remote)[0], ReasonCode::PacketTooLarge);
+    bed.remote_send(remote, &Packet::PubAck(refusal));
+    let wildcard_response_topic = b"\x32\x0a\0\x01a\0\x07\x04\x08\0\x01#";
+    bed.socket_event(remote, SocketEvent::Received(wildcard_response_topic[..].into()));
+    assert_eq!(bed.remote_receive(remote), [Packet::PubAck(ack(id(7)))]);
+    assert_eq!((queued(&bed), bed.bridge_statuses()[0].counters.dropped), (0, 2));
+}
+
+#[test]
+fn a_slow_upload_is_no_timeout() {
+    let (mut bed, client) = start(SINGLE, config());
+    bed.publish(client, message("out/a", &"large".repeat(10_000)));
+    let remote = bed.accept(connack(false));
+    for _ in 0..4 {
+        bed.advance(Duration::from_secs(30));
+        bed.socket_event(remote, SocketEvent::Sent(10_000));
+    }
+    assert!(bed.is_open(remote));
+}
+
+#[test]
+fn mqtt_3_repeats_only_subscriptions_that_may_be_missing() {
+    let (mut bed, _) = start(
+        SINGLE,
+        BridgeConfig { protocol: Protocol::V311, addresses: vec!["only".to_owned()], ..config() },
+    );
+    for (loses_connack, is_present, expected) in
+        [(false, true, 1), (false, true, 0), (false, false, 1), (true, true, 1)]
+    {
+        if loses_connack {
+            let (remote, _) = bed.await_dial();
+            bed.remote_close(remote);
+        }
+        let remote = bed.accept(connack(is_present));
+        assert_eq!(bed.remote_receive(remote).len(), expected);
+        let reasons = vec![ReasonCode::GrantedQoS2];
+        bed.remote_send(
+            remote,
+            &Packet::SubAck(SubAck { id: id(1), properties: Default::default(), reasons }),
+        );
+        bed.remote_close(remote);
+    }
 }
 
 proptest! {

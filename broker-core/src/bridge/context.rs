@@ -37,7 +37,7 @@ pub(super) struct Context<'a> {
 
 impl Context<'_> {
     /// Borrows the gateway for a change, which makes the turn run another pass.
-    pub(super) fn gateway_mut(&mut self) -> &mut Gateway {
+    pub(super) fn dirty_gateway(&mut self) -> &mut Gateway {
         self.shared.has_local_work = true;
         self.gateway
     }

@@ -11,12 +11,14 @@ use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 
 #[derive(Debug)]
-pub(super) struct Local {
+pub(super) struct LocalConnection {
     pub(super) conn: ConnId,
     /// The requests that bring the session's subscriptions up to date, the next one last.
     setup: Vec<Packet>,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
+    /// Why a subscription is missing. The bridge runs anyway, since draining its queue may free the space.
+    pub(super) refusal: Option<String>,
     /// Whether the gateway accepts more packets.
     pub(super) is_writable: bool,
     framer: Framer,
@@ -25,17 +27,18 @@ pub(super) struct Local {
     outgoing: BytesMut,
 }
 
-impl Local {
+impl LocalConnection {
     /// Attaches to `session`. The gateway delivers no queued message until its window is opened.
     pub(super) fn open(session: &ByteString, rules: &[Rule], cx: &mut Context<'_>) -> Self {
         let setup =
             setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), rules);
         let conn = ConnId(cx.shared.next_id());
-        cx.gateway_mut().open_for_bridge(conn, session.clone());
-        Local {
+        cx.dirty_gateway().open_for_bridge(conn, session.clone());
+        LocalConnection {
             conn,
             setup,
             is_ready: false,
+            refusal: None,
             is_writable: true,
             framer: Framer::new(PACKET_BYTES_MAX),
             uncredited_bytes: 0,
@@ -54,7 +57,13 @@ impl Local {
         while let Some(frame) = self.framer.next_frame().map_err(invalid)? {
             let (reasons, text) = match codec::decode(Version::V5, frame).map_err(invalid)? {
                 Packet::ConnAck(ack) => (vec![ack.reason], ack.properties.reason_string),
-                Packet::SubAck(ack) => (ack.reasons, ack.properties.reason_string),
+                Packet::SubAck(ack) => {
+                    if let Some(reason) = ack.reasons.iter().find(|reason| reason.is_error()) {
+                        self.refusal = Some(format!("this site refuses an `out` filter: {}", reason.name()));
+                        self.setup.clear();
+                    }
+                    (Vec::new(), None)
+                }
                 Packet::UnsubAck(ack) => (ack.reasons, ack.properties.reason_string),
                 Packet::Disconnect(end) if end.reason == ReasonCode::SessionTakenOver => {
                     return Err("another node has taken over the bridge".to_owned());
@@ -83,17 +92,17 @@ impl Local {
     /// Passes the buffered packets to the gateway. Unless `is_congested`, also frees its send buffer.
     pub(super) fn flush(&mut self, is_congested: bool, cx: &mut Context<'_>) {
         if !self.outgoing.is_empty() {
-            cx.gateway_mut().on_bytes(self.conn, std::mem::take(&mut self.outgoing).freeze());
+            cx.dirty_gateway().on_bytes(self.conn, std::mem::take(&mut self.outgoing).freeze());
         }
         if self.uncredited_bytes > 0 && !is_congested {
-            cx.gateway_mut().on_sent(self.conn, std::mem::take(&mut self.uncredited_bytes));
+            cx.dirty_gateway().on_sent(self.conn, std::mem::take(&mut self.uncredited_bytes));
         }
     }
 
     pub(super) fn close(mut self, cx: &mut Context<'_>) {
         // The last acknowledgements save retransmissions.
         self.flush(true, cx);
-        cx.gateway_mut().on_connection_lost(self.conn);
+        cx.dirty_gateway().on_connection_lost(self.conn);
     }
 }
 

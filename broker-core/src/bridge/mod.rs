@@ -13,6 +13,7 @@ mod relay;
 mod remote;
 mod retained_buffer;
 mod runner;
+mod stage;
 pub(crate) mod status;
 mod subscriptions;
 

@@ -4,8 +4,8 @@
 //! the two sessions hold the whole state of every exchange, and the relay holds none that a crash could lose.
 
 use super::config::{BridgeConfig, Rule};
-use super::local::Local;
-use super::remote::{Remote, describe};
+use super::local::LocalConnection;
+use super::remote::{RemoteConnection, describe};
 use super::status::BridgeCounters;
 use crate::auth::Permissions;
 use crate::codec::packet::{Ack, ConnAck, Publish, UserProperties};
@@ -13,14 +13,13 @@ use crate::codec::{Packet, PublishHead, QoS, ReasonCode, USER_PROPERTIES_MAX, Ve
 use crate::gateway::inbound::publish::validate_message;
 use crate::ids::PacketId;
 use crate::limits::Limits;
-use crate::message::{SITE_PROPERTY, sites};
+use crate::message::{BRIDGE_ID_PREFIX, SITE_PROPERTY, sites};
 use crate::topic::TopicName;
 use bytestring::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::{NonZeroU16, NonZeroU32};
 
-/// The assumed Receive Maximum of an MQTT 3 broker. mosquitto acknowledges and discards all messages while it
-/// has this many QoS 2 exchanges open.
+/// The assumed Receive Maximum of an MQTT 3 broker: mosquitto's default for `max_inflight_messages`.
 const RECEIVE_MAX_V3: u16 = 20;
 
 #[derive(Debug)]
@@ -38,14 +37,18 @@ pub(super) struct Relay {
     /// retransmit them. The other direction continues until then, since that may free the missing space.
     outgoing_refusal: Option<String>,
     incoming_refusal: Option<String>,
+    /// The incoming QoS 2 identifiers from earlier connections that the remote broker has not mentioned yet.
+    unreleased: BTreeSet<PacketId>,
+    /// The identifiers that the relay itself is releasing. The remote broker expects no PUBCOMP for them.
+    releasing: BTreeSet<PacketId>,
 }
 
 /// The connections and counters that a relay works on.
 pub(super) struct Endpoints<'a> {
     pub(super) config: &'a BridgeConfig,
     pub(super) limits: &'a Limits,
-    pub(super) local: &'a mut Local,
-    pub(super) remote: &'a mut Remote,
+    pub(super) local: &'a mut LocalConnection,
+    pub(super) remote: &'a mut RemoteConnection,
     pub(super) counters: &'a mut BridgeCounters,
     /// The topic of the last dropped message, and the reason.
     pub(super) last_drop: &'a mut Option<(ByteString, String)>,
@@ -59,13 +62,19 @@ enum Skip {
 }
 
 impl Relay {
-    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, local_site: ByteString) -> Self {
+    pub(super) fn new(
+        config: &BridgeConfig,
+        connack: &ConnAck,
+        local_site: ByteString,
+        unreleased: BTreeSet<PacketId>,
+    ) -> Self {
         let offered = &connack.properties;
-        let unstated = if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
+        let default_receive_max =
+            if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
         Relay {
             local_site,
             remote_site: sites(&offered.user).next().map(|site| ByteString::from(&**site)),
-            receive_max: offered.receive_max.map_or(unstated, NonZeroU16::get),
+            receive_max: offered.receive_max.map_or(default_receive_max, NonZeroU16::get),
             qos_max: offered.qos_max.unwrap_or(QoS::ExactlyOnce),
             packet_bytes_max: offered
                 .packet_bytes_max
@@ -75,6 +84,8 @@ impl Relay {
             unacknowledged: BTreeMap::new(),
             outgoing_refusal: None,
             incoming_refusal: None,
+            unreleased,
+            releasing: BTreeSet::new(),
         }
     }
 
@@ -87,7 +98,8 @@ impl Relay {
     /// new messages of all shards.
     ///
     /// Other brokers count the open QoS 2 exchanges of earlier connections against their limit. After a crash
-    /// it is unknown which shards hold those exchanges, so the window leaves room for two crashes in a row.
+    /// it is unknown which shards hold those exchanges, so each crash during the retransmissions can add one
+    /// window. Three windows fit into the limit.
     pub(super) fn window(&self, config: &BridgeConfig, shards: u16) -> (u16, bool) {
         let has_qos2 = config.outgoing.iter().any(|rule| rule.qos.min(self.qos_max) == QoS::ExactlyOnce);
         if has_qos2 && shards > 1 && self.remote_site.is_none() {
@@ -116,6 +128,7 @@ impl Relay {
             Packet::PubRel(ack) if self.qos_max < QoS::ExactlyOnce => {
                 ends.local.send(&Packet::PubComp(success(ack.id)));
             }
+            Packet::PubComp(ack) if self.releasing.remove(&ack.id) => {}
             packet => ends.remote.send(&packet),
         }
     }
@@ -137,7 +150,10 @@ impl Relay {
             Packet::Publish(publish) => self.forward_incoming(publish, ends),
             Packet::PubAck(ack) => self.on_acknowledgement(ack, false, ends),
             Packet::PubRec(ack) => self.on_acknowledgement(ack, true, ends),
-            Packet::PubRel(ack) => ends.local.send(&Packet::PubRel(success(ack.id))),
+            Packet::PubRel(ack) => {
+                self.unreleased.remove(&ack.id);
+                ends.local.send(&Packet::PubRel(success(ack.id)));
+            }
             Packet::PubComp(ack) => ends.local.send(&Packet::PubComp(success(ack.id))),
             Packet::PingResp => {}
             other => {
@@ -181,6 +197,9 @@ impl Relay {
         let (topic, rule) =
             map(&config.outgoing, publish).ok_or(Skip::Undeliverable("no `out` rule maps its topic"))?;
         publish.topic = topic.into_text();
+        if self.remote_site.is_none() && has_disallowed_characters(publish, config.protocol.version()) {
+            return Err(Skip::Undeliverable("its topic or properties contain control characters"));
+        }
         publish.retain &= self.retain;
         publish.qos = publish.qos.min(rule.qos).min(self.qos_max);
         if publish.qos == QoS::AtMostOnce {
@@ -207,9 +226,18 @@ impl Relay {
         ends.local.send(&acknowledgement(ack.id, qos, is_pubrec && !ack.reason.is_error()));
     }
 
-    fn forward_incoming(&self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+    fn forward_incoming(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
         let topic = publish.topic.clone();
         ends.counters.received += 1;
+        // A broker that restarts from older data reuses identifiers without releasing them. Only DUP tells such
+        // a new message from a retransmission. [MQTT-3.3.1-1]
+        if let Some(id) = publish.id
+            && self.unreleased.remove(&id)
+            && !publish.dup
+        {
+            self.releasing.insert(id);
+            ends.local.send(&Packet::PubRel(success(id)));
+        }
         match self.translate_incoming(&mut publish, ends.config, ends.limits) {
             Ok(()) => ends.local.send(&Packet::Publish(publish)),
             Err(skip) => {
@@ -234,15 +262,14 @@ impl Relay {
             "no `in` rule maps its topic; to remove an old subscription, connect once with `clean_start`",
         ))?;
         let format = publish.properties.payload_format;
-        validate_message(limits, &Permissions::all(), &topic, format, &publish.payload).map_err(
-            |reason| {
+        validate_message(limits, &Permissions::all(), BRIDGE_ID_PREFIX, &topic, format, &publish.payload)
+            .map_err(|reason| {
                 Skip::Undeliverable(match reason {
                     ReasonCode::NotAuthorized => "its topic is reserved; map it with `local_prefix`",
                     ReasonCode::PayloadFormatInvalid => "its payload is declared as UTF-8, but is not",
                     _ => "its topic exceeds `limits.topic_bytes_max` or `limits.topic_levels_max`",
                 })
-            },
-        )?;
+            })?;
         publish.topic = topic.into_text();
         publish.properties.subscription_ids.clear();
         if !PublishHead::of(publish).fits(Version::V5, limits.peer_packet_bytes_max()) {
@@ -253,6 +280,12 @@ impl Relay {
 }
 
 impl Endpoints<'_> {
+    /// Acknowledges and drops a message that would otherwise be retransmitted forever.
+    pub(super) fn drop_malformed(&mut self, publish: Publish) {
+        publish.id.into_iter().for_each(|id| self.remote.send(&acknowledgement(id, publish.qos, true)));
+        self.record_drop(publish.topic, "its properties are invalid".to_owned());
+    }
+
     fn record_skip(&mut self, topic: ByteString, skip: &Skip) {
         if let Skip::Undeliverable(reason) = skip {
             self.record_drop(topic, (*reason).to_owned());
@@ -282,11 +315,27 @@ fn record_hop(user: &mut UserProperties, source: &ByteString, target: &ByteStrin
     Ok(())
 }
 
+/// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]
+fn has_disallowed_characters(publish: &Publish, version: Version) -> bool {
+    let is_disallowed = |character: char| {
+        character.is_control()
+            || matches!(u32::from(character), 0xFDD0..=0xFDEF)
+            || u32::from(character) & 0xFFFE == 0xFFFE
+    };
+    let properties = &publish.properties;
+    let user = properties.user.iter().flat_map(|(name, value)| [name, value]);
+    let texts = user.chain(properties.response_topic()).chain(properties.content_type());
+    texts.filter(|_| version == Version::V5).chain([&publish.topic]).any(|text| text.contains(is_disallowed))
+}
+
 /// Whether a retransmission would be refused too, and so would block all later messages.
 fn is_permanent(reason: ReasonCode) -> bool {
     matches!(
         reason,
-        ReasonCode::NotAuthorized | ReasonCode::TopicNameInvalid | ReasonCode::PayloadFormatInvalid
+        ReasonCode::NotAuthorized
+            | ReasonCode::TopicNameInvalid
+            | ReasonCode::PayloadFormatInvalid
+            | ReasonCode::PacketTooLarge
     )
 }
 

@@ -5,8 +5,9 @@ use super::context::Context;
 use super::port::{SocketCommand, SocketId};
 use crate::base::password::Password;
 use crate::base::time::{Duration, Instant};
-use crate::codec::packet::{Connect, Will, WillProperties};
-use crate::codec::{self, DecodeError, Dialect, Framer, Packet, PacketType, QoS, ReasonCode, Version};
+use crate::codec::packet::{Ack, Connect, Publish, Will, WillProperties};
+use crate::codec::{self, DecodeError, Frame, Framer, Packet, PacketType, QoS, ReasonCode, Version};
+use crate::ids::PacketId;
 use crate::message::SITE_PROPERTY;
 use crate::shard::session::NEVER_S;
 use bytes::{Bytes, BytesMut};
@@ -19,8 +20,15 @@ const CONGESTION_BYTES: usize = 256 << 10;
 /// Maximum number of characters that an error quotes from the remote broker.
 const QUOTED_CHARACTERS_MAX: usize = 200;
 
+/// A packet from the remote broker.
+pub(super) enum Received {
+    Packet(Packet),
+    /// A PUBLISH with invalid properties. Only its topic, QoS and identifier are meaningful.
+    MalformedPublish(Publish),
+}
+
 #[derive(Debug)]
-pub(super) struct Remote {
+pub(super) struct RemoteConnection {
     pub(super) socket: SocketId,
     pub(super) version: Version,
     pub(super) keep_alive: Duration,
@@ -32,14 +40,14 @@ pub(super) struct Remote {
     pinged_at: Instant,
 }
 
-impl Remote {
+impl RemoteConnection {
     pub(super) fn dial(config: &BridgeConfig, bridge: usize, address: usize, cx: &mut Context<'_>) -> Self {
         let socket = SocketId(cx.shared.next_id());
         cx.shared.commands.push((socket, SocketCommand::Dial { bridge, address }));
         let mut framer = Framer::new(cx.gateway.limits().packet_bytes_max);
         // MQTT 3.1 sets DUP on a retransmitted PUBREL, and so do some later brokers.
         framer.ignore_flags();
-        Remote {
+        RemoteConnection {
             socket,
             version: config.protocol.version(),
             keep_alive: Duration::from_secs(config.keep_alive_s.into()),
@@ -79,8 +87,12 @@ impl Remote {
         connect.properties.receive_max = NonZeroU16::new(limits.receive_max);
         connect.properties.packet_bytes_max = NonZeroU32::new(limits.packet_bytes_max);
         connect.properties.user.push((SITE_PROPERTY.into(), site));
-        let dialect = Dialect { level: config.protocol.level(), is_bridge: sets_bridge_flag(config) };
-        codec::encode_connect(&connect, dialect, &mut self.outgoing);
+        codec::encode_connect(
+            &connect,
+            config.protocol.level(),
+            sets_bridge_flag(config),
+            &mut self.outgoing,
+        );
     }
 
     pub(super) fn on_bytes(&mut self, bytes: Bytes, now: Instant) {
@@ -88,23 +100,31 @@ impl Remote {
         self.framer.push(bytes);
     }
 
-    pub(super) fn on_written(&mut self, bytes: usize) {
+    pub(super) fn on_written(&mut self, bytes: usize, now: Instant) {
         self.unwritten_bytes = self.unwritten_bytes.saturating_sub(bytes);
+        // On a slow link, PINGREQ waits behind a large message. A full socket drains only if the link works.
+        if self.unwritten_bytes > 0 {
+            self.received_at = now;
+        }
     }
 
-    pub(super) fn next_packet(&mut self) -> Result<Option<Packet>, String> {
+    pub(super) fn next_packet(&mut self) -> Result<Option<Received>, String> {
         let Some(frame) = self.framer.next_frame().map_err(|error| describe_invalid(&error))? else {
             return Ok(None);
         };
         // A broker without MQTT 5.0 refuses the connection in its own version.
         let is_v3 = frame.packet_type() == PacketType::ConnAck && frame.packet_bytes() == 4;
         let version = if is_v3 { Version::V3 } else { self.version };
-        match codec::decode(version, frame).map_err(|error| describe_invalid(&error))? {
+        let packet = match codec::decode(version, frame.clone()) {
+            Ok(packet) => packet,
+            Err(error) => return salvage(frame).map(Some).ok_or_else(|| describe_invalid(&error)),
+        };
+        match packet {
             Packet::Disconnect(end) => Err(format!(
                 "the remote broker closed the connection: {}",
                 describe(end.reason, end.properties.reason_string)
             )),
-            packet => Ok(Some(packet)),
+            packet => Ok(Some(Received::Packet(packet))),
         }
     }
 
@@ -137,7 +157,7 @@ impl Remote {
         Ok(())
     }
 
-    /// The time of the next [`Remote::check_liveness`].
+    /// The time of the next [`RemoteConnection::check_liveness`].
     pub(super) fn deadline(&self) -> Instant {
         self.ping_at().min(self.received_at + self.timeout())
     }
@@ -163,6 +183,22 @@ impl Remote {
     fn ping_at(&self) -> Instant {
         self.pinged_at + self.keep_alive / 2
     }
+}
+
+/// Reads the invalid packets that mosquitto sends: it forwards some properties unchecked, and refuses a
+/// message above its `message_size_limit` with a code that acknowledgements may not carry.
+fn salvage(frame: Frame) -> Option<Received> {
+    let kind = match frame.packet_type() {
+        PacketType::PubAck => Packet::PubAck,
+        PacketType::PubRec => Packet::PubRec,
+        _ => {
+            let Ok(Packet::Publish(publish)) = codec::decode(Version::V3, frame) else { return None };
+            return Some(Received::MalformedPublish(publish));
+        }
+    };
+    let [high, low, code, ..] = *frame.body() else { return None };
+    let reason = ReasonCode::new(code).filter(|reason| reason.is_error())?;
+    Some(Received::Packet(kind(Ack::new(PacketId::new(u16::from_be_bytes([high, low]))?, reason))))
 }
 
 /// The flag affects only subscriptions, and some brokers refuse it.

@@ -38,6 +38,10 @@ impl RetainedBuffer {
         }
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.messages.is_empty()
+    }
+
     pub(super) fn remove(&mut self, topic: &ByteString) {
         self.bytes -= self.messages.remove(topic).as_ref().map_or(0, memory);
     }

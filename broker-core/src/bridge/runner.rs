@@ -14,25 +14,23 @@ use super::backoff::Backoff;
 use super::config::BridgeConfig;
 use super::context::Context;
 use super::election::{Decision, Election};
-use super::local::Local;
+use super::local::LocalConnection;
 use super::port::{SocketCommand, SocketEvent, SocketId};
-use super::relay::{Endpoints, Relay};
-use super::remote::{Remote, describe, sets_bridge_flag};
+use super::relay::Endpoints;
+use super::remote::{Received, RemoteConnection, describe, sets_bridge_flag};
 use super::retained_buffer::RetainedBuffer;
+use super::stage::{Failure, Relaying, Stage, Verification};
 use super::status::{BridgeCounters, BridgeState, BridgeStatus};
-use super::subscriptions::Subscriptions;
 use crate::admin::AdminError;
 use crate::api::Output;
-use crate::architecture::admin::{Request, Response};
+use crate::architecture::admin::Response;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant};
-use crate::codec::packet::{ConnAck, Publish};
+use crate::codec::packet::Publish;
 use crate::codec::{Packet, ReasonCode};
 use crate::event::Event;
 use crate::ids::ConnId;
 use crate::message::BRIDGE_ID_PREFIX;
-use crate::shard::admin::{AdminOp, AdminVerdict};
-use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
 
 /// Upper bound on the time from dialling to CONNACK, and on the time for verifying the epoch.
@@ -55,45 +53,14 @@ pub(super) struct Runner {
     pub(super) session: ByteString,
     election: Election,
     backoff: Backoff,
-    local: Option<Local>,
+    local: Option<LocalConnection>,
     /// Exists only while `local` is ready.
-    remote: Option<(Remote, Stage)>,
+    remote: Option<(RemoteConnection, Stage)>,
     retained: RetainedBuffer,
+    /// The address whose session certainly has all subscriptions.
+    subscribed_at: Option<usize>,
     counters: BridgeCounters,
     error: Option<String>,
-}
-
-/// The progress of a connection to the remote broker.
-#[derive(Debug)]
-enum Stage {
-    Connecting {
-        until: Instant,
-    },
-    /// Shards have yet to answer the request. Packets that follow CONNACK wait in the framer.
-    Verifying {
-        until: Instant,
-        connack: ConnAck,
-        request: u64,
-        unanswered: usize,
-    },
-    Relaying(Box<Relaying>),
-}
-
-#[derive(Debug)]
-struct Relaying {
-    relay: Relay,
-    subscriptions: Subscriptions,
-    since: Instant,
-    /// Whether all subscriptions have been granted on this connection.
-    is_established: bool,
-    /// When to reconnect because of a temporary refusal.
-    restart_at: Option<Instant>,
-}
-
-/// The connection that has failed, with the reason.
-enum Failure {
-    Local(String),
-    Remote(String),
 }
 
 impl Runner {
@@ -108,6 +75,7 @@ impl Runner {
             local: None,
             remote: None,
             retained: RetainedBuffer::default(),
+            subscribed_at: None,
             counters: BridgeCounters::default(),
             error: None,
         }
@@ -140,15 +108,24 @@ impl Runner {
     pub(super) fn on_socket_event(&mut self, event: SocketEvent, cx: &mut Context<'_>) {
         let Some((remote, stage)) = &mut self.remote else { return };
         let result = match event {
-            SocketEvent::Connected(password) => return remote.send_connect(&self.config, password, cx),
-            SocketEvent::Sent(bytes) => return remote.on_written(bytes),
+            SocketEvent::Connected(password) => {
+                if let Stage::Dialling { until } = *stage {
+                    *stage = Stage::AwaitingConnAck { until };
+                }
+                return remote.send_connect(&self.config, password, cx);
+            }
+            SocketEvent::Sent(bytes) => return remote.on_written(bytes, cx.now),
             SocketEvent::Received(bytes) => {
                 remote.on_bytes(bytes, cx.now);
-                if matches!(stage, Stage::Connecting { .. }) {
+                if matches!(stage, Stage::AwaitingConnAck { .. }) {
                     self.read_connack(cx)
                 } else {
                     self.forward(cx)
                 }
+            }
+            SocketEvent::Closed(reason) if matches!(stage, Stage::AwaitingConnAck { .. }) => {
+                let remedy = "it may need other settings for `tls`, `protocol` or `try_private`";
+                Err(Failure::Remote(format!("no CONNACK: {reason}; {remedy}")))
             }
             SocketEvent::Closed(reason) => Err(Failure::Remote(reason)),
         };
@@ -162,13 +139,8 @@ impl Runner {
         response: &Result<Response, AdminError>,
         cx: &mut Context<'_>,
     ) {
-        match &mut self.remote {
-            Some((_, Stage::Verifying { request, unanswered, .. })) if *request == number => match response {
-                Ok(Response::Shard(Verdict::Admin(AdminVerdict::Applied))) => *unanswered -= 1,
-                Ok(_) => self.fail(Failure::Local("another node has taken over the bridge".to_owned()), cx),
-                Err(error) => self.fail(unavailable(error), cx),
-            },
-            _ => {}
+        if let Some((_, Stage::Verifying { verification, .. })) = &mut self.remote {
+            verification.on_response(number, response).unwrap_or_else(|failure| self.fail(failure, cx));
         }
     }
 
@@ -177,9 +149,10 @@ impl Runner {
         self.poll_remote(cx).unwrap_or_else(|failure| self.fail(failure, cx));
         let Some(local) = &mut self.local else { return self.poll_election(cx) };
         if local.is_ready && self.remote.is_none() && cx.now >= self.backoff.retry_at {
-            let remote = Remote::dial(&self.config, self.index, self.backoff.address(&self.config), cx);
+            let remote =
+                RemoteConnection::dial(&self.config, self.index, self.backoff.address(&self.config), cx);
             let until = cx.now + remote.timeout().min(HANDSHAKE_TIMEOUT);
-            self.remote = Some((remote, Stage::Connecting { until }));
+            self.remote = Some((remote, Stage::Dialling { until }));
         }
         if let Some((remote, stage)) = &mut self.remote {
             remote.flush(local.is_writable && !matches!(stage, Stage::Verifying { .. }), cx);
@@ -192,7 +165,8 @@ impl Runner {
         match (&self.local, &self.remote) {
             (None, _) => Some(self.election.poll_at),
             (Some(local), None) => local.is_ready.then_some(self.backoff.retry_at),
-            (_, Some((_, Stage::Connecting { until } | Stage::Verifying { until, .. }))) => Some(*until),
+            (_, Some((_, Stage::Dialling { until } | Stage::AwaitingConnAck { until })))
+            | (_, Some((_, Stage::Verifying { until, .. }))) => Some(*until),
             (_, Some((remote, Stage::Relaying(relaying)))) => {
                 [Some(remote.deadline()), relaying.restart_at, relaying.subscriptions.retry_at]
                     .into_iter()
@@ -205,7 +179,11 @@ impl Runner {
     /// The status, without the queue.
     pub(super) fn status(&self) -> BridgeStatus {
         let state = match &self.remote {
-            Some((_, Stage::Relaying(relaying))) if relaying.refusal().is_some() => BridgeState::Degraded,
+            Some((_, Stage::Relaying(relaying)))
+                if relaying.restart_at.is_some() || relaying.subscriptions.refusal().is_some() =>
+            {
+                BridgeState::Degraded
+            }
             Some((_, Stage::Relaying(relaying))) if relaying.is_established => BridgeState::Connected,
             _ if self.local.as_ref().is_some_and(|local| local.is_ready) => BridgeState::Connecting,
             _ => BridgeState::Standby,
@@ -227,25 +205,32 @@ impl Runner {
     fn poll_election(&mut self, cx: &mut Context<'_>) {
         match self.election.poll(&self.session, cx) {
             Decision::Wait => {}
-            Decision::TakeOver => self.local = Some(Local::open(&self.session, &self.config.outgoing, cx)),
-            Decision::RunsElsewhere => (self.error, self.retained) = Default::default(),
+            Decision::TakeOver => {
+                self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx))
+            }
+            Decision::RunsElsewhere => (self.error, self.retained, self.subscribed_at) = Default::default(),
         }
     }
 
     fn poll_remote(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let (Some(local), Some((remote, stage))) = (&self.local, &mut self.remote) else { return Ok(()) };
         match stage {
-            Stage::Connecting { until } if cx.now >= *until => {
+            Stage::Dialling { until } | Stage::AwaitingConnAck { until } if cx.now >= *until => {
                 return Err(Failure::Remote("timed out while connecting".to_owned()));
             }
-            Stage::Verifying { unanswered: 0, connack, .. } => {
-                *stage =
-                    Stage::Relaying(Box::new(Relaying::start(&self.config, connack, local, remote, cx)?));
+            Stage::Verifying { verification, .. } if verification.is_complete() => {
+                *stage = Stage::Relaying(Box::new(Relaying::start(
+                    &self.config,
+                    verification,
+                    local,
+                    remote,
+                    cx,
+                )?));
             }
             Stage::Verifying { until, .. } if cx.now >= *until => {
-                return Err(unavailable(&AdminError::Undecided));
+                return Err(Failure::from(&AdminError::Undecided));
             }
-            Stage::Connecting { .. } | Stage::Verifying { .. } => return Ok(()),
+            Stage::Dialling { .. } | Stage::AwaitingConnAck { .. } | Stage::Verifying { .. } => return Ok(()),
             Stage::Relaying(relaying) => {
                 remote.check_liveness(cx).map_err(Failure::Remote)?;
                 relaying.subscriptions.retry(&self.config.incoming, remote, cx.now);
@@ -259,7 +244,7 @@ impl Runner {
         let (Some(local), Some((remote, stage))) = (&self.local, &mut self.remote) else { return Ok(()) };
         let connack = match remote.next_packet().map_err(Failure::Remote)? {
             None => return Ok(()),
-            Some(Packet::ConnAck(connack)) => connack,
+            Some(Received::Packet(Packet::ConnAck(connack))) => connack,
             Some(_) => {
                 return Err(Failure::Remote("the remote broker did not begin with CONNACK".to_owned()));
             }
@@ -277,11 +262,11 @@ impl Runner {
         if let Some(seconds @ 1..) = connack.properties.server_keep_alive_s {
             remote.keep_alive = remote.keep_alive.min(Duration::from_secs(seconds.into()));
         }
-        let request = cx.shared.next_id();
-        // A new remote session never releases the identifiers of its predecessor, and reuses them.
-        let unanswered = verify_epoch(local, request, !connack.session_present, cx)
-            .map_err(|error| unavailable(&error))?;
-        *stage = Stage::Verifying { until: cx.now + HANDSHAKE_TIMEOUT, connack, request, unanswered };
+        self.subscribed_at
+            .take_if(|address| !connack.session_present || *address != self.backoff.address(&self.config));
+        let verification =
+            Verification::start(&self.config, connack, local, cx).map_err(|error| Failure::from(&error))?;
+        *stage = Stage::Verifying { until: cx.now + HANDSHAKE_TIMEOUT, verification };
         Ok(())
     }
 
@@ -307,8 +292,16 @@ impl Runner {
             last_drop: &mut last_drop,
         };
         let result = relaying.forward(&mut ends, &mut self.retained, cx);
+        // Subscribing earlier could fetch retained messages that the buffered ones replace.
+        if self.retained.is_empty() {
+            relaying.subscriptions.request_all(&config.incoming, self.subscribed_at.is_some(), remote);
+        }
         if let Some((topic, reason)) = last_drop {
-            cx.gateway_mut().record(Event::BridgeDropped { bridge: self.config.name.clone(), topic, reason });
+            cx.dirty_gateway().record(Event::BridgeDropped {
+                bridge: self.config.name.clone(),
+                topic,
+                reason,
+            });
         }
         result
     }
@@ -316,13 +309,15 @@ impl Runner {
     /// Reports a new refusal or an established connection, and restarts the relay if a refusal requires it.
     fn check_refusals(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let Some((_, Stage::Relaying(relaying))) = &mut self.remote else { return Ok(()) };
-        if let Some(refusal) = relaying.relay.refusal() {
+        let needs_restart =
+            relaying.relay.refusal().or(self.local.as_ref().and_then(|local| local.refusal.as_ref()));
+        if let Some(refusal) = needs_restart {
             let delay = self.backoff.delay(&self.config).max(REFUSAL_DELAY_MIN);
             if cx.now >= *relaying.restart_at.get_or_insert(cx.now + delay) {
                 return Err(Failure::Remote(refusal.clone()));
             }
         }
-        if let Some(refusal) = relaying.refusal() {
+        if let Some(refusal) = needs_restart.or(relaying.subscriptions.refusal()) {
             if self.error.as_ref() != Some(refusal) {
                 let refusal = refusal.clone();
                 self.report(refusal, cx);
@@ -332,14 +327,17 @@ impl Runner {
         {
             self.error = None;
             self.counters.connects += 1;
-            cx.gateway_mut()
+            self.subscribed_at = Some(self.backoff.address(&self.config));
+            cx.dirty_gateway()
                 .record(Event::BridgeConnected { bridge: self.config.name.clone(), address: self.address() });
         }
         Ok(())
     }
 
     fn fail(&mut self, failure: Failure, cx: &mut Context<'_>) {
-        let mut reelection_at = matches!(failure, Failure::Local(_)).then_some(cx.now + REELECTION_DELAY);
+        let is_local = matches!(failure, Failure::Local(_))
+            || self.local.as_ref().is_some_and(|local| local.refusal.is_some());
+        let mut reelection_at = is_local.then_some(cx.now + REELECTION_DELAY);
         let (Failure::Local(reason) | Failure::Remote(reason)) = failure;
         if cx.gateway.accepts_bridges() {
             self.report(reason, cx);
@@ -347,6 +345,8 @@ impl Runner {
         if let Some((remote, stage)) = self.remote.take() {
             // Without DISCONNECT, the remote broker publishes the will on `status_topic`.
             cx.shared.commands.push((remote.socket, SocketCommand::Close));
+            // An unanswered CONNECT may have created a new session.
+            self.subscribed_at.take_if(|_| is_local || matches!(stage, Stage::AwaitingConnAck { .. }));
             let mut was_stable = false;
             if let Stage::Relaying(relaying) = stage {
                 let healthy_until = relaying.restart_at.map_or(cx.now, |_| relaying.since);
@@ -364,94 +364,10 @@ impl Runner {
 
     fn report(&mut self, reason: String, cx: &mut Context<'_>) {
         self.error = Some(reason.clone());
-        cx.gateway_mut().record(Event::BridgeFailed {
+        cx.dirty_gateway().record(Event::BridgeFailed {
             bridge: self.config.name.clone(),
             address: self.address(),
             reason,
         });
     }
-}
-
-impl Relaying {
-    fn start(
-        config: &BridgeConfig,
-        connack: &ConnAck,
-        local: &Local,
-        remote: &mut Remote,
-        cx: &mut Context<'_>,
-    ) -> Result<Self, Failure> {
-        let relay = Relay::new(config, connack, cx.gateway.site());
-        if relay.is_loopback() {
-            let reason = "the address leads to this site, or to a copy of its data directory; correct the bridge's `address`";
-            return Err(Failure::Remote(reason.to_owned()));
-        }
-        let mut subscriptions = Subscriptions::default();
-        subscriptions.request_all(&config.incoming, remote);
-        if let Some(topic) = &config.status_topic {
-            remote
-                .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
-        }
-        let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
-        let (window, retransmits_first) = relay.window(config, shards);
-        cx.gateway_mut().open_bridge_window(local.conn, window, retransmits_first);
-        Ok(Relaying { relay, subscriptions, since: cx.now, is_established: false, restart_at: None })
-    }
-
-    fn forward(
-        &mut self,
-        ends: &mut Endpoints<'_>,
-        retained: &mut RetainedBuffer,
-        cx: &Context<'_>,
-    ) -> Result<(), Failure> {
-        while !ends.remote.is_congested()
-            && let Some(publish) = retained.pop(cx.gateway.wall())
-        {
-            self.relay.on_local_packet(Packet::Publish(publish), ends);
-        }
-        while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
-            if let Packet::Publish(Publish { retain: true, topic, .. }) = &packet {
-                retained.remove(topic);
-            }
-            self.relay.on_local_packet(packet, ends);
-        }
-        while let Some(packet) = ends.remote.next_packet().map_err(Failure::Remote)? {
-            match packet {
-                Packet::SubAck(ack) => {
-                    self.subscriptions.on_suback(ack, &ends.config.incoming, cx.now, ends.config.backoff_max);
-                }
-                packet => self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?,
-            }
-        }
-        Ok(())
-    }
-
-    fn refusal(&self) -> Option<&String> {
-        self.relay.refusal().or(self.subscriptions.refusal())
-    }
-}
-
-/// Asks the session's shard whether `local` is still attached. With `release_inbound`, asks all shards, which
-/// also forget the session's QoS 2 packet identifiers. Returns the number of responses to expect.
-fn verify_epoch(
-    local: &Local,
-    request: u64,
-    release_inbound: bool,
-    cx: &mut Context<'_>,
-) -> Result<usize, AdminError> {
-    let session = cx.gateway_mut().attachment(local.conn).ok_or(AdminError::Unavailable)?;
-    let backend = cx.routing.admin_mut().ok_or(AdminError::Unavailable)?;
-    let shards: Vec<_> = backend
-        .placement()
-        .all()
-        .filter(|shard| release_inbound || *shard == session.incarnation.shard())
-        .collect();
-    for shard in &shards {
-        let op = Op::Admin(Box::new(AdminOp::VerifyEpoch { session, release_inbound }));
-        backend.submit(request, Request::Shard(*shard, op), cx.gateway)?;
-    }
-    Ok(shards.len())
-}
-
-fn unavailable(error: &AdminError) -> Failure {
-    Failure::Local(format!("the local session is unavailable: {error}"))
 }

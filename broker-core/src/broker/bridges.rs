@@ -3,11 +3,13 @@
 use super::Node;
 use crate::api::{Broker, Output};
 use crate::architecture::admin::AdminBackend;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::bridge::Bridges;
 use crate::bridge::config::BridgeConfig;
 use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
 use crate::bridge::status::BridgeStatus;
+use crate::ids::ConnId;
 use crate::wal::DataId;
 
 /// The driver's access to the bridges of a node.
@@ -52,8 +54,19 @@ pub fn statuses(broker: &dyn Broker) -> Vec<BridgeStatus> {
 }
 
 impl Node {
+    /// Prepares the answer to `conn`, which may be another site's bridge. An older cluster has no identity, and no
+    /// bridges that could form a loop.
+    pub(super) fn check_remote_bridge(&mut self, conn: ConnId) {
+        self.update_site();
+        if !self.bridges.is_empty()
+            || self.routing.directory().is_some_and(|directory| directory.level() >= FeatureLevel::THIRD)
+        {
+            self.gateway.refuse_bridge_without_site(conn);
+        }
+    }
+
     /// Gives the gateway the cluster's identity, which a new member learns after it has started.
-    pub(super) fn update_site(&mut self) {
+    fn update_site(&mut self) {
         if let Some(id) = self.routing.admin().and_then(AdminBackend::cluster_number) {
             self.gateway.set_site(id);
         }

@@ -3,12 +3,20 @@
 use super::Node;
 use crate::architecture::inspect::{Inspect, StreamView};
 use crate::base::ids::{NodeId, ShardId};
+use bytestring::ByteString;
 
 impl Node {
     /// The internals of the node's architecture.
     #[doc(hidden)]
     pub fn internals(&self) -> Option<&dyn Inspect> {
         self.routing.inspect()
+    }
+
+    /// The client identifiers of the connected clients and of the running bridges.
+    #[doc(hidden)]
+    pub fn connected_sessions(&self) -> Vec<ByteString> {
+        let clients = self.gateway.connected().into_iter().map(|client| client.client_id);
+        clients.chain(self.gateway.bridge_sessions().cloned()).collect()
     }
 
     /// See [`Inspect::outstanding_work`].

@@ -44,6 +44,11 @@ impl Frame {
         self.packet_type
     }
 
+    /// The bytes after the fixed header.
+    pub(crate) fn body(&self) -> &[u8] {
+        &self.body
+    }
+
     /// The size of the packet, including the fixed header (whose length encoding is always
     /// minimal).
     pub fn packet_bytes(&self) -> usize {

@@ -158,8 +158,7 @@ impl Outstanding {
             let (shard, client, epoch) = (state.shard(), &record.client_id, record.epoch);
             let node = gateway_of(gateway);
             let clients = connected.entry(gateway).or_insert_with(|| {
-                let mut clients: Vec<_> =
-                    node.iter().flat_map(|node| node.connected()).map(|one| one.client_id).collect();
+                let mut clients = node.map(Node::connected_sessions).unwrap_or_default();
                 clients.sort_unstable();
                 clients
             });

@@ -24,7 +24,7 @@ const CRATES: [(&str, &[&str]); 6] = [
 
 /// The floors of broker-core, from the ground up. A module imports from lower floors only, not from
 /// its own.
-const FLOORS: [&[&str]; 12] = [
+const FLOORS: [&[&str]; 13] = [
     &["base", "markers"],
     &["topic", "wal"],
     &["membership"],

@@ -1,6 +1,5 @@
 //! CONNECT and CONNACK. \[MQTT-3.1, 3.2\]
 
-use crate::codec::decode::Dialect;
 use crate::codec::packet::{
     ConnAck, ConnAckProperties, Connect, ConnectProperties, QoS, Version, Will, WillProperties,
 };
@@ -12,12 +11,12 @@ use std::num::{NonZeroU16, NonZeroU32};
 const CONNACK_V3_OTHER: u8 = 3;
 
 pub(super) fn connect<S: Sink>(connect: &Connect, sink: &mut S) {
-    connect_in_dialect(connect, Dialect { level: connect.version.level(), is_bridge: false }, sink);
+    connect_in_dialect(connect, connect.version.level(), false, sink);
 }
 
-pub(super) fn connect_in_dialect<S: Sink>(connect: &Connect, dialect: Dialect, sink: &mut S) {
-    sink.bytes(if dialect.level < Version::V3.level() { b"MQIsdp" } else { b"MQTT" });
-    sink.u8(dialect.level | u8::from(dialect.is_bridge) << 7);
+pub(super) fn connect_in_dialect<S: Sink>(connect: &Connect, level: u8, is_bridge: bool, sink: &mut S) {
+    sink.bytes(if level < Version::V3.level() { b"MQIsdp" } else { b"MQTT" });
+    sink.u8(level | u8::from(is_bridge) << 7);
     sink.u8(flags(connect));
     sink.u16(connect.keep_alive_s);
     if connect.version == Version::V5 {

@@ -7,7 +7,6 @@ mod subscribe;
 
 pub use publish::PublishHead;
 
-use super::decode::Dialect;
 use super::packet::{AckProperties, Connect, Packet, PacketType, UserProperties, Version};
 use super::write::{Count, Sink};
 use bytes::BytesMut;
@@ -29,9 +28,9 @@ pub fn encode(version: Version, packet: &Packet, out: &mut BytesMut) {
 }
 
 /// Like [`encode`], for a CONNECT that may use MQTT 3.1 or the bridge flag.
-pub(crate) fn encode_connect(connect: &Connect, dialect: Dialect, out: &mut BytesMut) {
+pub(crate) fn encode_connect(connect: &Connect, level: u8, is_bridge: bool, out: &mut BytesMut) {
     let mut body = BytesMut::new();
-    connect::connect_in_dialect(connect, dialect, &mut body);
+    connect::connect_in_dialect(connect, level, is_bridge, &mut body);
     out.u8(PacketType::Connect.number() << 4);
     out.varint(body.len());
     out.slice(&body);

@@ -61,6 +61,18 @@ impl Gateway {
         self.resend_restored_releases(id);
     }
 
+    /// Refuses another site's bridge while this site's identity is unknown, because that bridge could not detect loops.
+    pub(crate) fn refuse_bridge_without_site(&mut self, id: ConnId) {
+        if self.admission.site.is_none() && self.conns.get(id).is_some_and(|conn| conn.bridge.is_some()) {
+            self.close_unavailable(id, "the cluster is still forming");
+        }
+    }
+
+    /// The sessions of the bridges that are attached to this node, or are attaching.
+    pub(crate) fn bridge_sessions(&self) -> impl Iterator<Item = &ByteString> {
+        self.conns.iter().filter(|(_, conn)| conn.is_local_bridge()).filter_map(|(_, conn)| conn.client_id())
+    }
+
     /// The session and epoch of an open connection.
     pub(crate) fn attachment(&self, id: ConnId) -> Option<Attachment> {
         self.conns.connected(id).map(|connected| connected.session)

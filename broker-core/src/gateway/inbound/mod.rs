@@ -70,6 +70,12 @@ impl Gateway {
             self.refuse(id, ConnRefusal::violation(ReasonCode::ProtocolError, why));
             return;
         }
+        // On a slow link between sites, one packet can take longer than the keep alive.
+        if conn.bridge.is_some()
+            && let Some(connected) = conn.connected_mut()
+        {
+            connected.keep_alive.restart(self.shared.now);
+        }
         conn.framer.push(bytes);
         self.process(id);
         self.pause_if_too_much_before_connack(id);

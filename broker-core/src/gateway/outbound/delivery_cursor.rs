@@ -141,7 +141,7 @@ impl DeliveryCursors {
         self.0.awaited.contains(&shard)
     }
 
-    /// Whether another shard than `shard` is, or may be, the first that has messages to retransmit.
+    /// Whether `shard` must wait because shards retransmit one at a time, once all have reported their positions.
     pub(crate) fn awaits_retransmissions(&self, shard: ShardId) -> bool {
         let first = self.iter().find(|cursor| cursor.window.has_retransmissions());
         !self.0.awaited.is_empty() || first.is_some_and(|cursor| cursor.shard != shard)

@@ -9,6 +9,7 @@ pub(crate) mod tests;
 use super::request_id::GatewayId;
 use super::session::attachment::Attachment;
 use crate::base::ids::Incarnation;
+use crate::base::ids::PacketId;
 use crate::base::shared_map::SharedMap;
 use crate::membership::settings::{Settings, SettingsChange, SettingsRefusal};
 use bytestring::ByteString;
@@ -63,6 +64,8 @@ pub enum AdminVerdict {
     Applied,
     /// The session has a later connection.
     Fenced,
+    /// The connection is current. The shard holds these identifiers of its QoS 2 publishes.
+    Verified(Vec<PacketId>),
 }
 
 /// Identifies an applied [`AdminOp::Barrier`] by its gateway and sequence number. Empty on a

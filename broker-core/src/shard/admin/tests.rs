@@ -134,6 +134,7 @@ fn verdict_encodings_are_stable() {
         AdminVerdict::Restoring,
         AdminVerdict::Applied,
         AdminVerdict::Fenced,
+        AdminVerdict::Verified(PacketId::new(7).into_iter().collect()),
     ];
     check_golden_nested("Verdict", &verdicts.map(|verdict| ("Admin", Verdict::Admin(verdict))));
 }

@@ -55,7 +55,13 @@ impl ShardState {
                 {
                     participant.inbound.clear();
                 }
-                AdminVerdict::Applied
+                let held = self
+                    .topics
+                    .participants
+                    .get(session.incarnation)
+                    .into_iter()
+                    .flat_map(|one| &one.inbound);
+                AdminVerdict::Verified(held.copied().collect())
             }
             AdminOp::DeleteSession(client_id) => {
                 let session = self.sessions.find(client_id);

@@ -263,17 +263,17 @@ impl EventLog {
                 }
             }
             Event::BridgeConnected { bridge, address, .. } => {
-                info!(name: "bridge_connected", target: "bridges", bridge, address, "the bridge is connected");
+                info!(name: "bridge_connected", target: "clients", bridge, address, "the bridge is connected");
             }
             Event::BridgeFailed { bridge, address, reason, .. } => {
                 if let Some(suppressed) = self.bridges.admit(now, (bridge.clone(), Some(address.clone()))) {
-                    warn!(name: "bridge_failed", target: "bridges", bridge, address, suppressed, "{reason}");
+                    warn!(name: "bridge_failed", target: "clients", bridge, address, suppressed, "{reason}");
                 }
             }
             Event::BridgeDropped { bridge, topic, reason, .. } => {
                 if let Some(suppressed) = self.bridges.admit(now, (bridge.clone(), None)) {
                     warn!(
-                        name: "bridge_dropped", target: "bridges",
+                        name: "bridge_dropped", target: "clients",
                         bridge, topic = &**topic, suppressed,
                         "the bridge dropped a message: {reason}"
                     );

@@ -1,0 +1,171 @@
+//! The stages of one connection to the remote broker.
+
+use super::config::{BridgeConfig, Protocol};
+use super::context::Context;
+use super::local::LocalConnection;
+use super::relay::{Endpoints, Relay};
+use super::remote::{Received, RemoteConnection};
+use super::retained_buffer::RetainedBuffer;
+use super::subscriptions::Subscriptions;
+use crate::admin::AdminError;
+use crate::architecture::admin::{Request, Response};
+use crate::base::time::Instant;
+use crate::codec::packet::{ConnAck, Publish};
+use crate::codec::{Packet, QoS};
+use crate::ids::PacketId;
+use crate::shard::admin::{AdminOp, AdminVerdict};
+use crate::shard::{Op, Verdict};
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub(super) enum Stage {
+    Dialling {
+        until: Instant,
+    },
+    AwaitingConnAck {
+        until: Instant,
+    },
+    /// Packets that follow CONNACK wait in the framer.
+    Verifying {
+        until: Instant,
+        verification: Verification,
+    },
+    Relaying(Box<Relaying>),
+}
+
+/// The connection that has failed, with the reason.
+pub(super) enum Failure {
+    Local(String),
+    Remote(String),
+}
+
+impl From<&AdminError> for Failure {
+    fn from(error: &AdminError) -> Self {
+        Failure::Local(format!("the local session is unavailable: {error}"))
+    }
+}
+
+/// The check that the local connection is still the latest of its session.
+#[derive(Debug)]
+pub(super) struct Verification {
+    connack: ConnAck,
+    request: u64,
+    unanswered: usize,
+    /// The identifiers of incoming QoS 2 messages that the shards hold.
+    unreleased: BTreeSet<PacketId>,
+}
+
+impl Verification {
+    /// Asks the session's shard and, if QoS 2 messages can come in, all others.
+    pub(super) fn start(
+        config: &BridgeConfig,
+        connack: ConnAck,
+        local: &LocalConnection,
+        cx: &mut Context<'_>,
+    ) -> Result<Self, AdminError> {
+        // A new remote session never releases the identifiers of its predecessor. MQTT 3.1 has no Session Present.
+        let release_inbound =
+            config.clean_start || (!connack.session_present && config.protocol != Protocol::V31);
+        let asks_all = config.incoming.iter().any(|rule| rule.qos == QoS::ExactlyOnce);
+        let (request, mut unanswered) = (cx.shared.next_id(), 0);
+        let session = cx.dirty_gateway().attachment(local.conn).ok_or(AdminError::Unavailable)?;
+        let backend = cx.routing.admin_mut().ok_or(AdminError::Unavailable)?;
+        for shard in
+            backend.placement().all().filter(|shard| asks_all || *shard == session.incarnation.shard())
+        {
+            let op = Op::Admin(Box::new(AdminOp::VerifyEpoch { session, release_inbound }));
+            backend.submit(request, Request::Shard(shard, op), cx.gateway)?;
+            unanswered += 1;
+        }
+        Ok(Verification { connack, request, unanswered, unreleased: BTreeSet::new() })
+    }
+
+    /// Handles a shard's response, unless it belongs to another request.
+    pub(super) fn on_response(
+        &mut self,
+        request: u64,
+        response: &Result<Response, AdminError>,
+    ) -> Result<(), Failure> {
+        if request != self.request {
+            return Ok(());
+        }
+        let Response::Shard(Verdict::Admin(AdminVerdict::Verified(held))) = response.as_ref()? else {
+            return Err(Failure::Local("another node has taken over the bridge".to_owned()));
+        };
+        self.unreleased.extend(held);
+        self.unanswered -= 1;
+        Ok(())
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.unanswered == 0
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Relaying {
+    pub(super) relay: Relay,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) since: Instant,
+    /// Whether all subscriptions have been granted.
+    pub(super) is_established: bool,
+    /// When to reconnect because of a temporary refusal.
+    pub(super) restart_at: Option<Instant>,
+}
+
+impl Relaying {
+    pub(super) fn start(
+        config: &BridgeConfig,
+        verification: &Verification,
+        local: &LocalConnection,
+        remote: &mut RemoteConnection,
+        cx: &mut Context<'_>,
+    ) -> Result<Self, Failure> {
+        let relay =
+            Relay::new(config, &verification.connack, cx.gateway.site(), verification.unreleased.clone());
+        if relay.is_loopback() {
+            let reason = "the address leads to this site, or to a copy of its data directory; correct the bridge's `address`";
+            return Err(Failure::Remote(reason.to_owned()));
+        }
+        let subscriptions = Subscriptions::default();
+        if let Some(topic) = &config.status_topic {
+            remote
+                .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
+        }
+        let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
+        let (window, retransmits_first) = relay.window(config, shards);
+        cx.dirty_gateway().open_bridge_window(local.conn, window, retransmits_first);
+        Ok(Relaying { relay, subscriptions, since: cx.now, is_established: false, restart_at: None })
+    }
+
+    pub(super) fn forward(
+        &mut self,
+        ends: &mut Endpoints<'_>,
+        retained: &mut RetainedBuffer,
+        cx: &Context<'_>,
+    ) -> Result<(), Failure> {
+        while !ends.remote.is_congested()
+            && let Some(publish) = retained.pop(cx.gateway.wall())
+        {
+            self.relay.on_local_packet(Packet::Publish(publish), ends);
+        }
+        while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
+            if let Packet::Publish(Publish { retain: true, topic, .. }) = &packet {
+                retained.remove(topic);
+            }
+            self.relay.on_local_packet(packet, ends);
+        }
+        while let Some(packet) = ends.remote.next_packet().map_err(Failure::Remote)? {
+            match packet {
+                Received::MalformedPublish(publish) => ends.drop_malformed(publish),
+                Received::Packet(Packet::SubAck(ack)) => {
+                    self.subscriptions.on_suback(ack, &ends.config.incoming, cx.now, ends.config.backoff_max);
+                }
+                Received::Packet(packet) => {
+                    self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?
+                }
+            }
+        }
+        Ok(())
+    }
+}
