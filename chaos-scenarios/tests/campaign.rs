@@ -1,8 +1,8 @@
 //! The standard campaigns, which are part of `cargo test`. They test the broker alone, as a member
 //! of a cluster, and in every other architecture.
 //!
-//! By default the campaigns run 3,000 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets,
-//! they run 13,000, and also check that every fault has occurred, and that every situation, marker and
+//! By default the campaigns run 3,100 seeds in all. With `QUORATE_CAMPAIGN=full`, which CI sets,
+//! they run 13,400, and also check that every fault has occurred, and that every situation, marker and
 //! buggify point has its minimum reach.
 
 use chaos_scenarios::architectures;

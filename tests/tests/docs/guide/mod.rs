@@ -52,6 +52,7 @@ pages! {
     backup: "backup.md",
     balancing: "balancing.md",
     bench: "bench.md",
+    bridges: "bridges.md",
     chaos: "chaos.md",
     database: "database.md",
     deployment: "deployment.md",
