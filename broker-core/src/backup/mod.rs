@@ -9,6 +9,7 @@ mod cluster;
 mod error;
 mod file;
 mod load;
+pub mod mosquitto;
 mod plan;
 mod restore;
 mod salvage;

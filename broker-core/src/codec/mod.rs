@@ -21,6 +21,7 @@ mod reason;
 mod tests;
 mod write;
 
+pub(crate) use decode::decode_publish_properties;
 pub use decode::{
     Dialect, FILTERS_MAX, USER_PROPERTIES_MAX, answer_version, decode, decode_connect, dialect,
 };

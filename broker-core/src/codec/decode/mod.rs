@@ -7,6 +7,7 @@ mod subscribe;
 
 pub use super::property::USER_PROPERTIES_MAX;
 pub use connect::{Dialect, answer_version, dialect};
+pub(crate) use publish::decode_publish_properties;
 pub use subscribe::FILTERS_MAX;
 
 use super::error::DecodeError;

@@ -4,6 +4,7 @@ use crate::codec::error::DecodeError;
 use crate::codec::packet::{Publish, PublishExtras, PublishProperties, QoS, Version};
 use crate::codec::property::{Properties, PropertyId};
 use crate::codec::read::PacketReader;
+use bytes::Bytes;
 use bytestring::ByteString;
 
 pub(super) fn publish(version: Version, flags: u8, body: &mut PacketReader) -> Result<Publish, DecodeError> {
@@ -52,4 +53,11 @@ fn publish_properties(body: &mut PacketReader) -> Result<PublishProperties, Deco
     }
     properties.extras = extras.boxed();
     Ok(properties)
+}
+
+/// Decodes the property list of a PUBLISH, with its length prefix, outside of a packet.
+pub(crate) fn decode_publish_properties(bytes: Bytes) -> Result<PublishProperties, DecodeError> {
+    let mut reader = PacketReader::new(bytes);
+    let properties = publish_properties(&mut reader)?;
+    reader.end().map(|()| properties)
 }

@@ -1,0 +1,285 @@
+//! Parses `mosquitto.db`: a header, and then chunks that each have a type and a length.
+//!
+//! | format version | since mosquitto | change |
+//! |---|---|---|
+//! | 2, 3 | before 1.4 | |
+//! | 4 | 1.5.6 | messages name their publisher's user |
+//! | 5 | 1.6 | a fixed-size struct precedes the strings of a chunk; MQTT 5.0 |
+//! | 6 | late 1.6 releases | sessions name their user |
+//!
+//! The format has no checksums and no end marker, so only damage to its structure is detected.
+
+use super::fields::{DatabaseError, Fields, Parsed};
+use crate::base::ids::PacketId;
+use crate::base::time::WallTime;
+use crate::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
+use crate::message::Message;
+use crate::shard::session::NEVER_S;
+use crate::shard::session::Subscription;
+use crate::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The first bytes of a `mosquitto.db`.
+pub const MAGIC: &[u8] = b"\0\xB5\0mosquitto db";
+
+const CHUNK_CONFIG: u32 = 1;
+const CHUNK_MESSAGE: u32 = 2;
+const CHUNK_QUEUE_ENTRY: u32 = 3;
+const CHUNK_RETAINED: u32 = 4;
+const CHUNK_SUBSCRIPTION: u32 = 5;
+const CHUNK_SESSION: u32 = 6;
+
+const SUBSCRIPTION_ID_MAX: u32 = 268_435_455;
+
+/// The contents of a `mosquitto.db`. Payloads are slices of the file.
+#[derive(Debug, Default)]
+pub struct Database {
+    pub(super) version: u32,
+    /// Whether mosquitto wrote the file at shutdown, and not as a periodic save.
+    pub(super) is_final: bool,
+    is_big_endian: bool,
+    pub(super) messages: BTreeMap<MessageId, StoredMessage>,
+    pub(super) sessions: BTreeMap<ByteString, Session>,
+    pub(super) retained: Vec<MessageId>,
+}
+
+/// Increases in the order in which mosquitto received the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct MessageId(u64);
+
+#[derive(Debug)]
+pub(super) struct StoredMessage {
+    pub(super) message: Rc<Message>,
+    /// The publisher's user name. Empty if it is anonymous or unknown.
+    pub(super) user: ByteString,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Session {
+    /// Empty if the user is anonymous or unknown.
+    pub(super) user: ByteString,
+    pub(super) expiry_s: u32,
+    pub(super) expires_at: Option<WallTime>,
+    pub(super) subscriptions: BTreeMap<TopicFilter, Subscription>,
+    pub(super) entries: Vec<QueueEntry>,
+}
+
+#[derive(Debug)]
+pub(super) struct QueueEntry {
+    pub(super) message: MessageId,
+    pub(super) packet: Option<PacketId>,
+    pub(super) stage: Stage,
+    pub(super) qos: QoS,
+    pub(super) retain: bool,
+    pub(super) subscription_ids: Vec<u32>,
+}
+
+/// The progress of a queue entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The client's own QoS 2 publish. Mosquitto routes it only when PUBREL arrives.
+    Inbound,
+    Queued,
+    /// Possibly sent, and not acknowledged.
+    InFlight,
+    /// The client has sent PUBREC.
+    Received,
+}
+
+impl Database {
+    /// Parses a whole file.
+    ///
+    /// # Errors
+    /// If it is not a database of a known version, or is truncated or damaged.
+    pub fn parse(file: Bytes) -> Result<Self, DatabaseError> {
+        if !file.iter().zip(MAGIC).all(|(byte, expected)| byte == expected) {
+            return Err(DatabaseError::NotADatabase);
+        }
+        let (size, mut rest) = (file.len(), Fields(file));
+        // An unused checksum field follows the magic number.
+        let version = rest.bytes(MAGIC.len() + 4).and_then(|_| rest.u32());
+        let version = version.map_err(|_| DatabaseError::Truncated(0))?;
+        if !(2..=6).contains(&version) {
+            return Err(DatabaseError::UnknownVersion(version));
+        }
+        let mut database = Database { version, ..Database::default() };
+        loop {
+            let offset = size - rest.0.len();
+            let (kind, body) =
+                database.next_chunk(&mut rest).map_err(|_| DatabaseError::Truncated(offset))?;
+            database.add(kind, &mut Fields(body)).map_err(|why| DatabaseError::Damaged(offset, why))?;
+            if rest.0.is_empty() {
+                return Ok(database);
+            }
+        }
+    }
+
+    /// The client identifiers of the sessions.
+    pub fn client_ids(&self) -> impl Iterator<Item = &str> {
+        self.sessions.keys().map(|id| &**id)
+    }
+
+    /// The size of the largest message, in bytes.
+    pub fn message_bytes_max(&self) -> u64 {
+        self.messages.values().map(|stored| stored.message.size()).max().unwrap_or(0)
+    }
+
+    /// The largest number of subscriptions of one session.
+    pub fn subscriptions_max(&self) -> usize {
+        self.sessions.values().map(|session| session.subscriptions.len()).max().unwrap_or(0)
+    }
+
+    fn has_structs(&self) -> bool {
+        self.version >= 5
+    }
+
+    fn next_chunk(&self, rest: &mut Fields) -> Parsed<(u32, Bytes)> {
+        let kind = if self.has_structs() { rest.u32()? } else { rest.u16()?.into() };
+        let length = rest.u32()?;
+        Ok((kind, rest.bytes(length as usize)?))
+    }
+
+    fn add(&mut self, kind: u32, body: &mut Fields) -> Parsed<()> {
+        match kind {
+            CHUNK_CONFIG => self.add_config(body)?,
+            CHUNK_MESSAGE => self.add_message(body)?,
+            CHUNK_QUEUE_ENTRY => self.add_queue_entry(body)?,
+            CHUNK_RETAINED => self.retained.push(self.message_id(body)?),
+            CHUNK_SUBSCRIPTION => self.add_subscription(body)?,
+            CHUNK_SESSION => self.add_session(body)?,
+            _ => return Err("a chunk has an unknown type"),
+        }
+        // Padding or an unused `time_t` may remain. Anything longer could hide another chunk.
+        if body.0.len() <= 8 { Ok(()) } else { Err("a chunk is longer than its fields") }
+    }
+
+    fn message_id(&self, body: &mut Fields) -> Parsed<MessageId> {
+        body.u64_le().map(|id| MessageId(if self.is_big_endian { id.swap_bytes() } else { id }))
+    }
+
+    fn session(&mut self, client_id: &ByteString) -> Parsed<&mut Session> {
+        self.sessions.get_mut(client_id).ok_or("a chunk refers to a session that does not exist")
+    }
+
+    fn add_config(&mut self, body: &mut Fields) -> Parsed<()> {
+        let (last_id, shutdown, id_bytes);
+        if self.has_structs() {
+            (last_id, shutdown, id_bytes) = (body.u64_le()?, body.u8()?, body.u8()?);
+        } else {
+            (shutdown, id_bytes, last_id) = (body.u8()?, body.u8()?, body.u64_le()?);
+        }
+        self.is_final = shutdown != 0;
+        // A wrong guess only makes the backup larger, because queues then share fewer messages.
+        self.is_big_endian = last_id.trailing_zeros() >= 32;
+        if id_bytes == 8 { Ok(()) } else { Err("message identifiers do not have 8 bytes") }
+    }
+
+    fn add_message(&mut self, body: &mut Fields) -> Parsed<()> {
+        let id = self.message_id(body)?;
+        let (mut expires_at, mut user) = (None, ByteString::new());
+        let (publisher, topic, qos, retain, payload_bytes);
+        if self.has_structs() {
+            (expires_at, payload_bytes) = (body.time()?, body.u32()?);
+            let _packet_id = body.u16()?;
+            let lengths = [body.u16()?, body.u16()?, body.u16()?];
+            let _port = body.u16()?;
+            (qos, retain) = (body.qos()?, body.u8()? != 0);
+            (publisher, user, topic) =
+                (body.text(lengths[0])?, body.text(lengths[1])?, body.text(lengths[2])?);
+        } else {
+            publisher = body.prefixed_text()?;
+            if self.version == 4 {
+                user = body.prefixed_text()?;
+                let _port = body.u16()?;
+            }
+            let _packet_ids = body.u32()?;
+            (topic, qos, retain) = (body.prefixed_text()?, body.qos()?, body.u8()? != 0);
+            payload_bytes = body.u32()?;
+        }
+        let payload = body.bytes(payload_bytes as usize)?;
+        let properties = PublishProperties {
+            message_expiry_s: None,
+            topic_alias: None,
+            subscription_ids: Vec::new(),
+            ..body.properties()?
+        };
+        // A denied QoS 2 publish is stored without a topic until its PUBREL.
+        if topic.is_empty() {
+            return Ok(());
+        }
+        let topic = TopicName::parse(topic).map_err(|_| "a message has an invalid topic")?;
+        let message = Rc::new(Message { topic, payload, qos, retain, properties, publisher, expires_at });
+        match self.messages.insert(id, StoredMessage { message, user }) {
+            None => Ok(()),
+            Some(_) => Err("two messages have the same identifier"),
+        }
+    }
+
+    fn add_session(&mut self, body: &mut Fields) -> Parsed<()> {
+        let mut session = Session { expiry_s: NEVER_S, ..Session::default() };
+        let client_id;
+        if self.has_structs() {
+            (session.expires_at, session.expiry_s) = (body.time()?, body.u32()?);
+            let (_last_packet_id, id_bytes) = (body.u16()?, body.u16()?);
+            let (_port, user_bytes) = if self.version >= 6 { (body.u16()?, body.u16()?) } else { (0, 0) };
+            (client_id, session.user) = body.padded_texts(id_bytes, user_bytes)?;
+        } else {
+            client_id = body.prefixed_text()?;
+            let _last_packet_id = body.u16()?;
+        }
+        self.sessions.entry(client_id).or_insert(session);
+        Ok(())
+    }
+
+    fn add_queue_entry(&mut self, body: &mut Fields) -> Parsed<()> {
+        let (client_id, message, packet, qos, retain, direction, state);
+        if self.has_structs() {
+            (message, packet) = (self.message_id(body)?, body.u16()?);
+            let id_bytes = body.u16()?;
+            (qos, state, retain, direction) = (body.qos()?, body.u8()?, body.u8()? >> 4 != 0, body.u8()?);
+            client_id = body.text(id_bytes)?;
+        } else {
+            (client_id, message, packet) = (body.prefixed_text()?, self.message_id(body)?, body.u16()?);
+            (qos, retain, direction, state) = (body.qos()?, body.u8()? != 0, body.u8()?, body.u8()?);
+            let _dup = body.u8()?;
+        }
+        // The values of `mosquitto_msg_direction` and `mosquitto_msg_state`.
+        let stage = match (direction, state) {
+            (0, 0..=11) => Stage::Inbound,
+            (1, 0 | 11) => Stage::Queued,
+            (1, 1..=5) => Stage::InFlight,
+            (1, 6 | 9) => Stage::Received,
+            _ => return Err("a queued message has an unknown state"),
+        };
+        let (packet, subscription_ids) = (PacketId::new(packet), body.properties()?.subscription_ids);
+        let entry = QueueEntry { message, packet, stage, qos, retain, subscription_ids };
+        self.session(&client_id)?.entries.push(entry);
+        Ok(())
+    }
+
+    fn add_subscription(&mut self, body: &mut Fields) -> Parsed<()> {
+        let (mut id, mut flags) = (0, 0);
+        let (client_id, filter, qos);
+        if self.has_structs() {
+            id = body.u32()?;
+            let (id_bytes, filter_bytes) = (body.u16()?, body.u16()?);
+            (qos, flags) = (body.qos()?, body.u8()?);
+            (client_id, filter) = body.padded_texts(id_bytes, filter_bytes)?;
+        } else {
+            (client_id, filter, qos) = (body.prefixed_text()?, body.prefixed_text()?, body.qos()?);
+        }
+        if id > SUBSCRIPTION_ID_MAX {
+            return Err("a subscription identifier is too large");
+        }
+        let filter = TopicFilter::parse(&filter).map_err(|_| "a subscription has an invalid topic filter")?;
+        let (no_local, retain_as_published) = (flags & 0b0100 != 0, flags & 0b1000 != 0);
+        let options = SubscriptionOptions { qos, no_local, retain_as_published, ..Default::default() };
+        // With `local_cleansession`, mosquitto saves a bridge's subscriptions but not its session.
+        let session = self.sessions.entry(client_id).or_default();
+        session.subscriptions.insert(filter, Subscription { options, id: (id != 0).then_some(id) });
+        Ok(())
+    }
+}

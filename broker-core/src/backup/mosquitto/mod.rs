@@ -1,0 +1,11 @@
+//! Converts `mosquitto.db`, the persistence file of mosquitto 1.4 to 2.x, to a backup.
+//!
+//! Parse the file with [`Database::parse`], and pass the result to [`write_backup`].
+
+mod convert;
+mod database;
+mod fields;
+
+pub use convert::{BridgeSession, Options, write_backup};
+pub use database::{Database, MAGIC};
+pub use fields::DatabaseError;
