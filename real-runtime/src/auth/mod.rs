@@ -3,6 +3,7 @@
 mod gate;
 mod hashes;
 mod password_cache;
+pub(crate) mod password_line;
 mod passwords;
 mod scram;
 

@@ -1,12 +1,13 @@
 //! The password file, with one `USER:HASH` line per user. HASH is an Argon2id PHC string, a
-//! SCRAM-SHA-256 verifier, or a hash written by `mosquitto_passwd`.
+//! SCRAM-SHA-256 verifier, or a hash written by `mosquitto_passwd`. A user's last line applies.
 //!
 //! Edits preserve empty lines and comment lines, which begin with `#`. The file is replaced
 //! atomically, so neither a crash nor a concurrent reader can observe a partial file.
 
 use super::hashes::StoredHash;
+use super::password_line;
 use super::scram::{Exchange, METHOD, ScramError, Verifier};
-use crate::util::text_file;
+use crate::util::{mosquitto_conf, text_file};
 use argon2::Argon2;
 use argon2::password_hash::PasswordHasher as _;
 use argon2::password_hash::phc::PasswordHash;
@@ -67,6 +68,8 @@ pub enum PasswordFileError {
     BadName(NameError),
     /// The password could not be hashed.
     Hash(String),
+    /// The file is a `mosquitto.conf`.
+    MosquittoConf(PathBuf),
 }
 
 /// The reason why a user name is not valid in a password file.
@@ -198,7 +201,7 @@ impl Passwords {
         let entry = format!("{user}:{hash}");
         let mut found = false;
         let mut lines = Vec::new();
-        for line in old.lines() {
+        for line in text_file::lines(&old) {
             if is_entry_of(line, user) {
                 found = true;
                 lines.push(entry.as_str());
@@ -222,23 +225,19 @@ impl Passwords {
         if !Self::parse(path, &old)?.hashes.contains_key(user) {
             return Err(PasswordFileError::NoSuchUser(path.to_owned(), user.to_owned()));
         }
-        let lines: Vec<_> = old.lines().filter(|line| !is_entry_of(line, user)).collect();
+        let lines: Vec<_> = text_file::lines(&old).filter(|line| !is_entry_of(line, user)).collect();
         replace(path, &lines)
     }
 
     fn parse(path: &Path, text: &str) -> Result<Self, PasswordFileError> {
         let mut hashes = BTreeMap::new();
-        for (index, line) in text.lines().enumerate() {
-            if line.trim().is_empty() || line.starts_with('#') {
-                continue;
-            }
-            let bad = |why| PasswordFileError::BadLine { path: path.to_owned(), line: index + 1, why };
-            let (user, hash) = line.split_once(':').ok_or_else(|| bad("the separator ':' is missing"))?;
-            check_name(user).map_err(|_| bad("the user name is empty or contains control characters"))?;
-            let hash = hash.trim();
-            StoredHash::parse(hash).map_err(bad)?;
-            if hashes.insert(user.to_owned(), hash.to_owned()).is_some() {
-                return Err(bad("the user already appears on an earlier line"));
+        for (index, line) in text_file::lines(text).enumerate() {
+            let bad = |why| match mosquitto_conf::is_recognized(text) {
+                true => PasswordFileError::MosquittoConf(path.to_owned()),
+                false => PasswordFileError::BadLine { path: path.to_owned(), line: index + 1, why },
+            };
+            if let Some((user, hash)) = password_line::parse(line).map_err(bad)? {
+                hashes.insert(user.to_owned(), hash.to_owned());
             }
         }
         Ok(Self::from_hashes(hashes, hash(b"")?))
@@ -256,14 +255,14 @@ pub(crate) fn check_name(name: &str) -> Result<(), NameError> {
     if name.is_empty() {
         return Err(NameError::Empty);
     }
-    if name.starts_with('#') || name.contains(|c: char| c == ':' || c.is_control()) {
+    if name.trim_ascii_start().starts_with('#') || name.contains(|c: char| c == ':' || c.is_control()) {
         return Err(NameError::Character);
     }
     Ok(())
 }
 
 fn is_entry_of(line: &str, user: &str) -> bool {
-    !line.starts_with('#') && line.split_once(':').is_some_and(|(name, _)| name == user)
+    matches!(password_line::parse(line), Ok(Some((name, _))) if name == user)
 }
 
 fn hash(password: &[u8]) -> Result<String, PasswordFileError> {
@@ -275,7 +274,7 @@ fn hash(password: &[u8]) -> Result<String, PasswordFileError> {
 
 fn read_bounded(path: &Path) -> Result<String, PasswordFileError> {
     let failed = |error| PasswordFileError::Io { doing: "read", path: path.to_owned(), error };
-    text_file::read(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
+    text_file::read_ignoring_comments(path, FILE_BYTES_MAX).map_err(|error| match error.kind() {
         io::ErrorKind::FileTooLarge => PasswordFileError::TooLarge(path.to_owned()),
         _ => failed(error),
     })
@@ -315,6 +314,9 @@ impl fmt::Display for PasswordFileError {
             PasswordFileError::BadName(NameError::Character) => f.write_str(
                 "a user name cannot begin with '#' or contain ':' or control characters; choose another name",
             ),
+            PasswordFileError::MosquittoConf(path) => {
+                write!(f, "{}: {}", path.display(), mosquitto_conf::ADVICE)
+            }
             PasswordFileError::Hash(why) => {
                 write!(f, "cannot hash the password: {why}; choose a shorter password")
             }
@@ -427,6 +429,21 @@ mod tests {
                 "{bad}"
             );
             assert!(Passwords::set(&file, "bob", b"x").is_err(), "a damaged file is not rewritten: {bad}");
+        }
+    }
+
+    #[test]
+    fn the_last_line_of_a_user_applies_with_any_line_ending() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let file = folder.path().join("passwords");
+        let (old, new) = (hash_of(b"old", 0x13), hash_of(b"new", 0x13));
+        for end in ["\n", "\r\n", "\r"] {
+            fs::write(&file, format!("  # users{end}a:{old}{end}b:{old}{end}a:{new}{end}"))
+                .expect("writable");
+            let passwords = Passwords::read(&file).expect("a valid file");
+            assert!(passwords.verify("a", b"new") && !passwords.verify("a", b"old"), "{end:?}");
+            Passwords::delete(&file, "a").expect("the user exists");
+            assert_eq!(fs::read_to_string(&file).expect("readable"), format!("  # users\nb:{old}\n"));
         }
     }
 

@@ -4,14 +4,14 @@
 //! all clients, again denials first. In Quorate the first matching rule wins, so the rules are
 //! emitted in that order.
 //!
-//! No line is skipped. A line that cannot be converted with the same meaning fails the import,
-//! because a missing denial would grant access.
+//! A line that cannot be converted with the same meaning fails the import, because a missing denial
+//! would grant access. Only lines without an effect in mosquitto are skipped.
 
 use crate::commands::args::value;
 use crate::commands::output::print;
 use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFilter};
 use crate::error::Failure;
-use crate::util::text_file;
+use crate::util::{mosquitto_conf, text_file};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -19,6 +19,10 @@ use std::path::{Path, PathBuf};
 
 /// Maximum size of the ACL file in bytes.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// The reason why `$share` lines are skipped.
+pub(super) const INEFFECTIVE: &str =
+    "a `$share` rule has no effect in mosquitto, which checks only the topics of messages";
 
 /// Defines the subcommand.
 pub(super) fn command() -> Command {
@@ -42,9 +46,12 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// # Errors
 /// If the file cannot be read, or has a line that is invalid or cannot be converted.
 pub fn run(path: &Path) -> Result<(), Failure> {
-    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+    let text = text_file::read_ignoring_comments(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::run(format!("cannot read {}: {error}; pass mosquitto's `acl_file`", path.display()))
     })?;
+    if mosquitto_conf::is_recognized(&text) {
+        return Err(Failure::run(format!("{}: {}", path.display(), mosquitto_conf::ADVICE)));
+    }
     let imported = convert(&text).map_err(|why| Failure::run(format!("{}:{why}", path.display())))?;
     print(&imported)
 }
@@ -55,13 +62,7 @@ pub fn run(path: &Path) -> Result<(), Failure> {
 /// If a line is invalid or cannot be converted. The message gives the first such line's number and
 /// the reason.
 pub fn convert(text: &str) -> Result<String, ImportError> {
-    let mut file = AclFile::default();
-    for (line, number) in text.lines().zip(1..) {
-        // Trim ASCII only: mosquitto treats other whitespace as part of a name or topic.
-        let line = line.trim_ascii();
-        file.add(line).map_err(|kind| ImportError { line: number, kind })?;
-    }
-    Ok(file.to_toml())
+    AclFile::parse(text).map(|file| file.to_toml())
 }
 
 /// The error returned when a line of an ACL file is invalid or cannot be converted.
@@ -96,7 +97,7 @@ impl fmt::Display for LineError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::CarriageReturn => {
-                f.write_str("lines are separated by CR alone; save the file with LF or CRLF")
+                f.write_str("the file mixes CR with other line endings; save it with LF or CRLF")
             }
             Self::Tab(line) => {
                 write!(f, "{line:?} has a tab, which mosquitto does not treat as a separator; use a space")
@@ -126,9 +127,9 @@ impl fmt::Display for LineError {
 
 impl std::error::Error for LineError {}
 
-/// Parser state for an ACL file.
+/// A parsed ACL file.
 #[derive(Default)]
-struct AclFile<'a> {
+pub(super) struct AclFile<'a> {
     /// The name in the last `user` line. Topics before the first one are for anonymous clients.
     user: Option<&'a str>,
     /// The order in which users first appear.
@@ -136,10 +137,33 @@ struct AclFile<'a> {
     /// Each rule with its user's position in `ranks`. Rules from `pattern` lines have the highest
     /// rank, so they sort last.
     rules: Vec<(usize, AclRule)>,
+    /// The numbers of the lines that were skipped as [`INEFFECTIVE`].
+    pub(super) ineffective_lines: Vec<usize>,
 }
 
 impl<'a> AclFile<'a> {
-    fn add(&mut self, line: &'a str) -> Result<(), LineError> {
+    pub(super) fn parse(text: &'a str) -> Result<Self, ImportError> {
+        let mut file = AclFile::default();
+        for (line, number) in text_file::lines(text).zip(1..) {
+            // Trim ASCII only: mosquitto treats other whitespace as part of a name or topic.
+            file.add(line.trim_ascii(), number).map_err(|kind| ImportError { line: number, kind })?;
+        }
+        Ok(file)
+    }
+
+    /// The rules in the order of their precedence. Never empty, because that would allow everything.
+    pub(super) fn ordered_rules(&self) -> Vec<AclRule> {
+        if self.rules.is_empty() {
+            let (access, action) = (AclAccess::Deny, AclAction::All);
+            return vec![AclRule { user: None, client: None, access, action, filter: "#".to_owned() }];
+        }
+        let mut rules = self.rules.clone();
+        // The sort is stable: rules with the same key keep their order.
+        rules.sort_by_key(|(rank, rule)| (*rank, rule.access != AclAccess::Deny));
+        rules.into_iter().map(|(_, rule)| rule).collect()
+    }
+
+    fn add(&mut self, line: &'a str, number: usize) -> Result<(), LineError> {
         if line.contains('\r') {
             return Err(LineError::CarriageReturn);
         }
@@ -155,6 +179,9 @@ impl<'a> AclFile<'a> {
             ("user", name) if !name.is_empty() => self.user = Some(name),
             ("topic" | "pattern", _) if has_tab_in_access => {
                 return Err(LineError::Tab(line.to_owned()));
+            }
+            ("topic" | "pattern", value) if split_access(value)?.2.starts_with("$share") => {
+                self.ineffective_lines.push(number);
             }
             ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
             ("topic", value) if !value.is_empty() => self.add_topic(value)?,
@@ -193,15 +220,14 @@ impl<'a> AclFile<'a> {
                  # move the denials that have neither `user` nor `anonymous` to the top.\n",
             );
         }
-        let mut rules = self.rules.clone();
-        if rules.is_empty() {
-            out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");
-            let (access, action) = (AclAccess::Deny, AclAction::All);
-            rules.push((0, AclRule { user: None, client: None, access, action, filter: "#".to_owned() }));
+        for line in &self.ineffective_lines {
+            writeln!(out, "\n# Line {line} is left out: {INEFFECTIVE}.")
+                .expect("writing to a String cannot fail");
         }
-        // The sort is stable: rules with the same key keep their order.
-        rules.sort_by_key(|(rank, rule)| (*rank, rule.access != AclAccess::Deny));
-        for (_, rule) in rules {
+        if self.rules.is_empty() {
+            out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");
+        }
+        for rule in self.ordered_rules() {
             let text = toml::to_string(&rule).expect("a rule can be written as TOML");
             write!(out, "\n[[acl]]\n{text}").expect("writing to a String cannot fail");
         }
@@ -209,8 +235,8 @@ impl<'a> AclFile<'a> {
     }
 }
 
-/// Parses `[read|write|readwrite|deny] TOPIC` into a rule.
-fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
+/// Parses `[read|write|readwrite|deny] TOPIC`.
+fn split_access(value: &str) -> Result<(AclAccess, AclAction, &str), LineError> {
     let (word, filter) = value.split_once([' ', '\t']).unwrap_or(("readwrite", value));
     let (access, action) = match word {
         "read" => (AclAccess::Allow, AclAction::Subscribe),
@@ -219,7 +245,12 @@ fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
         "deny" => (AclAccess::Deny, AclAction::All),
         _ => return Err(LineError::UnknownAccess(word.to_owned())),
     };
-    let filter = filter.trim_ascii().to_owned();
+    Ok((access, action, filter.trim_ascii()))
+}
+
+fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
+    let (access, action, filter) = split_access(value)?;
+    let filter = filter.to_owned();
     let rule = AclRule { user: user.map(str::to_owned), client: None, access, action, filter };
     rule.check().map_err(|error| LineError::InvalidFilter(value.to_owned(), error))?;
     Ok(rule)
@@ -273,8 +304,16 @@ mod tests {
     }
 
     #[test]
+    fn any_line_ending_and_indented_comments_are_accepted() {
+        for end in ["\n", "\r\n", "\r", "\r\r\n"] {
+            let file = ["  # ours", " topic #", "topic deny $share/g/a", "topic deny b ", ""].join(end);
+            assert_eq!([rights(&file, None, "a"), rights(&file, None, "b")], ["rw", ""], "{end:?}");
+        }
+    }
+
+    #[test]
     fn a_file_without_rules_allows_nothing() {
-        for file in ["", "# none\n", "user alice\n"] {
+        for file in ["", "# none\n", "user alice\n", "topic $share/group/a\n"] {
             assert_eq!(rights(file, None, "a") + &rights(file, Some("alice"), "a"), "", "{file:?}");
         }
     }
@@ -292,7 +331,7 @@ mod tests {
             ("topic read\ta\n", "1: \"topic read\\ta\" has a tab"),
             ("user a*\ntopic deny b\n", "2: no [[acl]] rule can match exactly the user \"a*\""),
             ("user a\ntopic deny %u/b\n", "2: \"deny %u/b\" has `%c` or `%u`"),
-            ("# ours\rtopic deny a\r", "1: lines are separated by CR alone"),
+            ("# ours\rtopic a\ntopic b\n", "1: the file mixes CR with"),
         ] {
             let why = convert(text).expect_err(text).to_string();
             assert!(why.starts_with(expected), "{why}");

@@ -6,7 +6,7 @@ use super::hostname_node_id::HostnameNodeId;
 use super::invalid_option::InvalidOption;
 use super::{Config, options, paths};
 use crate::error::Failure;
-use crate::util::text_file;
+use crate::util::{mosquitto_conf, text_file};
 use serde::de::Deserialize as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -158,6 +158,9 @@ impl Source {
     }
 
     fn toml_failure(&self, error: &toml::de::Error, table: Option<&DeTable<'_>>) -> Failure {
+        if table.is_none() && mosquitto_conf::is_recognized(&self.text) {
+            return Failure::usage(format!("{}: {}", self.path.display(), mosquitto_conf::ADVICE));
+        }
         let offset = error.span().map_or(0, |span| span.start);
         let key = table.and_then(|table| key_at(table, offset));
         // The parser's message may span several lines, but a `Failure` is a single line.

@@ -5,5 +5,6 @@ pub mod chart;
 pub mod clock;
 pub mod deadline_timer;
 pub(crate) mod escape;
+pub(crate) mod mosquitto_conf;
 pub(crate) mod tasks;
 pub mod text_file;

@@ -15,12 +15,35 @@ const BYTE_ORDER_MARK: &str = "\u{feff}";
 /// If the file cannot be read, is larger than `bytes_max` bytes (`FileTooLarge`), or is not UTF-8.
 /// Encoding errors include advice for the user.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
+    decode(read_bytes(path, bytes_max)?)
+}
+
+/// Like [`read`], but `#` comment lines may have any 8-bit encoding, as in mosquitto's files.
+pub(crate) fn read_ignoring_comments(path: &Path, bytes_max: u64) -> io::Result<String> {
+    let mut bytes = read_bytes(path, bytes_max)?;
+    for line in bytes.split_mut(|byte| matches!(byte, b'\n' | b'\r')) {
+        if line.trim_ascii_start().starts_with(b"#") && str::from_utf8(line).is_err() {
+            line.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = b'?');
+        }
+    }
+    decode(bytes)
+}
+
+fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > bytes_max {
         return Err(ErrorKind::FileTooLarge.into());
     }
-    decode(bytes)
+    Ok(bytes)
+}
+
+/// Splits `text` at LF or CRLF, or at CR if no LF separates its lines. Otherwise a stray CR could
+/// turn the rest of a comment into a line.
+pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let body = text.trim_end_matches(['\r', '\n']);
+    let separator = if body.contains('\r') && !body.contains('\n') { '\r' } else { '\n' };
+    text.split_terminator(separator).map(|line| line.trim_end_matches(['\r', '\n']))
 }
 
 /// Atomically replaces the file at `path` with `text`: writes a temporary file in the same

@@ -14,13 +14,13 @@ use super::runtime;
 use crate::access::{FileAccess, transfer};
 use crate::error::Failure;
 use crate::storage::file_disk::FileDisk;
-use crate::util::clock;
+use crate::util::{clock, mosquitto_conf};
 use broker_core::internal::backup::{self, BackupError, Salvage, Summary};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use connection::Connection;
 use progress::ProgressLine;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter};
+use std::io::{self, BufReader, BufWriter, Read as _};
 use std::path::{Path, PathBuf};
 
 /// Defines the subcommand.
@@ -142,7 +142,23 @@ fn open(path: &Path) -> Result<BufReader<File>, Failure> {
     File::open(path).map(BufReader::new).map_err(|error| failure(path, &error.into()))
 }
 
+/// Advice for a file that is not a backup, if it is one of mosquitto's.
+fn mosquitto_advice(path: &Path) -> Option<&'static str> {
+    let mut start = Vec::new();
+    // Opening a pipe again could block.
+    path.is_file().then(|| File::open(path)?.take(1 << 20).read_to_end(&mut start))?.ok()?;
+    if start.starts_with(backup::mosquitto::MAGIC) {
+        return Some("this is a mosquitto database; convert it to a backup with `quorate import-mosquitto`");
+    }
+    mosquitto_conf::is_recognized(&String::from_utf8_lossy(&start)).then_some(mosquitto_conf::ADVICE)
+}
+
 fn failure(path: &Path, error: &BackupError) -> Failure {
+    if matches!(error, BackupError::NotABackup)
+        && let Some(advice) = mosquitto_advice(path)
+    {
+        return Failure::run(format!("{}: {advice}", path.display()));
+    }
     Failure::run(match error {
         BackupError::Io(error) => {
             format!("{}: {error}; check the path, its permissions and the free space", path.display())
