@@ -13,6 +13,7 @@ mod config;
 pub mod dev;
 mod health;
 pub mod import_acl;
+pub mod import_mosquitto;
 pub mod invite;
 pub mod join;
 mod man;
@@ -89,6 +90,7 @@ pub(crate) fn command() -> Command {
             join::command(),
             check::command(),
             import_acl::command(),
+import_mosquitto::command(),
             completions::command(),
             man::command(),
         ])
@@ -118,6 +120,7 @@ pub(crate) fn dispatch(matches: &ArgMatches) -> Result<(), Failure> {
         "dev" => dev::execute(matches),
         "health" => health::execute(matches),
         "import-acl" => import_acl::execute(matches),
+        "import-mosquitto" => import_mosquitto::execute(matches),
         "invite" => invite::execute(matches),
         "join" => join::execute(matches),
         "man" => man::execute(matches, command()),

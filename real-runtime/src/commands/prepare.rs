@@ -133,18 +133,7 @@ pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
 /// Like [`run`], with the replica count of `--replicas`, if that is given.
 fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let folder = &args.folder;
-    if args.addresses.len() < NODES_MIN {
-        return Err(Failure::usage(format!(
-            "a cluster needs at least {NODES_MIN} hosts to tolerate a node failure; specify the address \
-             of each host"
-        )));
-    }
-    if args.addresses.iter().collect::<BTreeSet<_>>().len() < args.addresses.len() {
-        return Err(Failure::usage(
-            "two nodes have the same address; specify a different address for each host".to_owned(),
-        ));
-    }
-    let replicas = replica_count::choose(args.addresses.len(), replicas)?;
+    let replicas = check_hosts(&args.addresses, replicas)?;
     if folder.join("node-1/quorate.toml").exists() {
         return Err(Failure::run(format!(
             "{} already contains a cluster; choose another directory, or add a node to that cluster with \
@@ -171,6 +160,34 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
     for (text, number) in configurations.iter().zip(1..) {
         Source::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
     }
+    write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)])?;
+    print_line(&replica_count::fault_tolerance(usize::from(replicas)))
+}
+
+/// Validates the hosts of a new cluster, and returns its replica count.
+pub(super) fn check_hosts(addresses: &[Host], replicas: Option<u8>) -> Result<u8, Failure> {
+    if addresses.len() < NODES_MIN {
+        return Err(Failure::usage(format!(
+            "a cluster needs at least {NODES_MIN} hosts to tolerate a node failure; specify the address \
+             of each host"
+        )));
+    }
+    if addresses.iter().collect::<BTreeSet<_>>().len() < addresses.len() {
+        return Err(Failure::usage(
+            "two nodes have the same address; specify a different address for each host".to_owned(),
+        ));
+    }
+    replica_count::choose(addresses.len(), replicas)
+}
+
+/// Creates the certificates and secrets, and writes each node's directory. `shared` has the names and
+/// texts of further files for every node.
+pub(super) fn write_nodes(
+    folder: &Path,
+    addresses: &[Host],
+    configurations: Vec<String>,
+    shared: &[(String, String)],
+) -> Result<(), Failure> {
     let random = || {
         new_secret().map_err(|error| {
             Failure::run(format!("cannot get random numbers from the operating system: {error}"))
@@ -178,12 +195,12 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
     };
     let (secret, token, admin_token) = (random()?, random()?, random()?);
     let certs = folder.join("certs");
-    let names = args.addresses.iter().zip(1..).map(|(host, number)| {
+    let names = addresses.iter().zip(1..).map(|(host, number)| {
         let host = host.to_string();
         format!("node-{number},{}", host.trim_end_matches('.'))
     });
     certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: certs::DAYS })?;
-    for ((address, text), number) in args.addresses.iter().zip(configurations).zip(1..) {
+    for ((address, text), number) in addresses.iter().zip(configurations).zip(1..) {
         let name = format!("node-{number}");
         let node_dir = folder.join(&name);
         DirBuilder::new().recursive(true).mode(0o700).create(&node_dir).map_err(|error| {
@@ -195,21 +212,19 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
             ("node.crt", copy(&format!("{name}.crt"))?),
             ("node.key", copy(&format!("{name}.key"))?),
             ("cluster-secret", format!("{secret}\n")),
-            ("passwords", passwords.clone()),
             (MONITORING_TOKEN_FILE, format!("{token}\n")),
             (ADMIN_TOKEN_FILE, format!("{admin_token}\n")),
             // Written last, so that a missing `quorate.toml` identifies an incomplete directory.
             ("quorate.toml", text),
         ];
-        for (file, text) in files {
+        for (file, text) in shared.iter().map(|(file, text)| (file.as_str(), text.clone())).chain(files) {
             let path = node_dir.join(file);
             text_file::replace(&path, &text, 0o600)
                 .map_err(|error| Failure::run(format!("cannot write {}: {error}", path.display())))?;
         }
         print_line(&format!("{}: the files for {address}", node_dir.display()))?;
     }
-    print_line(&login_advice(folder, &args.addresses[0]))?;
-    print_line(&replica_count::fault_tolerance(usize::from(replicas)))
+    print_line(&login_advice(folder, &addresses[0]))
 }
 
 /// Explains how to log in to the dashboard of node 1, which runs on `host`.
@@ -268,7 +283,8 @@ pub(crate) fn admin_section() -> String {
     format!("\n[admin]\ntoken_file = \"./{ADMIN_TOKEN_FILE}\"\n")
 }
 
-fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
+/// Renders the configuration of the founder with the given number, from 1.
+pub(super) fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
     let node_id = u32::try_from(number).expect("the number of nodes fits in u32");
     let host = &addresses[number - 1];
     let rules = format!("{rules}\n{}{}", monitoring_section(host, DEFAULT_PORTS.monitoring), admin_section());

@@ -1,0 +1,278 @@
+//! Converts `connection` sections to `[[bridge]]` tables, with the defaults of mosquitto.
+
+use super::directive::{Directive, Section};
+use super::files::Files;
+use super::locator::Locator;
+use super::tls::{Authorities, Identity};
+use crate::config::host_name;
+use crate::error::Failure;
+use crate::util::address::Host;
+use broker_core::TopicFilter;
+use broker_core::codec::{PACKET_BYTES_MAX, QoS};
+use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU16;
+use toml_edit::{Array, ArrayOfTables, InlineTable, Table, Value, value};
+
+const NAME_BYTES_MAX: usize = 64;
+/// The places of the operating system's CAs. A copy of those would become outdated.
+const SYSTEM_ROOTS: [&str; 4] = [
+    "/etc/ssl/certs",
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/ssl/cert.pem",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+];
+
+#[derive(Default)]
+pub(super) struct Bridges {
+    pub(super) tables: ArrayOfTables,
+    /// The bridges' sessions, by their client identifiers in mosquitto.
+    pub(super) sessions: BTreeMap<String, BridgeSession>,
+}
+
+pub(super) fn convert(
+    sections: &[Section],
+    database: Option<&Database>,
+    locator: &Locator,
+    files: &mut Files,
+) -> Result<Bridges, Failure> {
+    let (mut bridges, mut names) = (Bridges::default(), BTreeSet::new());
+    for section in sections {
+        let origin = section.last("connection").expect("a bridge begins with this line");
+        let mut bridge = Bridge { section, origin, table: Table::new() };
+        let name = bridge.name();
+        bridge.table["name"] = value(&name);
+        bridge.convert_addresses()?;
+        let remote_id = bridge.remote_client_id(database)?;
+        bridge.convert_connection(&remote_id)?;
+        if let Some(user) = section.single("remote_username")? {
+            bridge.table["user"] = value(&user.value);
+            if let Some(line) = section.single("remote_password")? {
+                bridge.table["password_file"] =
+                    files.add(format!("bridge-{name}.password"), format!("{}\n", line.value));
+            }
+        }
+        bridge.convert_tls(&name, locator, files)?;
+        let session =
+            BridgeSession { client_id: format!("$bridge/{name}"), filters: bridge.convert_topics()? };
+        let local_id = section.single("local_clientid")?;
+        let local_id = local_id.map_or_else(|| format!("local.{remote_id}"), |line| line.value.clone());
+        if !names.insert(name) || bridges.sessions.insert(local_id, session).is_some() {
+            return Err(
+                origin.error("another bridge has the same name or local client identifier; change one")
+            );
+        }
+        bridges.tables.push(bridge.table);
+    }
+    Ok(bridges)
+}
+
+struct Bridge<'a> {
+    section: &'a Section,
+    origin: &'a Directive,
+    table: Table,
+}
+
+impl Bridge<'_> {
+    fn name(&self) -> String {
+        let allowed = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '-' };
+        let name: String = self.origin.word().chars().map(allowed).take(NAME_BYTES_MAX).collect();
+        if name != self.origin.word() {
+            self.origin.note(format!("the bridge is renamed to {name:?}"));
+        }
+        name
+    }
+
+    fn convert_addresses(&mut self) -> Result<(), Failure> {
+        let line = self.section.single("address")?;
+        let line = line.ok_or_else(|| self.origin.error("the bridge has no `address`; add one"))?;
+        let mut addresses = Vec::new();
+        for word in line.words() {
+            let (host, port) = word.rsplit_once(':').unwrap_or((word, "1883"));
+            let host: Host = line.parse(host.trim_matches(['[', ']']), "an IP address or a host name")?;
+            addresses.push(host.at(line.parse::<NonZeroU16>(port, "a port")?.get()).to_string());
+        }
+        self.table["address"] = value(addresses.remove(0));
+        if !addresses.is_empty() {
+            self.table["fallback_addresses"] = value(Array::from_iter(addresses));
+        }
+        Ok(())
+    }
+
+    /// The client identifier under which the remote broker keeps the bridge's session. The default is
+    /// `HOSTNAME.NAME`, and the database knows the host name of a copied installation.
+    fn remote_client_id(&self, database: Option<&Database>) -> Result<String, Failure> {
+        if let Some(line) = self.section.single("remote_clientid")? {
+            return Ok(line.value.clone());
+        }
+        let suffix = format!(".{}", self.origin.word());
+        let saved =
+            database.into_iter().flat_map(Database::client_ids).filter_map(|id| id.strip_prefix("local."));
+        match saved.filter(|id| id.ends_with(&suffix)).collect::<Vec<_>>()[..] {
+            [id] => Ok(id.to_owned()),
+            [first, second, ..] => Err(self.origin.error(format!(
+                "the database has sessions for both {first:?} and {second:?}; set `remote_clientid` to \
+                 the current one"
+            ))),
+            [] => {
+                let unknown =
+                    |error| self.origin.error(format!("no host name: {error}; set `remote_clientid`"));
+                let id = host_name().map_err(unknown)? + &suffix;
+                self.origin.note(format!(
+                    "`client_id` is {id:?}; correct it if mosquitto ran under another host name"
+                ));
+                Ok(id)
+            }
+        }
+    }
+
+    fn convert_connection(&mut self, remote_id: &str) -> Result<(), Failure> {
+        let (section, table) = (self.section, &mut self.table);
+        table["protocol"] =
+            value(match section.last("bridge_protocol_version").map(|line| (line, line.word())) {
+                Some((_, "mqttv31")) => "3.1",
+                None | Some((_, "mqttv311")) => "3.1.1",
+                Some((_, "mqttv50")) => "5.0",
+                Some((line, word)) => return Err(line.unexpected(word, "`mqttv31`, `mqttv311` or `mqttv50`")),
+            });
+        table["client_id"] = value(remote_id);
+        for (from, to) in [
+            ("cleansession", "clean_start"),
+            ("try_private", "try_private"),
+            ("bridge_outgoing_retain", "retain"),
+        ] {
+            if let Some(line) = section.last(from) {
+                table[to] = value(line.boolean()?);
+            }
+        }
+        let keep_alive_s = section.last("keepalive_interval").map_or(Ok(60), Directive::integer)?;
+        table["keep_alive_s"] = value(keep_alive_s.clamp(5, u16::MAX.into()));
+        if let Some((_, limit)) = section.limit("bridge_max_packet_size")? {
+            table["packet_bytes_max"] = value(limit.min(PACKET_BYTES_MAX.into()));
+        }
+        if let Some(line) = section.last("restart_timeout") {
+            let ms =
+                |word| line.parse::<u16>(word, "a number of seconds").map(|s| i64::from(s.max(1)) * 1_000);
+            let base = ms(line.word())?;
+            table["backoff_min_ms"] = value(base);
+            table["backoff_max_ms"] = value(line.words().nth(1).map_or(Ok(base), ms)?.max(base));
+        }
+        let is_local_only = section.boolean("notifications_local_only", false)?;
+        if section.boolean("notifications", true)? {
+            self.origin.note(
+                "the bridge's state is in the dashboard and metrics, not in a local notification topic",
+            );
+            if !is_local_only {
+                table["status_topic"] = value(match section.single("notification_topic")? {
+                    Some(line) => line.value.clone(),
+                    None => format!("$SYS/broker/connection/{remote_id}/state"),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    fn convert_tls(&mut self, name: &str, locator: &Locator, files: &mut Files) -> Result<(), Failure> {
+        const CA_OPTIONS: [&str; 2] = ["bridge_cafile", "bridge_capath"];
+        let (section, table) = (self.section, &mut self.table);
+        let lines: Vec<_> = CA_OPTIONS.iter().flat_map(|option| section.all(option)).collect();
+        let os_certs = section.enabled("bridge_tls_use_os_certs")?;
+        if lines.is_empty() && os_certs.is_none() {
+            return Ok(());
+        }
+        table["tls"] = value(true);
+        let mut authorities = Authorities::default();
+        if let Some(line) =
+            lines.iter().find(|line| !SYSTEM_ROOTS.contains(&line.value.trim_end_matches('/')))
+        {
+            authorities = Authorities::read(section, CA_OPTIONS, locator)?;
+            table["ca"] = files.add(format!("bridge-{name}.ca"), authorities.to_pem(line)?);
+            if let Some(line) = os_certs {
+                line.note("the bridge trusts only its own CA file");
+            }
+        }
+        if let Some(identity) = Identity::read(section, ["bridge_certfile", "bridge_keyfile"], locator)? {
+            table["certificate"] =
+                files.add(format!("bridge-{name}.crt"), identity.chain_to_pem(&authorities));
+            table["key"] = files.add(format!("bridge-{name}.key"), identity.key);
+        }
+        if let Some(line) = section.single("bridge_alpn")? {
+            table["alpn"] = value(&line.value);
+        }
+        Ok(())
+    }
+
+    /// Converts the lines `topic PATTERN [DIRECTION [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]`, and
+    /// returns the local filters of the outgoing ones.
+    fn convert_topics(&mut self) -> Result<BTreeMap<TopicFilter, QoS>, Failure> {
+        let (mut outgoing, mut incoming) = (Rules::default(), Rules::default());
+        for line in self.section.all("topic") {
+            let mut words = line.words().map(|word| if word == "\"\"" { "" } else { word });
+            let [pattern, direction, qos, local, remote] =
+                ["", "out", "0", "", ""].map(|default| words.next().unwrap_or(default));
+            let qos =
+                QoS::try_from(line.parse::<u8>(qos, "a QoS")?).map_err(|_| line.unexpected(qos, "a QoS"))?;
+            let mut rule = InlineTable::new();
+            rule.insert("filter", pattern.into());
+            let mut add_prefix = |key: &str, prefix: &str| {
+                if prefix.contains(['+', '#']) {
+                    return Err(line.unexpected(prefix, "a prefix without wildcards"));
+                }
+                rule.extend((!prefix.is_empty()).then_some((key, prefix)));
+                let filter = format!("{prefix}{pattern}");
+                TopicFilter::parse(&filter.as_str().into())
+                    .map_err(|_| line.unexpected(&filter, "a topic filter"))
+            };
+            let local_filter = add_prefix("local_prefix", local)?;
+            let remote_filter = add_prefix("remote_prefix", remote)?;
+            let (is_out, is_in) = match &*direction.to_ascii_lowercase() {
+                "out" => (true, false),
+                "in" => (false, true),
+                "both" => (true, true),
+                _ => return Err(line.unexpected(direction, "`out`, `in` or `both`")),
+            };
+            if is_out {
+                outgoing.add(line, local_filter, qos, rule.clone());
+            }
+            if is_in {
+                incoming.add(line, remote_filter, qos, rule);
+            }
+        }
+        if outgoing.list.is_empty() && incoming.list.is_empty() {
+            return Err(self.origin.error("the bridge has no `topic`; add one"));
+        }
+        for (key, rules) in [("out", &outgoing), ("in", &incoming)] {
+            if !rules.list.is_empty() {
+                self.table[key] = value(rules.to_array());
+            }
+        }
+        Ok(outgoing.qos)
+    }
+}
+
+/// The rules of one direction, each with the filter that the bridge subscribes to.
+#[derive(Default)]
+struct Rules {
+    list: Vec<(TopicFilter, InlineTable)>,
+    qos: BTreeMap<TopicFilter, QoS>,
+}
+
+impl Rules {
+    fn add(&mut self, line: &Directive, filter: TopicFilter, qos: QoS, rule: InlineTable) {
+        match self.qos.insert(filter.clone(), qos) {
+            None => self.list.push((filter, rule)),
+            Some(_) => line.note("an earlier line has the same filter; its prefixes apply, with this QoS"),
+        }
+    }
+
+    fn to_array(&self) -> Array {
+        let mut array = Array::new();
+        for (filter, mut rule) in self.list.iter().cloned() {
+            rule.insert("qos", (self.qos[&filter] as i64).into());
+            array.push_formatted(Value::from(rule).decorated("\n    ", ""));
+        }
+        array.set_trailing_comma(true);
+        array.set_trailing("\n");
+        array
+    }
+}

@@ -1,0 +1,138 @@
+//! One line of `mosquitto.conf`, and the group of lines that configure one listener or bridge.
+
+use crate::error::Failure;
+use crate::util::escape::plain;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::Path;
+use std::rc::Rc;
+use std::str::FromStr;
+
+/// An option with its value. It records its own outcome, so the report cannot miss a line.
+pub(super) struct Directive {
+    pub(super) name: &'static str,
+    pub(super) value: String,
+    /// The file, the line number and the option as written. The value may be a secret.
+    origin: String,
+    is_used: Cell<bool>,
+    notes: RefCell<Vec<String>>,
+}
+
+impl Directive {
+    pub(super) fn new(name: &'static str, (line, word, value): (usize, &str, &str), file: &Path) -> Self {
+        let origin = format!("{}:{line}: {word}", file.display());
+        Directive {
+            name,
+            value: value.to_owned(),
+            origin,
+            is_used: Cell::new(false),
+            notes: RefCell::default(),
+        }
+    }
+
+    pub(super) fn error(&self, reason: impl Display) -> Failure {
+        Failure::run(plain(&format!("{}: {reason}", self.origin)))
+    }
+
+    /// Reports a difference from mosquitto.
+    pub(super) fn note(&self, difference: impl Display) {
+        let (note, mut notes) = (format!("{}: {difference}", self.origin), self.notes.borrow_mut());
+        if notes.last() != Some(&note) {
+            notes.push(note);
+        }
+    }
+
+    pub(super) fn take_notes(&self) -> Vec<String> {
+        self.notes.take()
+    }
+
+    pub(super) fn mark_used(&self) -> &Self {
+        self.is_used.set(true);
+        self
+    }
+
+    pub(super) fn is_used(&self) -> bool {
+        self.is_used.get()
+    }
+
+    /// The words of the value, up to a comment. The first word may be the topic filter `#`.
+    pub(super) fn words(&self) -> impl Iterator<Item = &str> {
+        let mut words = self.value.split_ascii_whitespace();
+        words.next().into_iter().chain(words.take_while(|word| !word.starts_with('#')))
+    }
+
+    pub(super) fn word(&self) -> &str {
+        self.words().next().unwrap_or_default()
+    }
+
+    /// Parses one word of the value. `expected` describes a valid word.
+    pub(super) fn parse<T: FromStr>(&self, word: &str, expected: &str) -> Result<T, Failure> {
+        word.parse().map_err(|_| self.unexpected(word, expected))
+    }
+
+    pub(super) fn unexpected(&self, word: &str, expected: &str) -> Failure {
+        self.error(format!("{word:?} is not {expected}; correct the line"))
+    }
+
+    pub(super) fn boolean(&self) -> Result<bool, Failure> {
+        match self.word() {
+            "true" | "1" => Ok(true),
+            "false" | "0" => Ok(false),
+            word => Err(self.unexpected(word, "`true` or `false`")),
+        }
+    }
+
+    pub(super) fn integer(&self) -> Result<i64, Failure> {
+        self.parse(self.word(), "a whole number")
+    }
+}
+
+/// The directives of the broker, of one listener or of one bridge. A lookup marks them as used.
+#[derive(Default)]
+pub(super) struct Section(BTreeMap<&'static str, Vec<Rc<Directive>>>);
+
+impl Section {
+    pub(super) fn push(&mut self, directive: Rc<Directive>) {
+        self.0.entry(directive.name).or_default().push(directive);
+    }
+
+    /// The last directive of this name, without marking it as used.
+    pub(super) fn peek(&self, name: &str) -> Option<&Directive> {
+        self.0.get(name)?.last().map(Rc::as_ref)
+    }
+
+    pub(super) fn all(&self, name: &str) -> Vec<&Directive> {
+        self.0.get(name).into_iter().flatten().map(|directive| directive.mark_used()).collect()
+    }
+
+    /// An option whose last value applies.
+    pub(super) fn last(&self, name: &str) -> Option<&Directive> {
+        self.all(name).pop()
+    }
+
+    /// An option that mosquitto accepts only once, such as a path.
+    pub(super) fn single(&self, name: &str) -> Result<Option<&Directive>, Failure> {
+        let all = self.all(name);
+        match all.iter().find(|directive| directive.value != all[0].value) {
+            Some(second) => Err(second.error("an earlier line sets another value; remove one of the two")),
+            None => Ok(all.first().copied()),
+        }
+    }
+
+    pub(super) fn boolean(&self, name: &str, default: bool) -> Result<bool, Failure> {
+        self.last(name).map_or(Ok(default), Directive::boolean)
+    }
+
+    /// A boolean option, if it is true.
+    pub(super) fn enabled(&self, name: &str) -> Result<Option<&Directive>, Failure> {
+        Ok(if self.boolean(name, false)? { self.peek(name) } else { None })
+    }
+
+    /// A limit with its value, unless that is zero or negative, which means no limit.
+    pub(super) fn limit(&self, name: &str) -> Result<Option<(&Directive, i64)>, Failure> {
+        let Some(directive) = self.last(name) else { return Ok(None) };
+        let value = directive.integer()?.min(u32::MAX.into());
+        Ok((value > 0).then_some((directive, value)))
+    }
+}

@@ -1,0 +1,119 @@
+//! Converts the limits that `mosquitto.conf` sets. All others keep the defaults of Quorate.
+
+use super::directive::{Directive, Section};
+use super::listeners::Listener;
+use crate::config::Config;
+use crate::error::Failure;
+use broker_core::codec::PACKET_BYTES_MAX;
+use broker_core::internal::backup::mosquitto::Database;
+use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
+use std::num::NonZeroU32;
+use toml_edit::{Table, value};
+
+/// The allowance for the topic and properties when a payload size becomes a packet size.
+const HEADER_BYTES: i64 = 1_024;
+const PACKET_BYTES_MIN: i64 = 128;
+
+/// Returns the `[limits]` table. Defaults are raised where the `database` shows a need.
+pub(super) fn convert(
+    global: &Section,
+    listeners: &[Listener<'_>],
+    database: Option<&Database>,
+) -> Result<Table, Failure> {
+    let mut table = convert_sizes(global, database)?;
+    for (from, to, max) in [
+        ("max_inflight_messages", "inflight_max", INFLIGHT_CEILING.into()),
+        ("global_max_connections", "connections_max", i64::MAX),
+        ("global_max_clients", "sessions_max", i64::MAX),
+    ] {
+        if let Some((line, limit)) = limit_or_default(global, from, to)? {
+            table[to] = value(clamp(line, limit, 1, max));
+        }
+    }
+    if let Some((line, limit)) = global.limit("max_queued_messages")? {
+        line.note(
+            "the limit applies in each shard; remove `limits.queue_messages_max` to let queues grow on disk",
+        );
+        table["queue_messages_max"] = value(limit);
+    }
+    if let Some((line, limit)) = global.limit("max_keepalive")?.filter(|(_, limit)| *limit < u16::MAX.into())
+    {
+        line.note("MQTT 3 clients with a longer keep alive, or none, are refused");
+        table["keep_alive_max_s"] = value(limit);
+    }
+    if let Some(line) = global.last("persistent_client_expiration") {
+        table["session_expiry_max_s"] = value(seconds(line)?.min(u32::MAX.into()));
+    }
+    let aliases = listeners.iter().filter_map(|listener| listener.section.last("max_topic_alias"));
+    let aliases = aliases.map(|line| line.parse::<u16>(line.word(), "a number up to 65535"));
+    if let Some(limit) = aliases.collect::<Result<Vec<_>, _>>()?.into_iter().max() {
+        table["topic_alias_max"] = value(i64::from(limit));
+    }
+    let subscriptions = 2 * database.map_or(0, Database::subscriptions_max) as i64;
+    if subscriptions > Config::default().limits.subscriptions_max.into() {
+        table["subscriptions_max"] = value(subscriptions);
+    }
+    Ok(table)
+}
+
+fn convert_sizes(global: &Section, database: Option<&Database>) -> Result<Table, Failure> {
+    let (mut table, defaults) = (Table::new(), Config::default().limits);
+    // A changed `queue_bytes_max` would stop queues from growing on disk, so stay within its default.
+    let ceiling = defaults.queue_bytes_max.min(PACKET_BYTES_MAX.into()) as i64;
+    let stored = database.map_or(0, |database| database.message_bytes_max() as i64 + HEADER_BYTES);
+    let packet = limit_or_default(global, "max_packet_size", "packet_bytes_max")?;
+    let payload = limit_or_default(global, "message_size_limit", "packet_bytes_max")?.map(|(line, limit)| {
+        line.note(format!("Quorate limits whole packets, so {HEADER_BYTES} bytes are added for the header"));
+        (line, (limit + HEADER_BYTES).min(ceiling))
+    });
+    let packet_bytes = match packet.into_iter().chain(payload).min_by_key(|(_, limit)| *limit) {
+        Some((line, limit)) => clamp(line, limit, PACKET_BYTES_MIN, ceiling),
+        None => (2 * stored).clamp(defaults.packet_bytes_max.into(), ceiling),
+    };
+    if packet_bytes != i64::from(defaults.packet_bytes_max) {
+        table["packet_bytes_max"] = value(packet_bytes);
+    }
+    // The outbox and the queue must each hold the largest message.
+    let largest = packet_bytes.max(stored);
+    if largest > defaults.outbox_bytes_max.into() {
+        table["outbox_bytes_max"] = value(largest);
+    }
+    if let Some((line, limit)) = global.limit("max_queued_bytes")? {
+        table["queue_bytes_max"] = value(clamp(line, limit, largest, i64::MAX));
+    }
+    Ok(table)
+}
+
+/// Like [`Section::limit`], and notes that `counterpart` applies in place of no limit.
+fn limit_or_default<'a>(
+    global: &'a Section,
+    name: &str,
+    counterpart: &str,
+) -> Result<Option<(&'a Directive, i64)>, Failure> {
+    let limit = global.limit(name)?;
+    if let Some(line) = global.peek(name).filter(|_| limit.is_none()) {
+        line.note(format!("Quorate always has a limit; see `limits.{counterpart}`"));
+    }
+    Ok(limit)
+}
+
+fn clamp(line: &Directive, limit: i64, min: i64, max: i64) -> i64 {
+    let clamped = limit.clamp(min, max);
+    if clamped != limit {
+        line.note(format!("the limit becomes {clamped}, the nearest value that Quorate accepts"));
+    }
+    clamped
+}
+
+/// Parses a duration such as `14d`. The unit `m` is a month.
+fn seconds(line: &Directive) -> Result<i64, Failure> {
+    const HOURS: [(char, i64); 5] = [('h', 1), ('d', 24), ('w', 7 * 24), ('m', 30 * 24), ('y', 365 * 24)];
+    let in_unit = |(unit, hours): (char, i64)| {
+        let count: NonZeroU32 = line.word().strip_suffix(unit)?.parse().ok()?;
+        Some(i64::from(count.get()) * hours * 3_600)
+    };
+    HOURS
+        .into_iter()
+        .find_map(in_unit)
+        .ok_or_else(|| line.unexpected(line.word(), "a number followed by h, d, w, m or y"))
+}

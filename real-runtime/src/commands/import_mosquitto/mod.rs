@@ -1,0 +1,85 @@
+//! `quorate import-mosquitto`: converts a mosquitto installation to the files of a node or cluster.
+//!
+//! Every line of the configuration is converted, listed in the report, or fails the import. A line
+//! fails the import if leaving it out could give a client more access than it had.
+//!
+//! `conf` groups the lines, `plan` converts them with one module for each subject, and `output`
+//! writes the result.
+
+mod access;
+mod bridges;
+mod conf;
+mod directive;
+mod files;
+mod limits;
+mod listeners;
+mod locator;
+mod output;
+mod persistence;
+mod plan;
+mod tls;
+mod unsupported;
+
+use crate::commands::args::{flag, value};
+use crate::error::Failure;
+use crate::util::address::Host;
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use persistence::DatabaseChoice;
+use plan::{Plan, Request};
+use std::path::{Path, PathBuf};
+
+/// Defines the subcommand.
+pub(super) fn command() -> Command {
+    let path = |id, name| Arg::new(id).value_name(name).value_parser(value_parser!(PathBuf));
+    let nodes = Arg::new("nodes").long("nodes").value_name("ADDRESS").num_args(1..).value_delimiter(',');
+    let map = Arg::new("map").long("map").value_name("FROM=TO").action(ArgAction::Append);
+    Command::new("import-mosquitto")
+        .about("Convert a mosquitto configuration, with its users, rules, bridges and stored messages")
+        .args([
+            path("file", "FILE").required(true).help("The mosquitto.conf"),
+            path("output", "DIR").long("output").default_value("imported").help("A new or empty directory"),
+            nodes
+                .value_parser(value_parser!(Host))
+                .help("Create a cluster on these hosts instead of one node"),
+            map.value_parser(parse_map)
+                .help("Read the paths below FROM from TO, as for a container's volume"),
+            path("database", "FILE").long("database").help("The mosquitto.db, instead of the configured one"),
+            flag("no-database", "Import no sessions and messages").conflicts_with("database"),
+        ])
+        .after_help(
+            "Examples:\n  quorate import-mosquitto /etc/mosquitto/mosquitto.conf\n  \
+             quorate import-mosquitto mosquitto.conf --nodes 192.168.1.5 192.168.1.6 192.168.1.7",
+        )
+}
+
+/// Runs the subcommand with its parsed arguments.
+pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    let request = Request {
+        conf: value(matches, "file"),
+        maps: matches.get_many("map").into_iter().flatten().cloned().collect(),
+        database: match matches.get_one::<PathBuf>("database") {
+            Some(path) => DatabaseChoice::File(path.clone()),
+            None if matches.get_flag("no-database") => DatabaseChoice::None,
+            None => DatabaseChoice::Configured,
+        },
+        nodes: matches.get_many("nodes").into_iter().flatten().cloned().collect(),
+    };
+    output::write(&Plan::new(&request)?, &request.nodes, &value::<PathBuf>(matches, "output"))
+}
+
+/// Converts the file `conf` to the configuration of a single node, without writing anything. The
+/// paths in the file are taken to be below `root`.
+///
+/// # Errors
+/// If the import would fail.
+pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
+    let maps = ["/", ""].map(|prefix| (prefix.into(), root.to_owned())).into();
+    let request =
+        Request { conf: conf.to_owned(), maps, database: DatabaseChoice::Configured, nodes: Vec::new() };
+    Plan::new(&request).map(|plan| plan.configurations.concat())
+}
+
+fn parse_map(text: &str) -> Result<(PathBuf, PathBuf), &'static str> {
+    let (from, to) = text.split_once('=').ok_or("write two paths, as in /mosquitto/config=./config")?;
+    Ok((from.replace('\\', "/").into(), to.into()))
+}

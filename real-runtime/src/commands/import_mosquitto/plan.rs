@@ -1,0 +1,139 @@
+//! Converts a whole installation in memory, so that nothing is written if any part fails.
+
+use super::access::{self, Access};
+use super::conf::Conf;
+use super::files::Files;
+use super::listeners::{self, Authentication};
+use super::locator::Locator;
+use super::persistence::{self, DatabaseChoice};
+use super::{bridges, limits};
+use crate::commands::prepare;
+use crate::config::{AclRule, Source};
+use crate::error::Failure;
+use crate::util::address::Host;
+use crate::util::escape::plain;
+use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use toml_edit::{DocumentMut, Item, Table, table, value};
+
+/// The inputs of an import.
+pub(super) struct Request {
+    pub(super) conf: PathBuf,
+    pub(super) maps: Vec<(PathBuf, PathBuf)>,
+    pub(super) database: DatabaseChoice,
+    /// The hosts of a cluster. Empty for a single node.
+    pub(super) nodes: Vec<Host>,
+}
+
+pub(super) struct Plan {
+    /// The text of each node's `quorate.toml`.
+    pub(super) configurations: Vec<String>,
+    pub(super) files: Files,
+    pub(super) listeners: usize,
+    pub(super) admits_anonymous: bool,
+    /// Whether a listener treats all clients as anonymous, whatever user name they send.
+    pub(super) ignores_names: bool,
+    pub(super) access: Access,
+    pub(super) bridges: BTreeMap<String, BridgeSession>,
+    pub(super) database: Option<Database>,
+    pub(super) checks_retain_source: bool,
+    /// One line for each file that was read.
+    pub(super) sources: Vec<String>,
+    /// One line for each difference from mosquitto.
+    pub(super) notes: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn new(request: &Request) -> Result<Self, Failure> {
+        let nodes = &request.nodes;
+        let replicas = (!nodes.is_empty()).then(|| prepare::check_hosts(nodes, None)).transpose()?;
+        let locator = Locator::new(&request.conf, request.maps.clone());
+        let conf = Conf::read(&request.conf, &locator)?;
+        let (mut options, mut files) = (Table::new(), Files::default());
+        options["data"] = value("./data");
+        if let Some(line) = conf.global.last("sys_interval") {
+            options["sys_interval_s"] =
+                value(i64::from(line.parse::<u16>(line.word(), "a number up to 65535")?));
+        }
+        let listeners = listeners::convert(&conf, nodes, &locator, &mut files)?;
+        let access = access::convert(&conf.global, &listeners, &locator, &mut options, &mut files)?;
+        let database = persistence::read(&conf.global, &request.database, &locator)?;
+        let bridges = bridges::convert(&conf.bridges, database.as_ref(), &locator, &mut files)?;
+        let mut limits = limits::convert(&conf.global, &listeners, database.as_ref())?;
+        limits.set_implicit(true);
+        let checks_retain_source = conf.global.boolean("check_retain_source", true)?;
+
+        let mut configurations = Vec::new();
+        for index in 0..nodes.len().max(1) {
+            let mut imported = DocumentMut::from(options.clone());
+            let tables = listeners.iter().map(|listener| listener.table(nodes.get(index)));
+            imported["listener"] = Item::ArrayOfTables(tables.collect());
+            imported["bridge"] = Item::ArrayOfTables(bridges.tables.clone());
+            imported["limits"] = Item::Table(limits.clone());
+            let mut own =
+                replicas.map(|replicas| cluster_sections(nodes, index + 1, replicas)).unwrap_or_default();
+            if database.is_some() {
+                own["admin"].or_insert(table())["await_restore"] = value(true);
+            }
+            configurations.push(render(&imported, &own, &access.rules));
+        }
+        configurations.iter().try_for_each(|text| validate(text, &request.conf))?;
+
+        let mut notes = conf.notes();
+        if listeners[0].origin.is_none() {
+            notes.push(format!(
+                "{}: without a `listener` line only this machine can connect, as in mosquitto 2",
+                request.conf.display()
+            ));
+        }
+        Ok(Plan {
+            configurations,
+            files,
+            listeners: listeners.len(),
+            admits_anonymous: listeners.iter().any(|listener| listener.admits_anonymous),
+            ignores_names: listeners.iter().any(|listener| listener.authentication == Authentication::None),
+            access,
+            bridges: bridges.sessions,
+            database,
+            checks_retain_source,
+            sources: locator.report(),
+            notes,
+        })
+    }
+}
+
+/// The sections that `quorate prepare` gives a node, without its users and its client listener.
+fn cluster_sections(nodes: &[Host], number: usize, replicas: u8) -> DocumentMut {
+    let text = prepare::configuration(nodes, number, replicas, "");
+    let mut document: DocumentMut = text.parse().expect("`prepare` writes valid TOML");
+    document.retain(|_, item| item.is_table());
+    let tls = document["tls"].as_table_mut().expect("`prepare` writes this section");
+    tls.retain(|key, _| matches!(key, "certificate" | "key"));
+    document
+}
+
+fn render(imported: &DocumentMut, own: &DocumentMut, rules: &[AclRule]) -> String {
+    let mut parts = vec![
+        format!("# Imported from mosquitto. `quorate config` prints every option.\n{imported}"),
+        own.to_string(),
+    ];
+    let rules = rules.iter().map(|rule| toml::to_string(rule).expect("a rule can be written as TOML"));
+    parts.extend(rules.map(|rule| format!("[[acl]]\n{rule}")));
+    parts
+        .iter()
+        .map(|part| part.trim_ascii())
+        .filter(|part| !part.is_empty())
+        .collect::<Vec<_>>()
+        .join("\n\n")
+        + "\n"
+}
+
+fn validate(text: &str, conf: &Path) -> Result<(), Failure> {
+    Source::from_text(Path::new("quorate.toml"), text.to_owned()).checked().map(drop).map_err(|error| {
+        Failure::run(plain(&format!(
+            "{}: a node would refuse the converted configuration: {error}",
+            conf.display()
+        )))
+    })
+}

@@ -1,0 +1,162 @@
+//! Reads the certificates, keys and CRLs of a listener or bridge, and prepares their copies.
+
+use super::directive::{Directive, Section};
+use super::locator::{self, Locator};
+use crate::error::Failure;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use std::path::Path;
+
+/// Maximum length of a completed chain. It ends the search if CAs have signed each other.
+const CHAIN_MAX: usize = 8;
+
+#[derive(Clone)]
+struct Certificate {
+    der: Vec<u8>,
+    subject: Vec<u8>,
+    issuer: Vec<u8>,
+}
+
+impl Certificate {
+    fn has_issued(&self, other: &Certificate) -> bool {
+        self.subject == other.issuer
+    }
+
+    fn is_root(&self) -> bool {
+        self.has_issued(self)
+    }
+}
+
+/// The trusted certificate authorities (CAs).
+#[derive(Default)]
+pub(super) struct Authorities(Vec<Certificate>);
+
+impl Authorities {
+    /// Reads the CA file and the CA directory that the two options name.
+    pub(super) fn read(section: &Section, options: [&str; 2], locator: &Locator) -> Result<Self, Failure> {
+        let mut all = Vec::new();
+        if let Some(file) = section.single(options[0])? {
+            all = certificates(file, &locator.read(file)?.1)?;
+        }
+        if let Some(directory) = section.single(options[1])? {
+            for path in locator.list(directory)?.iter().filter(|path| is_hashed_name(path)) {
+                all.extend(certificates(
+                    directory,
+                    &locator::read(path).map_err(|why| directory.error(why))?,
+                )?);
+            }
+        }
+        Ok(Authorities(all))
+    }
+
+    /// The CAs in PEM format. Fails at the line `needed_by` if there are none.
+    pub(super) fn to_pem(&self, needed_by: &Directive) -> Result<String, Failure> {
+        if self.0.is_empty() {
+            return Err(
+                needed_by.error("no CA is trusted; name a CA file, or run `openssl rehash` in the CA path")
+            );
+        }
+        Ok(certificates_to_pem(&self.0))
+    }
+
+    /// The CRLs of `crlfile` in PEM format.
+    pub(super) fn crls(&self, crlfile: &Directive, locator: &Locator) -> Result<String, Failure> {
+        let lists: Vec<CertificateRevocationListDer> = objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
+        let mut issuers = Vec::new();
+        for list in &lists {
+            let (_, list) = x509_parser::parse_x509_crl(list).map_err(|_| invalid(crlfile, "CRL"))?;
+            issuers.push(list.issuer().as_raw().to_vec());
+        }
+        if self.0.iter().any(|authority| !issuers.contains(&authority.subject)) {
+            return Err(crlfile.error(
+                "a trusted CA has no CRL, so mosquitto refuses the clients that it has signed, but \
+                 Quorate would accept them; add its CRL, or remove that CA from `cafile`",
+            ));
+        }
+        Ok(lists.iter().map(|list| pem("X509 CRL", list)).collect())
+    }
+}
+
+/// A certificate chain and its private key.
+pub(super) struct Identity {
+    chain: Vec<Certificate>,
+    pub(super) key: String,
+}
+
+impl Identity {
+    /// Reads the certificate and the key that the two options name, if they are set.
+    pub(super) fn read(
+        section: &Section,
+        options: [&str; 2],
+        locator: &Locator,
+    ) -> Result<Option<Self>, Failure> {
+        let (certfile, keyfile) = match (section.single(options[0])?, section.single(options[1])?) {
+            (Some(certfile), Some(keyfile)) => (certfile, keyfile),
+            (None, None) => return Ok(None),
+            (Some(only), None) | (None, Some(only)) => {
+                return Err(only
+                    .error(format!("TLS needs both `{}` and `{}`; add the other", options[0], options[1])));
+            }
+        };
+        let chain = certificates(certfile, &locator.read(certfile)?.1)?;
+        let (_, key) = locator.read(keyfile)?;
+        if key.contains("ENCRYPTED") {
+            return Err(keyfile.error("the key has a passphrase; remove that with `openssl pkey`"));
+        }
+        let der =
+            PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|_| invalid(keyfile, "private key"))?;
+        rustls::crypto::ring::sign::any_supported_type(&der).map_err(|_| {
+            keyfile.error(
+                "the key is not RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519; issue a new certificate",
+            )
+        })?;
+        Ok(Some(Identity { chain, key }))
+    }
+
+    /// The chain in PEM format. Like OpenSSL, this completes a lone certificate with the intermediate
+    /// CAs among `authorities`, which peers need to verify it.
+    pub(super) fn chain_to_pem(&self, authorities: &Authorities) -> String {
+        let [leaf] = &self.chain[..] else { return certificates_to_pem(&self.chain) };
+        let issuer =
+            |last: &&Certificate| authorities.0.iter().find(|ca| ca.has_issued(last) && !ca.is_root());
+        certificates_to_pem(std::iter::successors(Some(leaf), issuer).take(CHAIN_MAX))
+    }
+}
+
+/// Whether OpenSSL trusts this file of a CA directory. It looks up only names like `1a2b3c4d.0`.
+fn is_hashed_name(path: &Path) -> bool {
+    let parts = path.file_name().and_then(|name| name.to_str()?.split_once('.'));
+    parts.is_some_and(|(hash, index)| {
+        hash.len() == 8 && hash.bytes().all(|byte| byte.is_ascii_hexdigit()) && index.parse::<u32>().is_ok()
+    })
+}
+
+fn certificates(directive: &Directive, text: &str) -> Result<Vec<Certificate>, Failure> {
+    let parse = |der: &CertificateDer| {
+        let (_, parsed) =
+            x509_parser::parse_x509_certificate(der).map_err(|_| invalid(directive, "certificate"))?;
+        let (subject, issuer) = (parsed.subject().as_raw().to_vec(), parsed.issuer().as_raw().to_vec());
+        Ok(Certificate { der: der.to_vec(), subject, issuer })
+    };
+    objects(directive, text, "certificate")?.iter().map(parse).collect()
+}
+
+fn objects<T: PemObject>(directive: &Directive, text: &str, kind: &str) -> Result<Vec<T>, Failure> {
+    let objects = T::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<T>, _>>();
+    objects.ok().filter(|objects| !objects.is_empty()).ok_or_else(|| invalid(directive, kind))
+}
+
+fn invalid(directive: &Directive, kind: &str) -> Failure {
+    directive.error(format!("{:?} has no valid {kind} in PEM format; check the file", directive.value))
+}
+
+fn certificates_to_pem<'a>(certificates: impl IntoIterator<Item = &'a Certificate>) -> String {
+    certificates.into_iter().map(|certificate| pem("CERTIFICATE", &certificate.der)).collect()
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    let lines: Vec<String> = der.chunks(48).map(|line| STANDARD.encode(line)).collect();
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", lines.join("\n"))
+}
