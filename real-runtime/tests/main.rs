@@ -13,6 +13,7 @@ mod encrypted;
 mod events;
 mod invitation;
 mod measuring;
+mod mosquitto;
 mod protection;
 mod proxied;
 mod recovery;

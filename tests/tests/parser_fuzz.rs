@@ -8,27 +8,30 @@
 use broker_core::FeatureLevel;
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::architecture::ownership::describe_frame;
+use broker_core::internal::backup::{self, mosquitto};
 use broker_core::internal::base::rng::Rng;
 use broker_core::internal::replication::{NodeLog, local};
 use broker_core::internal::shard::ShardState;
 use broker_core::membership::Placement;
-use broker_core::time::Instant as CoreInstant;
+use broker_core::time::{Instant as CoreInstant, WallTime};
 use broker_core::wal::disk::Disk as _;
 use broker_core::wal::{DataId, Record, Recovered, Snapshot, Wal, WalOptions};
 use bytes::Bytes;
 use real_runtime::Passwords;
 use real_runtime::config::{Source, template};
 use real_runtime::internal::commands::import_acl::convert;
+use real_runtime::internal::commands::import_mosquitto;
 use real_runtime::internal::peer::admin_protocol;
 use real_runtime::internal::peer::admin_protocol::{AdminRequest, AdminResponse};
 use real_runtime::internal::peer::frames::Splitter;
 use sim::disk::SimDisk;
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Cursor;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use tests::sources::root;
+use tests::sources::{files_in, root};
 
 /// How many inputs `cargo test` gives to each parser.
 const INPUTS: u64 = 3_000;
@@ -47,6 +50,13 @@ const PASSWORDS: &str = "# users\nbob:$7$101$a+ay5v6FsZHXpS8N$fjgTqmXxL7qPoZWCi/
     alice:$argon2id$v=19$m=19456,t=2,p=1$c29tZXNhbHRzYWx0$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA\n";
 const ACCESS: &str = "# mosquitto\ntopic read $SYS/#\nuser alice\ntopic readwrite lab/+/x\ntopic deny lab/secret\n\
     pattern write devices/%c/%u\n";
+const MOSQUITTO_CONF: [&str; 2] = [
+    "# lab\nper_listener_settings true\nport 1883\nallow_anonymous true\nlistener 9001 127.0.0.1\n\
+     protocol websockets\npassword_file /passwd\nacl_file acl\nmax_connections -1\nmessage_size_limit 9000\n\
+     max_queued_bytes 100\npersistent_client_expiration 2w\npersistence true\ninclude_dir /\n",
+    "connection up\naddress localhost ::1:8883\nclientid a\nusername b\npassword c\nrestart_timeout 1 9\n\
+     topic # both 2 x/ \"\"\ntopic \"\" in 1 a b\nbridge_protocol_version mqttv50\nkeepalive_interval 9\n",
+];
 
 #[test]
 fn nearly_valid_input_breaks_no_parser() {
@@ -127,11 +137,20 @@ impl Fuzz {
             target("access files of mosquitto", text(&[ACCESS]), |input, _| {
                 str::from_utf8(&input[0]).is_ok_and(|text| convert(text).is_ok())
             }),
+            target("configurations of mosquitto", text(&MOSQUITTO_CONF), |input, folder| {
+                import_mosquitto::convert(&written(folder, &input[0]), folder).is_ok()
+            }),
+            target("databases of mosquitto", mosquitto_databases(), convert_database),
         ];
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        // The files that `MOSQUITTO_CONF` names.
+        for (name, text) in [("passwd", PASSWORDS), ("acl", ACCESS)] {
+            fs::write(folder.path().join(name), text).expect("writable");
+        }
         Fuzz {
             seed: setting("QUORATE_FUZZ_SEED").unwrap_or(1),
             end: setting("QUORATE_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds)),
-            folder: tempfile::tempdir().expect("a temporary folder"),
+            folder,
             targets,
         }
     }
@@ -184,6 +203,27 @@ fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     kinds
 }
 
+fn mosquitto_databases() -> Vec<Vec<Bytes>> {
+    let files = files_in(&root().join("real-runtime/tests/mosquitto/databases"), "db");
+    files.iter().map(|path| vec![fs::read(path).expect("readable").into()]).collect()
+}
+
+/// Every database that is accepted must give a valid backup.
+fn convert_database(input: &[Bytes], _: &Path) -> bool {
+    let Ok(database) = mosquitto::Database::parse(input[0].clone()) else { return false };
+    let options = mosquitto::Options {
+        id: 1,
+        now: WallTime::from_millis(1),
+        bridges: &BTreeMap::new(),
+        keeps_owners: true,
+        may_publish: &mut |_, _, _| true,
+    };
+    let mut file = Vec::new();
+    let summary = mosquitto::write_backup(&database, options, Cursor::new(&mut file)).expect("in memory");
+    assert_eq!(backup::verify(&file[..], drop).expect("a valid backup"), summary);
+    true
+}
+
 fn operators_frame(input: &[Bytes], _: &Path) -> bool {
     let mut frames = Vec::new();
     let split = Splitter::default().push(input[0].clone(), |frame| frames.push(frame));
@@ -219,6 +259,10 @@ fn read_log(input: &[Bytes], _: &Path) -> bool {
 
 fn written(folder: &Path, bytes: &[u8]) -> PathBuf {
     let path = folder.join("file");
+    // Truncating an existing file would make ext4 flush it.
+    if path.exists() {
+        fs::remove_file(&path).expect("removable");
+    }
     fs::write(&path, bytes).expect("writable");
     path
 }
