@@ -58,6 +58,7 @@ pages! {
     deployment: "deployment.md",
     listeners: "listeners.md",
     monitoring: "monitoring.md",
+    mosquitto: "mosquitto.md",
     operations: "operations.md",
     proxies: "proxies.md",
     recovery: "recovery.md",

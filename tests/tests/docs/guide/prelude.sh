@@ -24,6 +24,12 @@ stop() {
     pid=$(<"$session/$1.pid") && kill -KILL "$pid" && { wait "$pid" || true; }
 }
 
+# terminate NAME: like `stop`, but with SIGTERM. Fails unless the command exits with 0.
+terminate() {
+    local pid
+    pid=$(<"$session/$1.pid") && kill -TERM "$pid" && wait "$pid"
+}
+
 # await_line NAME TEXT: waits until NAME.log contains TEXT. Fails if the command has exited.
 await_line() {
     until grep --quiet "$2" "$session/work/$1.log"; do
