@@ -86,7 +86,7 @@ fn bridges_and_clients_of_3_1_are_served() {
         ("bridge < CONNACK 0x00", 1),
         ("old < CONNACK 0x00", 1),
         ("nameless < CONNACK 0x85", 1),
-        ("long < CONNACK 0x85", 1),
+        ("long < CONNACK 0x00", 1),
         ("bridge < PUBLISH t=with RETAIN as published q1 id=1 RETAIN", 1),
         ("old < PUBLISH t=with RETAIN as published q1 id=1", 1),
         ("bridge < PUBLISH t=of the bridge", 0),

@@ -21,9 +21,6 @@ use std::sync::Arc;
 /// The protocol level of MQTT 3.1.
 pub(super) const MQTT_3_1: u8 = 3;
 
-/// The longest client identifier in MQTT 3.1.
-const CLIENT_ID_CHARS_MAX_3_1: usize = 23;
-
 /// The length of a client identifier that the broker assigns.
 const ASSIGNED_CLIENT_ID_BYTES: usize = "q-0123456789abcdef".len();
 
@@ -243,12 +240,11 @@ pub(super) fn admit_bridge(
 
 /// Checks the client identifier against the rules of MQTT 3.1 and 3.1.1, before authentication.
 pub(super) fn check_connect(connect: &Connect, dialect: Dialect) -> Result<(), ConnRefusal> {
-    if dialect.level == MQTT_3_1
-        && !(1..=CLIENT_ID_CHARS_MAX_3_1).contains(&connect.client_id.chars().count())
-    {
+    // MQTT 3.1 also limits identifiers to 23 characters, but its clients rely on brokers that allow more.
+    if dialect.level == MQTT_3_1 && connect.client_id.is_empty() {
         return Err(ConnRefusal::connect(
             ReasonCode::ClientIdentifierNotValid,
-            "an MQTT 3.1 client identifier must have 1 to 23 characters",
+            "an MQTT 3.1 client identifier must not be empty",
         ));
     }
     if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {

@@ -40,14 +40,27 @@ impl Conn {
     }
 }
 
-/// Detects TLS or HTTP from a connection's first bytes, and returns an explanation for the log.
+/// Detects TLS, HTTP or a PROXY header from a connection's first bytes, and explains it for the log.
 pub(crate) fn detect_other_protocol(first: &[u8]) -> Option<&'static str> {
     const HTTP: [&[u8]; 6] = [b"GET ", b"POST ", b"PUT ", b"HEAD ", b"OPTIONS ", b"CONNECT "];
     if first.starts_with(&[0x16, 0x03]) {
         return Some("the client sent a TLS handshake to a plaintext port; connect without TLS");
     }
+    if first.starts_with(b"PROXY ") || first.starts_with(b"\r\n\r\n\0\r\nQUIT\n") {
+        return Some("a PROXY header came from an address that is not in `proxy.from` or `proxy_from`");
+    }
     let is_http = HTTP.iter().any(|method| first.starts_with(method));
     is_http.then_some(
         "the client sent HTTP to a plain MQTT port; MQTT over WebSocket needs a WebSocket listener",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_unexpected_proxy_header_names_the_option() {
+        for header in [&b"PROXY TCP4 192.0.2.7"[..], b"\r\n\r\n\0\r\nQUIT\n\x21"] {
+            assert!(super::detect_other_protocol(header).is_some_and(|why| why.contains("`proxy.from`")));
+        }
+    }
 }

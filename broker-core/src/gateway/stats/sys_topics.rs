@@ -156,8 +156,7 @@ pub(crate) fn is_reserved(topic: &TopicName) -> bool {
     if !topic.is_dollar() || topic.levels().next() != Some(RESERVED) {
         return false;
     }
-    let levels: Vec<&str> = topic.levels().skip(1).take(5).collect();
-    !matches!(levels[..], ["broker", "connection", _, "state"])
+    !topic.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
 }
 
 /// Builds a broker-generated retained QoS 0 message.

@@ -76,7 +76,8 @@ section! {
         action: AclAction,
         /// The topics that the rule applies to. `%c` expands to the client identifier and `%u` to
         /// the user name. The rule is skipped if the client has not supplied the required value. If
-        /// that value contains `/`, the rule can deny but not allow. If it contains `+` or `#`, the
+        /// that value contains `/`, the rule can deny but not allow. If an applied rule would get `+` or `#`,
+        /// the
         /// client is refused.
         #[example = "\"sensors/%u/#\""]
         filter: String,
