@@ -5,7 +5,8 @@
 //! emitted in that order.
 //!
 //! A line that cannot be converted with the same meaning fails the import, because a missing denial
-//! would grant access. Only lines without an effect in mosquitto are skipped.
+//! would grant access. Only lines without an effect in mosquitto, and grants of topics with a literal
+//! `%c` or `%u`, are skipped.
 
 use crate::commands::args::value;
 use crate::commands::output::print;
@@ -21,8 +22,12 @@ use std::path::{Path, PathBuf};
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// The reason why `$share` lines are skipped.
-pub(super) const INEFFECTIVE: &str =
+const INEFFECTIVE: &str =
     "a `$share` rule has no effect in mosquitto, which checks only the topics of messages";
+
+/// The reason why `topic` lines that grant a topic with `%c` or `%u` are skipped.
+const LITERAL_PLACEHOLDER: &str =
+    "mosquitto does not substitute `%c` or `%u` in a `topic` line; spell out the name, or use `pattern`";
 
 /// Defines the subcommand.
 pub(super) fn command() -> Command {
@@ -137,8 +142,8 @@ pub(super) struct AclFile<'a> {
     /// Each rule with its user's position in `ranks`. Rules from `pattern` lines have the highest
     /// rank, so they sort last.
     rules: Vec<(usize, AclRule)>,
-    /// The numbers of the lines that were skipped as [`INEFFECTIVE`].
-    pub(super) ineffective_lines: Vec<usize>,
+    /// The number of each skipped line, with the reason.
+    pub(super) skipped_lines: Vec<(usize, &'static str)>,
 }
 
 impl<'a> AclFile<'a> {
@@ -181,21 +186,25 @@ impl<'a> AclFile<'a> {
                 return Err(LineError::Tab(line.to_owned()));
             }
             ("topic" | "pattern", value) if split_access(value)?.2.starts_with("$share") => {
-                self.ineffective_lines.push(number);
+                self.skipped_lines.push((number, INEFFECTIVE));
             }
             ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
-            ("topic", value) if !value.is_empty() => self.add_topic(value)?,
+            ("topic", value) if !value.is_empty() => self.add_topic(value, number)?,
             _ => return Err(LineError::UnknownKeyword(line.to_owned())),
         }
         Ok(())
     }
 
-    fn add_topic(&mut self, value: &str) -> Result<(), LineError> {
+    fn add_topic(&mut self, value: &str, number: usize) -> Result<(), LineError> {
         if let Some(name) = self.user.filter(|name| name.contains(['*', '\0'])) {
             return Err(LineError::WildcardInUser(name.to_owned()));
         }
         if value.contains("%c") || value.contains("%u") {
-            return Err(LineError::PlaceholderInTopic(value.to_owned()));
+            if rule(None, value)?.access == AclAccess::Deny {
+                return Err(LineError::PlaceholderInTopic(value.to_owned()));
+            }
+            self.skipped_lines.push((number, LITERAL_PLACEHOLDER));
+            return Ok(());
         }
         let next = self.ranks.len();
         let rank = *self.ranks.entry(self.user).or_insert(next);
@@ -220,9 +229,8 @@ impl<'a> AclFile<'a> {
                  # move the denials that have neither `user` nor `anonymous` to the top.\n",
             );
         }
-        for line in &self.ineffective_lines {
-            writeln!(out, "\n# Line {line} is left out: {INEFFECTIVE}.")
-                .expect("writing to a String cannot fail");
+        for (line, reason) in &self.skipped_lines {
+            writeln!(out, "\n# Line {line} is left out: {reason}.").expect("writing to a String cannot fail");
         }
         if self.rules.is_empty() {
             out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");

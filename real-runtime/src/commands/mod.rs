@@ -46,7 +46,10 @@ const HELP_WIDTH: usize = 100;
 /// # Errors
 /// If the subcommand fails.
 pub fn run() -> Result<(), Failure> {
-    dispatch(&command().get_matches())
+    match command().try_get_matches() {
+        Ok(matches) => dispatch(&matches),
+        Err(error) => Err(import_mosquitto::advice_for(&error).unwrap_or_else(|| error.exit())),
+    }
 }
 
 /// Defines the whole command line. `--help` lists the subcommands in this order.
@@ -80,7 +83,8 @@ pub(crate) fn command() -> Command {
             admin::traffic::clients::command(),
             admin::traffic::sessions::command(),
             admin::traffic::retained::command(),
-            admin::traffic::publish::command(), admin::traffic::bridges::command(),
+            admin::traffic::publish::command(),
+            admin::traffic::bridges::command(),
             health::command(),
             admin::alerts::command(),
             bench::command(),
@@ -90,7 +94,7 @@ pub(crate) fn command() -> Command {
             join::command(),
             check::command(),
             import_acl::command(),
-import_mosquitto::command(),
+            import_mosquitto::command(),
             completions::command(),
             man::command(),
         ])

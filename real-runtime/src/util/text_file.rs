@@ -41,9 +41,14 @@ fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
 /// Splits `text` at LF or CRLF, or at CR if no LF separates its lines. Otherwise a stray CR could
 /// turn the rest of a comment into a line.
 pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> {
-    let body = text.trim_end_matches(['\r', '\n']);
-    let separator = if body.contains('\r') && !body.contains('\n') { '\r' } else { '\n' };
+    let separator = if has_cr_endings(text) { '\r' } else { '\n' };
     text.split_terminator(separator).map(|line| line.trim_end_matches(['\r', '\n']))
+}
+
+/// Whether `text` has several lines, and only CR separates them.
+pub(crate) fn has_cr_endings(text: &str) -> bool {
+    let body = text.trim_end_matches(['\r', '\n']);
+    body.contains('\r') && !body.contains('\n')
 }
 
 /// Atomically replaces the file at `path` with `text`: writes a temporary file in the same

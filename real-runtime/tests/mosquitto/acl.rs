@@ -1,7 +1,7 @@
 //! Differential tests: mosquitto and an imported node must make the same access decisions.
 
 use super::client::{Client, message};
-use super::lab::{HASH, Lab, is_installed, stop};
+use super::lab::{HASH, Lab, assert_has, is_installed, stop};
 use broker_core::codec::Version::V5;
 use broker_core::internal::base::rng::Rng;
 use std::collections::BTreeSet;
@@ -91,6 +91,47 @@ fn an_untidy_password_file_admits_the_same_users() {
     assert!(report.contains("passwd:7: the line is left out") && !report.contains("secret"), "{report}");
     let _node = lab.start_quorate("mqtt");
     assert_eq!(admitted(), ["a", "b", "g"].map(Some));
+}
+
+#[test]
+fn names_with_wildcards_get_their_own_rules_but_no_patterns() {
+    if !is_installed("mosquitto") {
+        return;
+    }
+    let lab = Lab::new(CONF);
+    lab.write("passwd", ["a", "a#b", "a+b"].map(|user| format!("{user}:{HASH}\n")).concat());
+    lab.write("acl", "pattern write pub/#\npattern $x/#\nuser a#b\ntopic own\nuser a\ntopic d/%u/#");
+    let granted = || {
+        [("c", "a"), ("c", "a#b"), ("c", "a+b"), ("c+", "a"), ("#c", "a")].map(|(id, user)| {
+            let mut client = Client::connect(lab.address, V5, id, Some(user), false);
+            let mut topics = vec!["pub/a", "$x/a", "own", "d/a/b"];
+            topics.retain(|topic| client.publish(message(topic, "x")));
+            topics.join(" ")
+        })
+    };
+    let expected = ["pub/a $x/a", "own", "", "", ""];
+    let mosquitto = lab.start_mosquitto();
+    assert_eq!(granted(), expected);
+    stop(mosquitto);
+    assert_has(&lab.import(), &["acl:6: the line is left out"]);
+    let _node = lab.start_quorate("mqtt");
+    assert_eq!(granted(), expected);
+}
+
+#[test]
+fn rules_for_unverified_names_fail_unless_they_equal_the_anonymous_rules() {
+    let lab = Lab::new("acl_file acl");
+    lab.write("acl", "topic lab/#\nuser a\ntopic read lab/#");
+    assert_has(&lab.refusal(), &["mosquitto.conf:1: acl_file: ", "the user \"a\"", "add a `password_file`"]);
+    lab.write("acl", "topic lab/#\nuser a\ntopic lab/#");
+    assert_has(&lab.import(), &["get the anonymous rules too"]);
+}
+
+#[test]
+fn remaining_differences_are_reported() {
+    let lab = Lab::new("acl_file acl");
+    lab.write("acl", "# rules\rpattern d/%c\r");
+    assert_has(&lab.import(), &["acl has CR line endings", "its will topic", "identifier contains `/`"]);
 }
 
 #[derive(Debug, PartialEq)]

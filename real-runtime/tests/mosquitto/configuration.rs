@@ -13,6 +13,10 @@ fn other_commands_name_a_mosquitto_configuration() {
     for (command, status) in [
         ("check FILE", 2),
         ("serve --config FILE", 2),
+        ("-c FILE", 2),
+        ("FILE", 2),
+        ("serve -v -c FILE", 2),
+        ("serve FILE", 2),
         ("members --config FILE", 2),
         ("users list --config FILE", 2),
         ("import-acl FILE", 1),
@@ -47,7 +51,8 @@ fn unsafe_and_invalid_lines_fail_with_their_place() {
             "3: use_username_as_clientid",
         ),
         ("password_file a;listener 1;listener 1", "3: listener: "),
-        ("password_file b;acl_file acl", "2: acl_file: mosquitto withholds"),
+        ("password_file b;acl_file acl", "2: acl_file: Quorate would refuse the user"),
+        ("acl_file acl", "1: acl_file: on a listener without a `password_file`"),
         ("acl_file missing", "1: acl_file: cannot find"),
         ("acl_file mosquitto.conf", "1: acl_file: mosquitto.conf:1: "),
         ("acl_flie acl", "1: the line that begins with \"acl_flie\""),
@@ -63,7 +68,7 @@ fn unsafe_and_invalid_lines_fail_with_their_place() {
         let lab = Lab::new(&conf.replace(';', "\n").replace("EACH", "per_listener_settings true"));
         lab.write("a", format!("alice:{HASH}"));
         lab.write("b", format!("bob+1:{HASH}"));
-        lab.write("acl", "pattern a");
+        lab.write("acl", "pattern %u");
         assert_has(&lab.refusal(), &[&format!("mosquitto.conf:{expected}")]);
     }
 }
@@ -192,4 +197,20 @@ fn a_bridge_keeps_the_defaults_of_mosquitto() {
     assert_eq!(lab.read("imported/bridge-site-1.password"), "a #secret\n");
     assert_has(&report, &[":12: bridge_insecure: ", ":13: local_password: "]);
     assert!(!report.contains("secret"), "{report}");
+}
+
+#[test]
+fn a_wrong_import_command_gets_specific_advice() {
+    let lab = Lab::new("LISTENER");
+    assert_has(lab.quorate("import-mosquitto .").sentence(1), &["is a directory", "./mosquitto.conf"]);
+    assert_has(&lab.quorate("import-mosquitto -c mosquitto.conf").stderr, &["unexpected argument '-c'"]);
+}
+
+#[test]
+fn a_missing_database_ends_the_output_with_a_warning() {
+    let lab = Lab::new("persistence true");
+    for text in [lab.import(), lab.read("imported/report.txt")] {
+        assert_has(text.rsplit("\n\n").next().expect("a paragraph"), &["WARNING: ", "--database FILE"]);
+    }
+    assert!(!lab.succeed("import-mosquitto mosquitto.conf --no-database --output b").contains("WARNING"));
 }

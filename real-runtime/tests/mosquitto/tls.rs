@@ -64,7 +64,7 @@ fn an_intermediate_in_the_ca_file_completes_the_chain() {
         let ended = lab.run("openssl", &format!("req -x509 {key} -subj /CN={name} -out {name}.crt{options}"));
         assert!(ended.status.success(), "{ended:?}");
     }
-    lab.import();
+    assert_has(&lab.import(), &[":4: certfile: the certificate and key are copied, so renewals"]);
     let _node = lab.start_quorate("mqtts");
     assert!(is_admitted(&lab, ""));
 }

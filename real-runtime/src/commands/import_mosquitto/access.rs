@@ -8,11 +8,12 @@ use super::files::Files;
 use super::listeners::{Authentication, Listener};
 use super::locator::Locator;
 use crate::auth::password_line;
-use crate::commands::import_acl::{AclFile, INEFFECTIVE};
+use crate::commands::import_acl::AclFile;
 use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use crate::error::Failure;
 use crate::util::text_file;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use toml_edit::{Array, Table, value};
 
 /// Password hashes by user name.
@@ -75,9 +76,22 @@ fn common_file<'a, T: Clone + PartialEq>(
     }
 }
 
+/// Reads a password or ACL file, and reports line endings that mosquitto does not recognize.
+fn read_file(directive: &Directive, locator: &Locator) -> Result<(PathBuf, String), Failure> {
+    let (path, text) = locator.read(directive)?;
+    if text_file::has_cr_endings(&text) {
+        directive.note(format!(
+            "{} has CR line endings, so mosquitto reads it as one line; every line is imported, which \
+             can grant more access, so review the file",
+            path.display()
+        ));
+    }
+    Ok((path, text))
+}
+
 /// Reads a password file. Like mosquitto, this skips invalid lines.
 fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure> {
-    let (path, text) = locator.read(directive)?;
+    let (path, text) = read_file(directive, locator)?;
     let mut users = Users::new();
     for (line, number) in text_file::lines(&text).zip(1_usize..) {
         let note = |text: String| directive.note(format!("{}:{number}: {text}", path.display()));
@@ -106,14 +120,11 @@ fn convert_rules(
     let (mut cache, read) = (BTreeMap::new(), |line: &Directive| read_rules(line, users, locator));
     let of_anonymous = common_file(anonymous(), "acl_file", &mut cache, read)?;
     let of_users = common_file(named(), "acl_file", &mut cache, read)?;
-    if of_anonymous.iter().flatten().any(needs_user) {
-        let unverified = anonymous().filter(|listener| listener.authentication == Authentication::None);
-        for line in unverified.filter_map(|listener| listener.security.peek("acl_file")) {
-            line.note(
-                "without a `password_file` all clients are anonymous, so the rules for users do not apply",
-            );
-        }
+    let unverified = anonymous().find(|listener| listener.authentication == Authentication::None);
+    if let Some(line) = unverified.and_then(|listener| listener.security.peek("acl_file")) {
+        check_unverified_names(line, of_anonymous.as_deref().unwrap_or_default())?;
     }
+    let [of_anonymous, of_users] = [of_anonymous, of_users].map(|rules| rules.map(restrict_patterns));
     if of_anonymous == of_users || anonymous().next().is_none() || named().next().is_none() {
         return Ok(of_users.or(of_anonymous).unwrap_or_default());
     }
@@ -135,6 +146,58 @@ fn convert_rules(
     Ok(if rules.is_empty() { AclFile::default().ordered_rules() } else { rules })
 }
 
+/// Fails if `rules` depend on a user name, which Quorate ignores on a listener without authentication.
+fn check_unverified_names(acl_file: &Directive, rules: &[AclRule]) -> Result<(), Failure> {
+    let mut by_user: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+    for rule in rules {
+        if let Some(user) = &rule.user {
+            by_user.entry(user).or_default().push((rule.access, rule.action, &rule.filter));
+        }
+    }
+    let of_anonymous = by_user.remove(ANONYMOUS).unwrap_or_default();
+    let user = by_user.iter().find(|(_, rules)| **rules != of_anonymous);
+    let pattern = rules.iter().find(|rule| rule.filter.contains("%u"));
+    let affected = user
+        .map(|(name, _)| format!("the rules of the user {name:?}"))
+        .or_else(|| pattern.map(|rule| format!("the pattern {:?}", rule.filter)));
+    if let Some(affected) = affected {
+        return Err(acl_file.error(format!(
+            "on a listener without a `password_file`, Quorate treats every client as anonymous, so \
+             {affected} would not apply; add a `password_file` (an empty one if all users have \
+             certificates), or remove the `user` sections and `%u` patterns"
+        )));
+    }
+    if !of_anonymous.is_empty() {
+        acl_file.note("without a `password_file`, clients that send a user name get the anonymous rules too");
+    }
+    Ok(())
+}
+
+/// Inserts denials before the patterns, which mosquitto withholds from a client whose user name or
+/// identifier contains `+` or `#`.
+fn restrict_patterns(mut rules: Vec<AclRule>) -> Vec<AclRule> {
+    let patterns = rules.split_off(rules.partition_point(|rule| rule.user.is_some()));
+    for placeholder in ["%u", "%c"] {
+        // A rule that inserts the name already refuses such a client. `#` does not match `$` topics.
+        let filters: BTreeSet<&str> = patterns
+            .iter()
+            .filter(|rule| rule.access == AclAccess::Allow && !rule.filter.contains(placeholder))
+            .map(|rule| if rule.filter.starts_with(['$', '%']) { rule.filter.as_str() } else { "#" })
+            .collect();
+        for filter in filters {
+            rules.extend(["*+*", "*#*"].map(|name| AclRule {
+                user: (placeholder == "%u").then(|| name.to_owned()),
+                client: (placeholder == "%c").then(|| name.to_owned()),
+                access: AclAccess::Deny,
+                action: AclAction::All,
+                filter: filter.to_owned(),
+            }));
+        }
+    }
+    rules.extend(patterns);
+    rules
+}
+
 fn needs_user(rule: &AclRule) -> bool {
     rule.user.as_deref().is_some_and(|user| user != ANONYMOUS) || rule.filter.contains("%u")
 }
@@ -147,18 +210,30 @@ fn allow_all() -> Vec<AclRule> {
 }
 
 fn read_rules(directive: &Directive, users: &Users, locator: &Locator) -> Result<Vec<AclRule>, Failure> {
-    let (path, text) = locator.read(directive)?;
+    let (path, text) = read_file(directive, locator)?;
     let file = AclFile::parse(&text).map_err(|why| directive.error(format!("{}:{why}", path.display())))?;
-    for line in &file.ineffective_lines {
-        directive.note(format!("{}:{line}: {INEFFECTIVE}", path.display()));
+    for (line, reason) in &file.skipped_lines {
+        directive.note(format!("{}:{line}: the line is left out: {reason}", path.display()));
     }
+    directive.note(
+        "Quorate refuses a client that may not publish its will topic, whereas mosquitto accepts it and \
+         drops the will; allow the will topics of your clients",
+    );
     let rules = file.ordered_rules();
-    let has_patterns = rules.iter().any(|rule| rule.user.is_none() && rule.access == AclAccess::Allow);
-    match users.keys().find(|name| has_patterns && name.contains(['+', '#'])) {
+    let uses = |placeholder: &str| rules.iter().any(|rule| rule.filter.contains(placeholder));
+    for (placeholder, name) in [("%c", "identifier"), ("%u", "user name")] {
+        if uses(placeholder) {
+            directive.note(format!(
+                "patterns with `{placeholder}` grant nothing to a client whose {name} contains `/`, and \
+                 refuse its connection if it contains `+` or `#`; rename such clients"
+            ));
+        }
+    }
+    match users.keys().find(|name| name.contains(['+', '#'])).filter(|_| uses("%u")) {
         None => Ok(rules),
         Some(name) => Err(directive.error(format!(
-            "mosquitto withholds all `pattern` lines from the user {name:?}, whose name has a wildcard, and \
-             Quorate does not; rename the user"
+            "Quorate would refuse the user {name:?}, because `%u` would insert a wildcard into a pattern; \
+             rename the user"
         ))),
     }
 }

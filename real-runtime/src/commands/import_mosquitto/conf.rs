@@ -29,6 +29,13 @@ pub(super) struct Conf {
 
 impl Conf {
     pub(super) fn read(path: &Path, locator: &Locator) -> Result<Self, Failure> {
+        if path.is_dir() {
+            return Err(Failure::run(format!(
+                "{} is a directory; name the configuration file, such as {}",
+                path.display(),
+                path.join("mosquitto.conf").display()
+            )));
+        }
         let mut conf = Conf::default();
         conf.add_file(path, &locator::read(path).map_err(Failure::run)?, Some(locator))?;
         Ok(conf)

@@ -87,7 +87,7 @@ impl Locator {
     pub(super) fn find(&self, directive: &Directive) -> Result<PathBuf, Failure> {
         self.try_find(directive, &directive.value)?.ok_or_else(|| {
             directive.error(format!(
-                "cannot find {:?}; copy it next to the configuration, or give its place with --map FROM=TO",
+                "cannot find {:?}; copy it next to the configuration, or give its path with --map FROM=TO",
                 directive.value
             ))
         })

@@ -23,6 +23,8 @@ mod unsupported;
 use crate::commands::args::{flag, value};
 use crate::error::Failure;
 use crate::util::address::Host;
+use crate::util::mosquitto_conf;
+use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use persistence::DatabaseChoice;
 use plan::{Plan, Request};
@@ -77,6 +79,21 @@ pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
     let request =
         Request { conf: conf.to_owned(), maps, database: DatabaseChoice::Configured, nodes: Vec::new() };
     Plan::new(&request).map(|plan| plan.configurations.concat())
+}
+
+/// Replaces the usage `error` if the process arguments name a `mosquitto.conf`, as in `quorate -c FILE`.
+pub(super) fn advice_for(error: &clap::Error) -> Option<Failure> {
+    let arguments = || std::env::args_os().skip(1);
+    if !matches!(error.kind(), ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand)
+        || arguments().next()? == command().get_name()
+    {
+        return None;
+    }
+    // Opening a pipe could block.
+    let mut files = arguments().map(PathBuf::from).filter(|path| path.is_file());
+    let conf =
+        files.find(|path| locator::read(path).is_ok_and(|text| mosquitto_conf::is_recognized(&text)))?;
+    Some(Failure::usage(format!("{}: {}", conf.display(), mosquitto_conf::ADVICE)))
 }
 
 fn parse_map(text: &str) -> Result<(PathBuf, PathBuf), &'static str> {

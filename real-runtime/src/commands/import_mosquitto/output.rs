@@ -24,6 +24,12 @@ const REPORT_FILE: &str = "report.txt";
 /// Every file is readable only by its owner.
 const MODE: u32 = 0o600;
 
+const MISSING_DATABASE: &str = "
+WARNING: mosquitto's database was not found. No sessions, queued or retained messages were imported.
+  To keep them, stop mosquitto so that it saves the database, and import again into a new directory
+  with --database FILE. To start without them, continue; --no-database silences this warning.
+";
+
 pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Failure> {
     if fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_some()) {
         return Err(Failure::run(format!(
@@ -42,8 +48,9 @@ pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Fa
     let backup =
         plan.database.as_ref().map(|database| save_backup(plan, database, &folder.join(BACKUP_FILE)));
     let report = report(plan, backup.transpose().map_err(failed)?.as_ref());
+    let warning = if plan.is_database_missing { MISSING_DATABASE } else { "" };
     let save = |name: &str, text: &str| text_file::replace(&folder.join(name), text, MODE).map_err(failed);
-    save(REPORT_FILE, &report)?;
+    save(REPORT_FILE, &format!("{report}{warning}"))?;
     if nodes.is_empty() {
         // With this directory in place, `./data` does not depend on the working directory.
         directories.create(folder.join("data")).map_err(failed)?;
@@ -52,7 +59,7 @@ pub(super) fn write(plan: &Plan, nodes: &[Host], folder: &Path) -> Result<(), Fa
     } else {
         prepare::write_nodes(folder, nodes, plan.configurations.clone(), &plan.files.0)?;
     }
-    print(&format!("{report}\n{}", next_steps(plan, nodes, folder)))
+    print(&format!("{report}\n{}{warning}", next_steps(plan, nodes, folder)))
 }
 
 fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summary> {

@@ -34,15 +34,17 @@ pub(super) fn read(
             let written = written.strip_prefix("./").unwrap_or(&written);
             let path = locator.try_find(line, written)?;
             if path.is_none() {
-                line.note(format!(
-                    "cannot find {written:?}, so no sessions and messages are imported; name it with \
-                     --database"
-                ));
+                line.note(format!("cannot find {written:?}, so no sessions and messages are imported"));
             }
             path.map(|path| parse(&path).map_err(|why| line.error(why))).transpose()
         }
         (DatabaseChoice::Configured | DatabaseChoice::None, _) => Ok(None),
     }
+}
+
+/// Whether the configuration has a database that the command line neither replaces nor excludes.
+pub(super) fn is_expected(global: &Section, choice: &DatabaseChoice) -> Result<bool, Failure> {
+    Ok(matches!(choice, DatabaseChoice::Configured) && global.boolean("persistence", false)?)
 }
 
 fn parse(path: &Path) -> Result<Database, String> {

@@ -37,6 +37,8 @@ pub(super) struct Plan {
     pub(super) access: Access,
     pub(super) bridges: BTreeMap<String, BridgeSession>,
     pub(super) database: Option<Database>,
+    /// Whether the configured database was not found.
+    pub(super) is_database_missing: bool,
     pub(super) checks_retain_source: bool,
     /// One line for each file that was read.
     pub(super) sources: Vec<String>,
@@ -95,6 +97,8 @@ impl Plan {
             ignores_names: listeners.iter().any(|listener| listener.authentication == Authentication::None),
             access,
             bridges: bridges.sessions,
+            is_database_missing: database.is_none()
+                && persistence::is_expected(&conf.global, &request.database)?,
             database,
             checks_retain_source,
             sources: locator.report(),

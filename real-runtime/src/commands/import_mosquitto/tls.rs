@@ -112,6 +112,10 @@ impl Identity {
                 "the key is not RSA of 2048 to 4096 bits, P-256, P-384 or Ed25519; issue a new certificate",
             )
         })?;
+        certfile.note(
+            "the certificate and key are copied, so renewals, such as those of Let's Encrypt, do not reach \
+             them; point `certificate` and `key` in quorate.toml at the renewed files",
+        );
         Ok(Some(Identity { chain, key }))
     }
 
