@@ -66,7 +66,7 @@ impl LocalConnection {
                 }
                 Packet::UnsubAck(ack) => (ack.reasons, ack.properties.reason_string),
                 Packet::Disconnect(end) if end.reason == ReasonCode::SessionTakenOver => {
-                    return Err("another node has taken over the bridge".to_owned());
+                    return Err("the local session was taken over or deleted".to_owned());
                 }
                 Packet::Disconnect(end) => (vec![end.reason], end.properties.reason_string),
                 packet => return Ok(Some(packet)),
