@@ -28,6 +28,11 @@ pub(super) async fn accept_with_policy<L>(
     L: Listener,
     L::Stream: Stream,
 {
+    // A standalone node could otherwise acknowledge messages before a new bridge queues them.
+    #[cfg(not(madsim))]
+    if node.borrow().directory().is_none() {
+        Node::await_bridge_subscriptions(&node).await;
+    }
     loop {
         match listener.accept().await {
             Ok((stream, peer)) => {
