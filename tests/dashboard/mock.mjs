@@ -64,6 +64,7 @@ async function answer(scene, request, response) {
     "/api/v1/sessions": () => page(scene.sessionsOf(wanted)),
     "/api/v1/retained": () => page(scene.retainedOf(wanted)),
     "/api/v1/subscriptions": () => page(scene.subscriptionsOf(wanted)),
+    "/api/v1/bridges": () => page(scene.bridges()),
     "/api/v1/events": () => scene.eventsAfter(searchParams.get("after") ?? ""),
   };
   if (!(pathname in answers)) return response.writeHead(404).end();

@@ -350,6 +350,22 @@ export class Scene {
       }));
   }
 
+  /** A remote broker chooses the reason string in a bridge's error. */
+  bridges() {
+    return (this.hostile ? HOSTILE : [null]).map((error, i) => ({
+      name: `site${i + 1}`,
+      state: error ? "connecting" : "connected",
+      node: 1,
+      address: "central.example:8883",
+      queued_messages: 12,
+      queued_bytes: 1200,
+      sent: 3400,
+      received: 56,
+      dropped: 0,
+      error,
+    }));
+  }
+
   subscriptionsOf({ search }) {
     return this.names()
       .slice(0, 40)

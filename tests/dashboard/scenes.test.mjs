@@ -74,7 +74,7 @@ test("client-supplied text is escaped in every list and in a trace, at phone wid
   try {
     await tab.go(server.url);
     await tab.until(`location.href === "${server.url}" && !document.querySelector("#picture").hidden`);
-    for (const name of ["clients", "sessions", "retained", "subscriptions"]) {
+    for (const name of ["clients", "sessions", "retained", "bridges", "subscriptions"]) {
       await tab.until(
         `document.querySelector("#tab-${name}").click(), document.querySelector("#panel-${name} tbody tr") !== null`,
       );
