@@ -69,12 +69,13 @@ fn bridge_to_mosquitto(protocol: &str) {
     if !has_loopback_network() || !(runs("mosquitto", &["--help"]) || skip("mosquitto is not installed")) {
         return;
     }
-    let (wan, mut local) = (Wan::default(), Cluster::new(settings()));
+    let (wan, mut local) =
+        (Wan::default(), Cluster::new(Settings { limits: "receive_max = 65535\n", ..settings() }));
     let (folder, far) = (local.folder().to_owned(), [local.address(9)]);
     run(&folder, &binary(), "certs certs central,central.example site");
     run(&folder, Path::new("mosquitto_passwd"), "-c -b users site secret");
     fs::write(folder.join("password"), "secret\r\n").expect("the folder is writable");
-    let mut broker = mosquitto(&folder, far[0]);
+    let mut broker = mosquitto(&folder, far[0], protocol);
     let address = wan.proxy(SocketAddr::new(far[0].ip(), 8883));
     let options = format!(
         "address = '{address}'\nprotocol = '{protocol}'\nuser = 'site'\npassword_file = 'password'\n\
@@ -103,17 +104,20 @@ fn bridge_to_mosquitto(protocol: &str) {
     eventually("mosquitto's save", || folder.join("mosquitto.db").exists());
     broker.kill_9();
     wan.set_cut(false);
-    broker = mosquitto(&folder, far[0]);
+    broker = mosquitto(&folder, far[0], protocol);
     flows.iter().for_each(Flow::await_deliveries);
     flows.into_iter().for_each(Flow::finish);
     broker.stop(LIMIT);
 }
 
-fn mosquitto(folder: &Path, address: SocketAddr) -> Process {
+/// mosquitto 2.0.11 lets new messages overtake a backlog that exceeds its window, for any subscriber. The
+/// window is `max_inflight_messages` in MQTT 3, and the bridge's `limits.receive_max` in MQTT 5.0.
+fn mosquitto(folder: &Path, address: SocketAddr, protocol: &str) -> Process {
+    let window = if protocol == "5.0" { "" } else { "max_inflight_messages 0\n" };
     let (host, port) = (address.ip(), address.port());
     let config = format!(
         "per_listener_settings true\nuser root\npersistence true\nmax_queued_messages 0\nset_tcp_nodelay true\n\
-         listener {port} {host}\nallow_anonymous true\n\
+         {window}listener {port} {host}\nallow_anonymous true\n\
          listener 8883 {host}\npassword_file users\nrequire_certificate true\n\
          cafile certs/ca.crt\ncertfile certs/central.crt\nkeyfile certs/central.key\n"
     );
