@@ -1,5 +1,7 @@
 //! An application message, independent of the packets that carry it.
 
+pub(crate) mod audience;
+
 use crate::base::ids::NodeId;
 use crate::base::text;
 use crate::base::time::{Duration, WallTime};

@@ -4,6 +4,7 @@ mod backlog;
 mod backup;
 mod bridge;
 mod fan_out;
+mod federated_groups;
 mod federated_timeouts;
 mod leadership_transfer;
 mod nodes;

@@ -173,7 +173,7 @@ pub const ALL: [Architecture; 8] = [
     Architecture {
         name: "routes",
         kind: federated(RoutingPolicy::Routes, Forward::Durable),
-        shortcomings: &[SHARED, RETAINED, TWICE, LATE, STRANDED, HALVES, TWO_SESSIONS],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, TWO_SESSIONS],
     },
     Architecture {
         name: "routes-refusing",
@@ -182,7 +182,7 @@ pub const ALL: [Architecture; 8] = [
             forward: Forward::Durable,
             apart: PartitionPolicy::all(Availability::Refuse),
         }),
-        shortcomings: &[SHARED, RETAINED, TWICE, LATE, STRANDED, HALVES],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES],
     },
     Architecture { name: "ownership", kind: Kind::Ownership { shards: 16, replicas: 3 }, shortcomings: &[] },
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },

@@ -12,6 +12,7 @@ use crate::base::time::Instant;
 use crate::codec;
 use crate::codec::packet::{ConnAck, Connect, Disconnect, Packet, QoS, Version};
 use crate::codec::{Dialect, Framer, ReasonCode};
+use crate::message::audience;
 use crate::topic::TopicName;
 use crate::view::entries::ReconnectRisk;
 use bytestring::ByteString;
@@ -72,6 +73,8 @@ pub(crate) struct Conn {
     pub(crate) auth: LazyBox<AuthState>,
     /// Whether the other end is another node.
     pub(crate) is_peer: bool,
+    /// Whether the other end is a node that understands the [`audience`] of a message.
+    pub(crate) supports_audience: bool,
     pub(crate) bridge: Option<BridgeRole>,
     pub(crate) framer: Framer,
     pub(crate) send_buffer: SendBuffer,
@@ -99,9 +102,10 @@ impl Conn {
             peer: peer.into(),
             auth: LazyBox::default(),
             is_peer,
+            supports_audience: false,
             bridge: None,
             framer: Framer::new(if is_peer {
-                limits.peer_packet_bytes_max()
+                audience::packet_bytes_max(limits)
             } else {
                 limits.handshake_packet_bytes_max()
             }),

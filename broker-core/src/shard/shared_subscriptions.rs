@@ -1,12 +1,14 @@
 //! Shared subscriptions: each message goes to one member of each group that matches. \[MQTT-4.8.2\]
 
+pub(super) mod peers;
+
 use super::participant::{Participants, Recipient};
 use super::session::Subscription;
 use super::session::read_rules::ReadRules;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::QoS;
-use crate::message::Message;
+use crate::message::{Message, is_node};
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
 use serde::{Deserialize, Serialize};
@@ -29,9 +31,16 @@ pub(crate) struct Reassignment {
 /// The members with the same share name and filter, and their round-robin cursor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Group {
+    /// The sessions of peer nodes, followed by those of clients.
     members: Vec<GroupMember>,
+    /// The cursor over the clients, plus [`NODE_TURN`] times the cursor over the nodes.
     turn: u64,
+    /// The number of peers in `members`.
+    #[serde(skip)]
+    peers: usize,
 }
+
+const NODE_TURN: u64 = 1 << 32;
 
 /// All shared subscription groups of a shard.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +71,17 @@ impl SharedSubscriptions {
         SharedSubscriptions { groups, read_rules, routes }
     }
 
+    /// Restores the number of peers in each group, which a snapshot omits.
+    pub(super) fn with_peers(mut self, participants: &Participants) -> Self {
+        let peers = participants.by_session().values().filter(|session| is_node(&session.client_id));
+        for filter in peers.flat_map(|peer| peer.routes.keys()) {
+            if let Some(group) = self.groups.groups.get_mut(filter) {
+                group.peers = group.members.len().min(group.peers + 1);
+            }
+        }
+        self
+    }
+
     pub(super) fn groups(&self) -> &SharedMap<TopicFilter, Group> {
         &self.groups.groups
     }
@@ -83,19 +103,23 @@ impl SharedSubscriptions {
         found
     }
 
-    /// The filters of the groups that match `topic`.
-    pub(super) fn matching(&self, topic: &TopicName) -> Vec<TopicFilter> {
-        let mut filters = Vec::new();
-        self.routes.for_each_match(topic, |filter, ()| filters.push(filter.clone()));
-        filters
-    }
-
     /// Adds a member to a group, or changes the options of an existing member.
-    pub(super) fn subscribe(&mut self, filter: &TopicFilter, member: GroupMember, is_member: bool) {
+    pub(super) fn subscribe(
+        &mut self,
+        filter: &TopicFilter,
+        member: GroupMember,
+        is_member: bool,
+        is_peer: bool,
+    ) {
         if is_member {
-            self.groups.update(filter, member);
-        } else if self.groups.join(filter, member) {
+            return self.groups.update(filter, member);
+        }
+        if self.groups.join(filter, member) {
             self.routes.insert(filter, filter.clone(), ());
+        }
+        if is_peer && let Some(group) = self.groups.groups.get_mut(filter) {
+            group.members[group.peers..].rotate_right(1);
+            group.peers += 1;
         }
     }
 
@@ -142,7 +166,7 @@ impl SharedSubscriptions {
     }
 
     /// Like [`SharedSubscriptions::pick_member`], for a message that is not logged.
-    pub(super) fn pick_volatile(
+    fn pick_volatile(
         &self,
         group: &TopicFilter,
         topic: &TopicName,
@@ -178,6 +202,36 @@ impl GroupMember {
     }
 }
 
+impl Group {
+    fn clients(&self) -> &[GroupMember] {
+        &self.members[self.peers..]
+    }
+
+    /// The index of the client that [`Groups::pick`] would choose.
+    fn next_client(
+        &self,
+        eligible: impl Fn(Incarnation) -> bool,
+        connected: impl Fn(Incarnation) -> bool,
+    ) -> Option<usize> {
+        let (clients, turn) = (self.clients(), self.turn % NODE_TURN);
+        let count = clients.len() as u64;
+        let index_at = |offset: u64| {
+            usize::try_from((turn + offset) % count).expect("the index is below the member count")
+        };
+        let in_rotation = || (0..count).map(index_at).filter(|&index| eligible(clients[index].session));
+        in_rotation().find(|&index| connected(clients[index].session)).or_else(|| {
+            in_rotation().find(|&index| clients[index].subscription.options.qos > QoS::AtMostOnce)
+        })
+    }
+
+    /// Returns the cursor over the nodes, and advances it.
+    fn next_node(&mut self) -> u64 {
+        let turn = self.turn / NODE_TURN;
+        self.turn = self.turn.wrapping_add(NODE_TURN);
+        turn
+    }
+}
+
 impl Groups {
     /// The filters of all groups.
     fn filters(&self) -> impl Iterator<Item = &TopicFilter> {
@@ -210,6 +264,7 @@ impl Groups {
     /// Removes a member. True if the group became empty and was removed.
     fn leave(&mut self, filter: &TopicFilter, session: Incarnation) -> bool {
         let Some(group) = self.groups.get_mut(filter) else { return false };
+        group.peers -= usize::from(group.members[..group.peers].iter().any(|peer| peer.session == session));
         group.members.retain(|member| member.session != session);
         let empty = group.members.is_empty();
         if empty {
@@ -228,16 +283,9 @@ impl Groups {
         connected: impl Fn(Incarnation) -> bool,
     ) -> Option<GroupMember> {
         let group = self.groups.get_mut(filter)?;
-        let count = group.members.len() as u64;
-        let index_at = |offset: u64| {
-            usize::try_from((group.turn + offset) % count).expect("the index is below the member count")
-        };
-        let in_rotation = || (0..count).map(index_at).filter(|&index| eligible(group.members[index].session));
-        let chosen = in_rotation().find(|&index| connected(group.members[index].session)).or_else(|| {
-            in_rotation().find(|&index| group.members[index].subscription.options.qos > QoS::AtMostOnce)
-        })?;
-        group.turn = (chosen as u64 + 1) % count;
-        Some(group.members[chosen])
+        let chosen = group.next_client(eligible, connected)?;
+        group.turn = group.turn - group.turn % NODE_TURN + ((chosen + 1) % group.clients().len()) as u64;
+        Some(group.clients()[chosen])
     }
 
     /// Chooses the shared subscription member for a message that bypasses the log: the member at
@@ -250,7 +298,7 @@ impl Groups {
         rotation: u64,
         connected: impl Fn(Incarnation) -> bool,
     ) -> Option<GroupMember> {
-        let members = &self.groups.get(filter)?.members;
+        let members = self.groups.get(filter)?.clients();
         let (round, index) = (rotation.checked_div(members.len() as u64)?, rotation % members.len() as u64);
         let index = usize::try_from(index).expect("the index is below the member count");
         if connected(members[index].session) {

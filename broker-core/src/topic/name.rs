@@ -70,6 +70,15 @@ impl TopicName {
     pub fn is_dollar(&self) -> bool {
         self.0.starts_with('$')
     }
+
+    /// Whether only the broker may publish to this topic. As an exception within `$SYS`, a mosquitto
+    /// bridge may publish its state under `$SYS/broker/connection/`.
+    pub(crate) fn is_reserved(&self) -> bool {
+        if !self.is_dollar() || self.levels().next() != Some("$SYS") {
+            return false;
+        }
+        !self.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
+    }
 }
 
 impl fmt::Display for TopicName {

@@ -24,7 +24,7 @@ use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::DiskSpace;
 use broker_core::wal::{DataId, Wal, WalOptions};
-use broker_core::{Broker, ClusterSetup, Durability, Input, Output, Setup};
+use broker_core::{Broker, ClusterSetup, Durability, Federation, Input, Output, Setup};
 use bytes::{Bytes, BytesMut};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Cursor;
@@ -52,6 +52,14 @@ pub(crate) struct Testbed {
     pub(crate) limits: Limits,
     /// The protocol of all packets from now on.
     pub(crate) version: Version,
+    /// Makes the nodes that start from now on federated.
+    pub(crate) federation: Option<Federation>,
+    /// The permissions of the clients that connect from now on.
+    pub(crate) permissions: Permissions,
+    /// The frames from the first node to the second stay in flight.
+    pub(crate) delayed: Option<(u32, u32)>,
+    /// Changes each frame on arrival.
+    pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
     /// The number of frames that nodes have received.
     pub(crate) frame_count: usize,
@@ -86,6 +94,10 @@ impl Testbed {
             limits: Limits::default(),
             version: Version::V5,
             key: FoundingKey::DEFAULT,
+            federation: None,
+            permissions: Permissions::all(),
+            delayed: None,
+            rewrite: |frame| frame,
             frame_count: 0,
             groups: GroupLimits::default(),
             backlog: BacklogPolicy {
@@ -132,8 +144,11 @@ impl Testbed {
         let options = WalOptions { node, data_id: DataId(node.0.into()), segment_bytes: 64 << 10 };
         let (mut wal, recovered) = Wal::open(disk, options).expect("the log opens");
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
-        let mut broker = broker::open_with_key(FeatureLevel::NEWEST, self.key, setup, recovered, self.now)
-            .expect("the node opens");
+        let mut broker = match self.federation {
+            Some(federation) => broker::open_federated(federation, setup, recovered, self.now),
+            None => broker::open_with_key(FeatureLevel::NEWEST, self.key, setup, recovered, self.now),
+        }
+        .expect("the node opens");
         let options = BacklogOptions { policy: self.backlog, margin_bytes: 1 << 30 };
         broker
             .segment_port()
@@ -179,13 +194,16 @@ impl Testbed {
     }
 
     fn settle(&mut self) {
+        let mut delayed = VecDeque::new();
         while let Some((from, to, frame)) = self.frames.pop_front() {
-            if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
+            if self.delayed == Some((from.0, to.0)) {
+                delayed.push_back((from, to, frame));
+            } else if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
                 self.frame_count += 1;
-
-                self.input(to, Input::PeerFrame { peer: from, frame });
+                self.input(to, Input::PeerFrame { peer: from, frame: (self.rewrite)(frame) });
             }
         }
+        self.frames = delayed;
     }
 
     fn input(&mut self, to: NodeId, input: Input) {
@@ -212,7 +230,7 @@ impl Testbed {
                     }
                     Output::SendPeer { peer, frame } => self.frames.push_back((to, peer, frame)),
                     Output::Authenticate { conn, .. } => {
-                        let decision = Decision::Allowed(Arc::new(Permissions::all()));
+                        let decision = Decision::Allowed(Arc::new(self.permissions.clone()));
                         inputs.push_back(Input::Authenticated { conn, decision });
                     }
                     Output::SendClient { conn, bytes } => {
@@ -273,8 +291,12 @@ impl Testbed {
 
     /// Sends CONNECT to the nodes in turn, and returns the reason and Session Present.
     pub(crate) fn connect_with(&mut self, connect: Connect) -> (ConnId, ReasonCode, bool) {
-        let conn = ConnId(self.received.len() as u64 + 1);
-        let node = *self.nodes.keys().cycle().nth(conn.0 as usize).expect("a node is running");
+        let node = self.nodes.keys().cycle().nth(self.received.len() + 1).expect("a node is running");
+        self.connect_at(node.0, connect)
+    }
+
+    pub(crate) fn connect_at(&mut self, node: u32, connect: Connect) -> (ConnId, ReasonCode, bool) {
+        let (conn, node) = (ConnId(self.received.len() as u64 + 1), NodeId(node));
         self.received.insert(conn, (node, Framer::new(1 << 24)));
         self.input(node, Input::ClientOpened { conn, peer: String::new() });
         self.send(conn, Packet::Connect(Box::new(connect)));

@@ -69,7 +69,12 @@ impl Centralized {
                 }
                 let message_of = |queued: &Queued| self.state.message_in_memory(queued.offset);
                 chunk.slots.push(match slot {
-                    Slot::Waiting(queued) if has(position, &*message_of(queued)?) => Slot::Done,
+                    // A message of a shared subscription is sent to only one node.
+                    Slot::Waiting(queued)
+                        if queued.group.is_none() && has(position, &*message_of(queued)?) =>
+                    {
+                        Slot::Done
+                    }
                     Slot::Waiting(queued) => {
                         let message = message_of(queued)?;
                         bytes += message.size();
@@ -141,6 +146,16 @@ impl Centralized {
     /// Whether a WAL record is committed and applied.
     pub(in crate::architecture) fn has_applied(&self, lsn: Lsn) -> bool {
         self.group.applied() >= lsn
+    }
+
+    /// Removes the shared subscriptions of a session.
+    pub(in crate::architecture) fn leave_groups(&mut self, client_id: &str, gateway: &Gateway) {
+        let Some(record) = self.state.session_of(client_id) else { return };
+        let groups = record.subscriptions.keys().filter(|filter| filter.share().is_some());
+        let (session, filters) = (record.attachment(), groups.cloned().collect::<Vec<_>>());
+        if !filters.is_empty() {
+            self.propose(gateway, Op::Unsubscribe { session, filters }, Ticket::Silent, true);
+        }
     }
 
     /// Removes all subscriptions of a session.

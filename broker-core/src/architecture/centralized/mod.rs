@@ -10,6 +10,7 @@ mod architecture_impl;
 mod attach;
 mod backlog;
 mod lazy_commit;
+mod member_changes;
 mod migration;
 mod snapshot;
 mod subscribe;
@@ -89,6 +90,8 @@ pub struct Centralized {
     cut_off: Option<ConnId>,
     pending_wills: PendingWills,
     admin: admin::AdminRequests,
+    /// `None` unless the changes are being recorded.
+    member_changes: Option<Vec<member_changes::MemberChange>>,
 }
 
 impl Centralized {
@@ -130,6 +133,7 @@ impl Centralized {
             cut_off: None,
             pending_wills: PendingWills::default(),
             admin: admin::AdminRequests::default(),
+            member_changes: None,
         }
     }
 
@@ -266,7 +270,13 @@ impl Centralized {
     pub fn advance(&mut self, gateway: &mut Gateway) {
         while let Some(commit) = self.group.next_commit() {
             let mut effects = std::mem::take(&mut self.effects);
-            let verdict = commit.entry.map(|entry| self.state.apply(&entry, &mut effects));
+            let verdict = commit.entry.map(|entry| {
+                let verdict = self.state.apply(&entry, &mut effects);
+                if let Some(changes) = &mut self.member_changes {
+                    member_changes::record(&entry.op, &effects, &self.state, changes);
+                }
+                verdict
+            });
             self.on_commit(commit.ticket, verdict, commit.committed, &mut effects, gateway);
             self.effects = effects;
         }

@@ -7,12 +7,17 @@ use crate::api::Output;
 use crate::base::format;
 use crate::base::ids::NodeId;
 use crate::gateway::Gateway;
+use crate::shard::Presence;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
 /// The format version. No frame of another architecture starts with this byte.
 const VERSION: u8 = 32;
+
+/// The bit of [`Hello::end`] that announces support for [`Frame::Groups`] and for the
+/// [audience](crate::message::audience) of messages. Older versions echo it as part of the counter.
+pub(super) const SUPPORTS_GROUPS: u64 = 1 << 63;
 
 /// A message between federated nodes. The variant order is part of the wire format, so append new
 /// variants.
@@ -47,13 +52,16 @@ pub(super) enum Frame {
     Settled { requester: NodeId, holder: NodeId, number: u64 },
     /// The migration is complete: the sender holds nothing more of the session.
     Moved { number: u64 },
+    /// The shared subscriptions of the sender's clients that have changed; `None` withdraws one. If `all`
+    /// is set, the list is complete.
+    Groups { all: bool, groups: Vec<(ByteString, Option<Presence>)> },
 }
 
 /// The handshake message of a federation link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Hello {
     /// The sender's link generation: the number of handshakes that it has started with the
-    /// recipient since its process started.
+    /// recipient since its process started. May include [`SUPPORTS_GROUPS`].
     pub(super) end: u64,
     /// The maximum number of in-flight QoS 1 and 2 messages that the sender accepts.
     pub(super) receive_max: u16,
@@ -119,7 +127,7 @@ mod tests {
         Bytes, Frame, Hello, MigrationRequest, MigrationResponse, NodeId, SessionChunk, View, describe_frame,
     };
     use crate::base::time::WallTime;
-    use crate::shard::{Claim, MigrationChunk, Owner};
+    use crate::shard::{Claim, MigrationChunk, Owner, Presence};
 
     const HELLO: Hello = Hello { end: 300, receive_max: 64, packet_bytes_max: 1 << 20, is_new: true };
 
@@ -135,7 +143,7 @@ mod tests {
             moved: MigrationChunk::default(),
             is_transferred: true,
         };
-        let cases: [(Frame, &[u8], &[u8]); 13] = [
+        let cases: [(Frame, &[u8], &[u8]); 14] = [
             (Frame::Hello(HELLO), b"", &[32, 0, 0xAC, 2, 64, 0x80, 0x80, 0x40, 1]),
             (Frame::Packets { to: 7, taken: 0 }, b"\xC0\x00", &[32, 1, 7, 0, 0xC0, 0]),
             (Frame::Packets { to: 7, taken: 5 }, b"", &[32, 1, 7, 5]),
@@ -157,6 +165,11 @@ mod tests {
             (Frame::Declines { number: 1 }, b"", &[32, 9, 1]),
             (Frame::Settled { requester: NodeId(1), holder: NodeId(2), number: 3 }, b"", &[32, 10, 1, 2, 3]),
             (Frame::Moved { number: 3 }, b"", &[32, 11, 3]),
+            (
+                Frame::Groups { all: true, groups: vec![("g".into(), Some(Presence::Queueing))] },
+                b"",
+                &[32, 12, 1, 1, 1, b'g', 1, 1],
+            ),
         ];
         for (frame, packets, expected) in cases {
             let bytes = frame.encode(packets);
@@ -176,7 +189,7 @@ mod tests {
 
     #[test]
     fn malformed_frames_are_rejected() {
-        for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 12], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
+        for bytes in [&b""[..], &[31, 1, 7, 5], &[32, 13], &[32, 1, 7], &[32, 0, 1, 64, 9, 1, 7]] {
             assert_eq!(Frame::decode(&Bytes::copy_from_slice(bytes)), None, "{bytes:?}");
         }
     }

@@ -1,4 +1,4 @@
-//! Tracks the topic filters of local clients, which are advertised to peers.
+//! Tracks the non-shared topic filters of local clients, which are advertised to peers.
 
 use crate::base::ids::Incarnation;
 use crate::topic::TopicFilter;
@@ -12,7 +12,7 @@ pub(super) struct LocalSubscriptions {
     /// The sessions of each client. A new session may start before the end of the old one is
     /// reported.
     clients: BTreeMap<ByteString, BTreeSet<Incarnation>>,
-    /// The number of subscriptions for each filter, with any share name removed.
+    /// The number of subscriptions for each filter.
     counts: BTreeMap<ByteString, usize>,
     /// The filters advertised to peers. `touched` holds the filters whose count has changed since
     /// the last advertisement.
@@ -21,7 +21,7 @@ pub(super) struct LocalSubscriptions {
 }
 
 /// The filters added and removed since the last advertisement.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Changes {
     pub(super) begun: Vec<ByteString>,
     pub(super) ended: Vec<ByteString>,
@@ -30,6 +30,9 @@ pub(super) struct Changes {
 impl LocalSubscriptions {
     /// Records a subscription, which may not be committed yet.
     pub(super) fn begin(&mut self, client_id: &ByteString, session: Incarnation, filter: &TopicFilter) {
+        if filter.share().is_some() {
+            return;
+        }
         self.clients.entry(client_id.clone()).or_default().insert(session);
         if self.sessions.entry(session).or_default().insert(filter.clone()) {
             let filter = ByteString::from(filter.as_str());
@@ -84,6 +87,10 @@ impl LocalSubscriptions {
         (!changes.begun.is_empty() || !changes.ended.is_empty()).then_some(changes)
     }
 
+    pub(super) fn is_advertised(&self, filter: &ByteString) -> bool {
+        self.advertised.contains(filter)
+    }
+
     /// Returns all filters that are currently advertised to peers.
     pub(super) fn advertised(&self) -> Vec<ByteString> {
         self.advertised.iter().cloned().collect()
@@ -107,7 +114,8 @@ mod tests {
     fn filter_is_advertised_with_its_first_subscriber_and_withdrawn_with_its_last() {
         let (mut local_filters, [one, two]) = (LocalSubscriptions::default(), [1, 2].map(Incarnation));
         local_filters.begin(&"a".into(), one, &filter("t/#"));
-        local_filters.begin(&"b".into(), two, &filter("$share/g/t/#"));
+        local_filters.begin(&"b".into(), two, &filter("t/#"));
+        local_filters.begin(&"b".into(), two, &filter("$share/g/u"));
         assert_eq!(local_filters.changes(), changes(&["t/#"], &[]));
         local_filters.end(one, &filter("t/#"));
         assert_eq!(local_filters.changes(), None);

@@ -75,9 +75,12 @@ impl Federated {
     pub(super) fn confirm_routes(&mut self, gateway: &mut Gateway) {
         let requesters = self.migrations.awaiting_routes.keys().copied();
         let ready: Vec<NodeId> = requesters.filter(|node| self.is_caught_up_with(*node, gateway)).collect();
-        let written = self.local.proposed();
         for requester in ready {
             for (holder, number) in self.migrations.awaiting_routes.remove(&requester).unwrap_or_default() {
+                if holder == self.own {
+                    self.leave_groups_after_migration((requester, number), gateway);
+                }
+                let written = self.local.proposed();
                 self.migrations.uncommitted_routes.push_back(RouteConfirmation {
                     requester,
                     holder,

@@ -11,6 +11,8 @@
 
 mod architecture_impl;
 mod frame;
+mod group_routes;
+mod local_groups;
 mod local_subscriptions;
 mod migration;
 mod migration_inbound;
@@ -33,16 +35,17 @@ use crate::base::time::{Duration, Instant};
 use crate::codec;
 use crate::codec::packet::{
     Connect, Packet, QoS, RetainHandling, Subscribe, SubscribeFilter, SubscribeProperties,
-    SubscriptionOptions, Version,
+    SubscriptionOptions, Unsubscribe, UserProperties, Version,
 };
 use crate::event::Event;
 use crate::gateway::Gateway;
-use crate::message::{is_node, name_of_edge, name_of_node};
+use crate::message::{audience, is_node, name_of_edge, name_of_node};
 use crate::shard::session::NEVER_S;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 pub use frame::describe_frame;
-use frame::{Frame, Hello};
+use frame::{Frame, Hello, SUPPORTS_GROUPS};
+use local_groups::LocalGroups;
 use local_subscriptions::LocalSubscriptions;
 use migration_state::Migrations;
 use peer_link::{LinkStage, PeerLink};
@@ -61,6 +64,9 @@ const ALL_TOPICS: &str = "#";
 /// The packet identifier of all injected SUBSCRIBE and UNSUBSCRIBE packets, whose responses are
 /// discarded.
 const REQUEST_ID: PacketId = PacketId::new(1).expect("1 is a valid packet identifier");
+
+/// The maximum number of filters in one injected SUBSCRIBE or UNSUBSCRIBE.
+const FILTERS_PER_PACKET_MAX: usize = 512;
 
 /// The delay before a new handshake with a peer whose connection this node has closed.
 const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -85,6 +91,7 @@ pub struct Federated {
     is_stopping: bool,
     /// The local clients' topic filters, if the policy advertises them to peers.
     local_filters: Option<LocalSubscriptions>,
+    local_groups: LocalGroups,
     /// The spanning tree state, if the policy uses a tree.
     spanning_tree: Option<TreeForwarding>,
     migrations: Migrations,
@@ -120,6 +127,7 @@ impl Federated {
             packet_bytes_max: limits.peer_packet_bytes_max(),
             is_stopping: false,
             local_filters: None,
+            local_groups: LocalGroups::default(),
             spanning_tree: is_tree.then(|| TreeForwarding::new(own, boot_epoch)),
             migrations: Migrations::default(),
             maintenance_at: None,
@@ -128,6 +136,9 @@ impl Federated {
         federated.local.mark_federated();
         if federation.policy == RoutingPolicy::Routes {
             federated.local_filters = Some(federated.recovered_subscriptions());
+            federated.local.record_member_changes();
+            federated.group_changes();
+            federated.packet_bytes_max = audience::packet_bytes_max(limits);
         }
         if federation.forward == Forward::Durable {
             federated.local.keep_forwarding_headroom();
@@ -135,7 +146,7 @@ impl Federated {
             let unknown: Vec<NodeId> = peers.filter(|peer| federated.is_unknown(*peer)).collect();
             for peer in unknown {
                 let conn = federated.open(peer, 1, u32::MAX, gateway);
-                federated.subscribe_default(conn, RetainHandling::Never, gateway);
+                federated.subscribe_default(peer, conn, RetainHandling::Never, gateway);
                 federated.link(peer).bootstrap_conn = Some(conn);
             }
         }
@@ -178,9 +189,10 @@ impl Federated {
     fn start_handshake(&mut self, peer: NodeId, gateway: &mut Gateway) {
         let is_new = self.local.began_empty() && !self.link(peer).was_established;
         let (receive_max, packet_bytes_max) = (self.receive_max, self.packet_bytes_max);
+        let features = if self.local_filters.is_some() { SUPPORTS_GROUPS } else { 0 };
         let link = self.link(peer);
         link.own += 1;
-        let hello = Hello { end: link.own, receive_max, packet_bytes_max, is_new };
+        let hello = Hello { end: link.own | features, receive_max, packet_bytes_max, is_new };
         link.reset(LinkStage::Handshaking).into_iter().for_each(|conn| gateway.on_connection_lost(conn));
         gateway.output(Output::SendPeer { peer, frame: Frame::Hello(hello).encode(&[]) });
     }
@@ -192,16 +204,20 @@ impl Federated {
             self.start_handshake(peer, gateway);
         }
         let conn = self.open(peer, hello.receive_max, hello.packet_bytes_max, gateway);
+        self.link(peer).is_legacy = hello.end & SUPPORTS_GROUPS == 0;
+        if self.shares_groups_with(peer) {
+            gateway.enable_audience(conn);
+        }
         // Skip the default subscription to `#` if the peer's session already has subscriptions. The
         // default may match only retained messages, and would briefly replace a full subscription
         // to `#`.
         let is_known = self.federation.forward == Forward::Durable && !self.is_unknown(peer);
         if hello.is_new || !is_known {
-            self.subscribe_default(conn, retain_handling_for(hello.is_new), gateway);
+            self.subscribe_default(peer, conn, retain_handling_for(hello.is_new), gateway);
         }
         let link = self.link(peer);
         (link.stage, link.bootstrap_conn, link.was_established) =
-            (LinkStage::Established { theirs: hello.end, conn }, None, true);
+            (LinkStage::Established { theirs: hello.end & !SUPPORTS_GROUPS, conn }, None, true);
         link.is_new = hello.is_new;
         self.advertise_all_filters(peer, gateway);
         self.resend_settled(peer, gateway);
@@ -258,8 +274,9 @@ impl Federated {
             Frame::Listens { all, begun, ended } => {
                 self.on_filter_advertisement(peer, all, &begun, ended, gateway);
             }
+            Frame::Groups { all, groups } => self.on_group_advertisement(peer, all, &groups, gateway),
             // Ignore packets that the peer sent before the latest handshake.
-            Frame::Packets { to, .. } if to != link.own => {}
+            Frame::Packets { to, .. } if to & !SUPPORTS_GROUPS != link.own => {}
             Frame::Packets { taken, .. } => {
                 if !packets.is_empty() {
                     link.unread.push_back(packets);
@@ -282,6 +299,21 @@ impl Federated {
                 gateway.on_bytes(conn, packets);
             }
         }
+    }
+
+    /// Returns a peer's connection, ready for an injected packet. If reading was paused within one of
+    /// the peer's packets, the rest of that packet is read first.
+    fn conn_for_injection(&mut self, peer: NodeId, gateway: &mut Gateway) -> Option<ConnId> {
+        let link = self.link(peer);
+        let conn = link.conn()?;
+        while gateway.is_open(conn)
+            && gateway.has_partial_packet(conn)
+            && let Some(packets) = link.unread.pop_front()
+        {
+            link.taken += packets.len() as u64;
+            gateway.on_bytes(conn, packets);
+        }
+        Some(conn)
     }
 
     /// Closes each temporary connection that was opened at startup to create a peer's session, once
@@ -405,15 +437,34 @@ fn subscribe(
     retain_handling: RetainHandling,
     gateway: &mut Gateway,
 ) {
+    subscribe_with_id(conn, filters, all, retain_handling, None, gateway);
+}
+
+/// Like [`subscribe`], with a subscription identifier.
+fn subscribe_with_id(
+    conn: ConnId,
+    filters: Vec<ByteString>,
+    all: bool,
+    retain_handling: RetainHandling,
+    subscription_id: Option<u32>,
+    gateway: &mut Gateway,
+) {
     let qos = QoS::ExactlyOnce;
     let options = SubscriptionOptions { qos, no_local: all, retain_as_published: true, retain_handling };
     let filters = filters.into_iter().map(|filter| SubscribeFilter { filter, options });
-    let properties = SubscribeProperties::default();
+    let properties = SubscribeProperties { subscription_id, ..SubscribeProperties::default() };
     inject_packet(
         conn,
         &Packet::Subscribe(Subscribe { id: REQUEST_ID, properties, filters: filters.collect() }),
         gateway,
     );
+}
+
+fn unsubscribe(conn: ConnId, filters: &[ByteString], gateway: &mut Gateway) {
+    for filters in filters.chunks(FILTERS_PER_PACKET_MAX) {
+        let (filters, user) = (filters.to_vec(), UserProperties::default());
+        inject_packet(conn, &Packet::Unsubscribe(Unsubscribe { id: REQUEST_ID, user, filters }), gateway);
+    }
 }
 
 /// Injects a packet into an internal connection, as if the peer had sent it.

@@ -46,6 +46,8 @@ pub(super) struct PeerLink {
     pub(super) is_new: bool,
     /// Whether the peer's complete list of filters has arrived since the last handshake.
     pub(super) has_filters: bool,
+    /// Whether the peer's last `Hello` did not announce support for shared subscriptions across nodes.
+    pub(super) is_legacy: bool,
     /// False while reading from the peer is paused for backpressure.
     pub(super) reads: bool,
     /// Received MQTT bytes that are not processed yet. They count against the peer's send buffer.
@@ -65,6 +67,7 @@ impl PeerLink {
             was_established: false,
             is_new: false,
             has_filters: false,
+            is_legacy: false,
             reads: true,
             unread: VecDeque::new(),
             taken: 0,

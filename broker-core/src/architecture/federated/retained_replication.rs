@@ -7,9 +7,9 @@
 //! In the `ownership` architecture, retained messages are part of a shard's Raft-replicated state:
 //! see `shard/retained.rs`.
 
-use super::{ALL_TOPICS, Federated, subscribe};
+use super::{ALL_TOPICS, Federated, subscribe_with_id};
 use crate::api::RoutingPolicy;
-use crate::base::ids::ConnId;
+use crate::base::ids::{ConnId, NodeId};
 use crate::codec::packet::RetainHandling;
 use crate::gateway::Gateway;
 use bytestring::ByteString;
@@ -26,6 +26,7 @@ impl Federated {
     /// matches all messages or only retained messages. Does nothing under the spanning-tree policy.
     pub(super) fn subscribe_default(
         &self,
+        peer: NodeId,
         conn: ConnId,
         retain_handling: RetainHandling,
         gateway: &mut Gateway,
@@ -35,6 +36,7 @@ impl Federated {
             RoutingPolicy::Flooding | RoutingPolicy::Bridges => true,
             RoutingPolicy::Routes => false,
         };
-        subscribe(conn, vec![ByteString::from_static(ALL_TOPICS)], all, retain_handling, gateway);
+        let filters = vec![ByteString::from_static(ALL_TOPICS)];
+        subscribe_with_id(conn, filters, all, retain_handling, self.route_id(peer), gateway);
     }
 }

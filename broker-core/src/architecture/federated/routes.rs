@@ -2,20 +2,17 @@
 //! forward only matching publishes.
 
 use super::frame::Frame;
+use super::group_routes::groups_frame;
 use super::local_subscriptions::{Changes, LocalSubscriptions};
-use super::peer_link::LinkStage;
-use super::{ALL_TOPICS, Federated, REQUEST_ID, inject_packet, subscribe};
+use super::{ALL_TOPICS, FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
 use crate::api::Output;
 use crate::base::ids::NodeId;
-use crate::codec::packet::{Packet, RetainHandling, Unsubscribe, UserProperties};
+use crate::codec::packet::RetainHandling;
 use crate::event::Event;
 use crate::gateway::{Gateway, Intent};
 use crate::message::is_node;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
-
-/// The maximum number of filters in one injected SUBSCRIBE or UNSUBSCRIBE.
-const FILTERS_PER_PACKET_MAX: usize = 512;
 
 impl Federated {
     /// Collects the filters of all client sessions recovered from disk.
@@ -58,17 +55,34 @@ impl Federated {
                     .end_sessions(client_id, |session| self.local.shard_state().session(session).is_some());
             }
         }
-        let Some(Changes { begun, ended }) = local_filters.changes() else { return };
-        let frame = Frame::Listens { all: false, begun, ended }.encode(&[]);
-        let established =
-            self.links.iter().filter(|(_, link)| matches!(link.stage, LinkStage::Established { .. }));
-        out.extend(established.map(|(peer, _)| Output::SendPeer { peer: *peer, frame: frame.clone() }));
+        let filters = local_filters.changes();
+        let groups = self.group_changes();
+        if filters.is_none() && groups.is_empty() {
+            return;
+        }
+        let is_mixed = self.links.values().any(|link| link.is_legacy);
+        let legacy = [is_mixed.then(|| self.legacy_advertisement(filters.as_ref(), &groups).encode(&[]))];
+        let current = [
+            (!groups.is_empty()).then(|| groups_frame(false, &groups).encode(&[])),
+            filters.map(|Changes { begun, ended }| Frame::Listens { all: false, begun, ended }.encode(&[])),
+        ];
+        for (&peer, link) in self.links.iter().filter(|(_, link)| link.conn().is_some()) {
+            let frames = if link.is_legacy { &legacy[..] } else { &current[..] };
+            out.extend(frames.iter().flatten().map(|frame| Output::SendPeer { peer, frame: frame.clone() }));
+        }
     }
 
     /// Sends a peer the complete list of local filters.
     pub(super) fn advertise_all_filters(&self, peer: NodeId, gateway: &mut Gateway) {
         let Some(local_filters) = &self.local_filters else { return };
-        let frame = Frame::Listens { all: true, begun: local_filters.advertised(), ended: Vec::new() };
+        let mut begun = local_filters.advertised();
+        // The groups go first: after an upgrade, the list of filters removes their former routes.
+        if self.shares_groups_with(peer) {
+            self.advertise_all_groups(peer, gateway);
+        } else {
+            begun.extend(self.group_filters());
+        }
+        let frame = Frame::Listens { all: true, begun, ended: Vec::new() };
         gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
     }
 
@@ -91,28 +105,31 @@ impl Federated {
         mut ended: Vec<ByteString>,
         gateway: &mut Gateway,
     ) {
-        let Some(conn) = self.link(peer).conn() else { return };
+        let Some(conn) = self.conn_for_injection(peer, gateway) else { return };
         let are_filters = begun.iter().chain(&ended).all(|text| TopicFilter::parse(text).is_ok());
         if !are_filters {
             return gateway.event(Event::PeerFrameRefused { peer });
         }
         self.link(peer).has_filters |= all;
+        let id = self.route_id(peer);
+        if all && id.is_none() {
+            self.on_group_advertisement(peer, true, &[], gateway);
+        }
         if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
-            let asked =
-                session.subscriptions.iter().filter(|(_, subscription)| !subscription.is_for_retained());
+            // The default subscription is renewed too, if it was made for another version of the peer.
+            let asked = session.subscriptions.iter().filter(|(filter, subscription)| {
+                filter.share().is_none() && (!subscription.is_for_retained() || subscription.id != id)
+            });
             let known = asked.map(|(filter, _)| ByteString::from(filter.as_str()));
             ended = known.filter(|filter| !begun.contains(filter)).collect();
         }
         // Keep `#` as a retained-only subscription, because retained messages go to all peers.
         if ended.extract_if(.., |filter| filter == ALL_TOPICS).next().is_some() {
-            self.subscribe_default(conn, RetainHandling::Never, gateway);
+            self.subscribe_default(peer, conn, RetainHandling::Never, gateway);
         }
         for filters in begun.chunks(FILTERS_PER_PACKET_MAX) {
-            subscribe(conn, filters.to_vec(), true, RetainHandling::Never, gateway);
+            subscribe_with_id(conn, filters.to_vec(), true, RetainHandling::Never, id, gateway);
         }
-        for filters in ended.chunks(FILTERS_PER_PACKET_MAX) {
-            let (filters, user) = (filters.to_vec(), UserProperties::default());
-            inject_packet(conn, &Packet::Unsubscribe(Unsubscribe { id: REQUEST_ID, user, filters }), gateway);
-        }
+        unsubscribe(conn, &ended, gateway);
     }
 }

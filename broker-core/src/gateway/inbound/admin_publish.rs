@@ -1,7 +1,6 @@
 //! Applies the limits on clients' publishes to an administrator's publish.
 
 use crate::gateway::Gateway;
-use crate::gateway::stats::sys_topics::is_reserved;
 use crate::message::{Message, is_node};
 
 impl Gateway {
@@ -9,7 +8,7 @@ impl Gateway {
     pub(crate) fn check_admin_publish(&self, message: &Message) -> Result<(), String> {
         let bytes_max = self.limits.packet_bytes_max;
         let deletes_retained = message.retain && message.payload.is_empty();
-        if is_reserved(&message.topic) || is_node(&message.publisher) {
+        if message.topic.is_reserved() || is_node(&message.publisher) {
             Err("topics below $SYS are reserved for the broker; choose another topic".to_owned())
         } else if deletes_retained {
             // The message may have been retained under higher limits.

@@ -67,7 +67,9 @@ impl Client<'_> {
             }
             self.shared.stats.traffic(self.conn.is_peer).packets_received += 1;
             let packet = codec::decode(connected.version, frame)?;
-            codec::check_from_client(&packet)?;
+            if !(self.conn.supports_audience && matches!(packet, Packet::Publish(_))) {
+                codec::check_from_client(&packet)?;
+            }
             self.shared.tracer.on_packet(self.conn, Direction::In, &packet);
             match packet {
                 Packet::Disconnect(disconnect) => {

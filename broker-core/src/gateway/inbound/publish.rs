@@ -11,7 +11,6 @@ use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::flow_control::memory_pressure::MEMORY_LIMIT;
 use crate::gateway::intent::Intent;
-use crate::gateway::stats::sys_topics::is_reserved;
 use crate::message::{self, Message};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
@@ -38,7 +37,7 @@ pub(crate) fn validate_message(
     if format == Some(PayloadFormat::Utf8) && std::str::from_utf8(payload).is_err() {
         return Err(ReasonCode::PayloadFormatInvalid);
     }
-    if is_reserved(topic) || !permissions.allows_publish_by(client_id, topic) {
+    if topic.is_reserved() || !permissions.allows_publish_by(client_id, topic) {
         return Err(ReasonCode::NotAuthorized);
     }
     Ok(())

@@ -14,7 +14,7 @@ use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
 use crate::gateway::intent::Intent;
 use crate::gateway::topic_alias::TopicEncoding;
-use crate::message::Message;
+use crate::message::{Message, audience};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::queue::Queued;
@@ -400,7 +400,10 @@ impl Client<'_> {
         {
             return self.write(&message, options, id, maybe_sent);
         }
-        let head = head(message, options, id, maybe_sent, self.shared.wall);
+        let mut head = head(message, options, id, maybe_sent, self.shared.wall);
+        if self.conn.is_peer {
+            head.subscription_ids = audience::for_link(options.ids, self.conn.supports_audience);
+        }
         let (version, encoding) = self.sendable_as(message, &head, maybe_sent)?;
         self.mark_dirty();
         if let TopicEncoding::Introduce(alias) = encoding {

@@ -150,15 +150,6 @@ impl SysPublisher {
     }
 }
 
-/// Whether only the broker may publish to `topic`. As an exception within `$SYS`, a mosquitto
-/// bridge may publish its state under `$SYS/broker/connection/`.
-pub(crate) fn is_reserved(topic: &TopicName) -> bool {
-    if !topic.is_dollar() || topic.levels().next() != Some(RESERVED) {
-        return false;
-    }
-    !topic.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
-}
-
 /// Builds a broker-generated retained QoS 0 message.
 pub(super) fn sys_message(topic: String, value: String, expires_at: Option<WallTime>) -> Message {
     Message {

@@ -1,6 +1,7 @@
 //! The options of a subscription.
 
 use crate::codec::packet::SubscriptionOptions;
+use crate::message::audience::Audience;
 use crate::message::{self, Message};
 use serde::{Deserialize, Serialize};
 
@@ -18,8 +19,11 @@ impl Subscription {
     /// matches. For a client, this implements No Local. If the subscriber is a peer node, this
     /// withholds messages that must not be [forwarded again](message::is_second_hop), and
     /// non-retained messages if the subscription is [only for retained
-    /// ones](Subscription::is_for_retained).
+    /// ones](Subscription::is_for_retained). A copy for a shared subscription is withheld from both.
     pub fn excludes(&self, client_id: &str, message: &Message) -> bool {
+        if Audience::of(message) == Audience::Group {
+            return true;
+        }
         if message::is_node(client_id) {
             return message::is_second_hop(client_id, &message.publisher)
                 || (self.is_for_retained() && !message.retain);

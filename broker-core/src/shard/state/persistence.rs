@@ -132,12 +132,13 @@ impl ShardState {
         let mut deadlines = Deadlines::default();
         let sessions =
             SessionTable::new(base.next_incarnation, base.sessions, extension.owners, &mut deadlines);
+        let participants = Participants::new(base.participants, base.tombstones, &mut deadlines);
         let topics = Topics {
             retained: RetainedMessages::restore(base.retained, &base.log, &mut deadlines),
             messages: base.log,
-            participants: Participants::new(base.participants, base.tombstones, &mut deadlines),
             publishers: base.publishers,
-            shared: SharedSubscriptions::new(base.groups, extension.read_rules),
+            shared: SharedSubscriptions::new(base.groups, extension.read_rules).with_peers(&participants),
+            participants,
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
         };
         Ok(ShardState {

@@ -188,6 +188,7 @@ impl ShardState {
                     filter,
                     GroupMember { session, subscription: *subscription },
                     is_replaced,
+                    false,
                 );
             } else {
                 self.topics.participants.add_route(filter, session, *subscription);

@@ -7,6 +7,7 @@ use crate::base::ids::{Incarnation, Offset, Position};
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
+use crate::message::audience::{Audience, GroupCopy};
 use crate::message::{self, Message};
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
@@ -21,6 +22,7 @@ use crate::shard::queue::Queued;
 use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
 use crate::shard::session::Subscription;
+use crate::shard::shared_subscriptions::peers::Target;
 use crate::shard::shared_subscriptions::{GroupMember, Groups, Reassignment, SharedSubscriptions};
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
@@ -113,12 +115,12 @@ impl Topics {
             }
         }
         if !self.shared.is_empty() {
-            for group in self.shared.matching(&message.topic) {
-                if let Some(member) =
-                    self.shared.pick_volatile(&group, &message.topic, rotation, &self.participants)
+            for target in self.shared.targets(message) {
+                if let Some(recipient) =
+                    self.shared.pick_unlogged(&target, message, rotation, &self.participants)
                 {
                     matched = true;
-                    deliver(member.recipient(message, &group).volatile(message));
+                    deliver(recipient.volatile(message));
                 }
             }
         }
@@ -232,7 +234,8 @@ impl Topics {
         let Some(participant) = self.participants.get_mut(session) else { return };
         let is_replaced = participant.routes.insert(filter.clone(), subscription).is_some();
         if filter.share().is_some() {
-            self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced);
+            let is_peer = message::is_node(&participant.client_id);
+            self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced, is_peer);
             return;
         }
         self.participants.add_route(filter, session, subscription);
@@ -325,6 +328,13 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = self.messages.get(offset).clone();
+        // A declined message keeps its path, so that it cannot circle between nodes without a reader.
+        let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
+        let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
+        if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
+            probe!(Reassignment { message: message.clone(), to: Some(peer.session) });
+            return self.participants.enqueue(peer, offset, &mut self.messages, limits, effects);
+        }
         let member = match declined_by {
             // The message was declined for lack of read permission. Choose only among authorized
             // members, or the message could be declined and reassigned forever.
@@ -370,7 +380,8 @@ impl Topics {
         limits: &QueueLimits,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        let is_full = message.retain && self.retained.would_overflow(message, &self.messages, limits);
+        let is_full =
+            is_to_be_retained(message) && self.retained.would_overflow(message, &self.messages, limits);
         if is_full {
             let reason = DropReason::RetainedFull;
             effects.push(Effect::Dropped { client_id: None, message: message.clone(), reason });
@@ -387,7 +398,7 @@ impl Topics {
         context: &mut ShardContext,
         effects: &mut Vec<Effect>,
     ) -> bool {
-        if message.retain {
+        if is_to_be_retained(message) {
             self.retained.set(message, &mut self.messages, &mut context.deadlines);
         }
         let gateways = self.hubs.subscribers(&message.topic);
@@ -423,11 +434,19 @@ impl Topics {
     /// subscription.
     fn recipients(&mut self, message: &Message) -> Vec<Recipient> {
         let mut recipients = self.participants.recipients(message);
-        for group in self.shared.matching(&message.topic) {
-            if let Some(member) = self.shared.pick_member(&group, &message.topic, &self.participants) {
-                recipients.push(member.recipient(message, &group));
+        for target in self.shared.targets(message) {
+            let group = &target.group;
+            if let Some(peer) = self.shared.pick_peer(&target, message, &self.participants) {
+                recipients.push(peer);
+            } else if let Some(member) = self.shared.pick_member(group, &message.topic, &self.participants) {
+                recipients.push(member.recipient(message, group));
             }
         }
         recipients
     }
+}
+
+/// A peer's copy for a shared subscription has RETAIN only for members with Retain As Published.
+fn is_to_be_retained(message: &Message) -> bool {
+    message.retain && Audience::of(message) != Audience::Group
 }

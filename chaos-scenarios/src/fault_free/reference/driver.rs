@@ -85,6 +85,7 @@ impl<'a> Driver<'a> {
         let testbed = Testbed::start(config.clone());
         let differences = Differences {
             separate_nodes: policy(architecture).is_some(),
+            local_groups: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
             local_dollar_topics: policy(architecture).is_some_and(|policy| policy != RoutingPolicy::Routes),
         };
         let mut sessions = Sessions::new(testbed.now().as_millis(), differences, quota);

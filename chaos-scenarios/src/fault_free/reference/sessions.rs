@@ -58,9 +58,10 @@ impl Session {
 /// The documented differences of the federated architectures from a single broker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Differences {
-    /// Each node gives a message to one of its own members of a shared subscription, and may answer
-    /// 0x10 if only other nodes have subscribers.
+    /// A node may answer 0x10 if only other nodes have subscribers.
     pub(super) separate_nodes: bool,
+    /// Each node gives a message to one of its own members of a shared subscription.
+    pub(super) local_groups: bool,
     /// A message whose topic starts with `$` stays at the node of its publisher.
     pub(super) local_dollar_topics: bool,
 }
@@ -334,7 +335,8 @@ impl Sessions {
                 let is_local = subscription.options.no_local && message.publisher == *client_id;
                 match shared_filter(filter) {
                     Some(inner) => {
-                        groups.extend(matches(inner, topic).then(|| (filter.clone(), session.scope)));
+                        let scope = if self.differences.local_groups { session.scope } else { origin };
+                        groups.extend(matches(inner, topic).then(|| (filter.clone(), scope)));
                     }
                     None => matching.extend((matches(filter, topic) && !is_local).then_some(*subscription)),
                 }
@@ -371,8 +373,9 @@ impl Sessions {
         message: &Rc<Message>,
         choices: &mut Choices,
     ) -> Option<(&mut Session, Delivery)> {
+        let is_in_scope = |session: &Session| !self.differences.local_groups || session.scope == scope;
         let members =
-            self.by_client.iter().filter(|(_, it)| it.scope == scope && it.subscriptions.contains_key(group));
+            self.by_client.iter().filter(|(_, it)| is_in_scope(it) && it.subscriptions.contains_key(group));
         let is_online = |session: &Session| session.offline_since_ms.is_none();
         let is_any_online = members.clone().any(|(_, session)| is_online(session));
         let candidates = members.filter(|(client_id, session)| {

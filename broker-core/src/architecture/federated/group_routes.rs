@@ -1,0 +1,126 @@
+//! Advertises shared subscriptions to peers, and makes a peer's session a member of the groups that the
+//! peer advertises. The shard state then chooses one node for each message and group.
+//!
+//! An older peer is sent the filters of the groups as non-shared filters. It forwards each message to all
+//! nodes with a member, and gives each message that it receives to its own members.
+
+use super::frame::{Frame, send_frame};
+use super::local_subscriptions::Changes;
+use super::{FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
+use crate::base::ids::NodeId;
+use crate::codec::packet::RetainHandling;
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::message::audience::NON_SHARED;
+use crate::shard::Presence;
+use crate::topic::TopicFilter;
+use bytestring::ByteString;
+use std::collections::BTreeSet;
+
+/// The new presence of each changed group.
+type GroupChanges = [(TopicFilter, Option<Presence>)];
+
+impl Federated {
+    /// Whether groups are advertised separately to and by `peer`. Assumed until its first handshake.
+    pub(super) fn shares_groups_with(&self, peer: NodeId) -> bool {
+        self.local_filters.is_some() && self.links.get(&peer).is_some_and(|link| !link.is_legacy)
+    }
+
+    /// The identifier of a peer's non-shared subscriptions, which becomes the audience of their messages.
+    pub(super) fn route_id(&self, peer: NodeId) -> Option<u32> {
+        self.shares_groups_with(peer).then_some(NON_SHARED)
+    }
+
+    /// Returns the groups that have changed since the last call.
+    pub(super) fn group_changes(&mut self) -> Vec<(TopicFilter, Option<Presence>)> {
+        for (session, group) in self.local.take_member_changes() {
+            match group {
+                Some(group) => self.local_groups.update(session, group, self.local.shard_state()),
+                None => self.local_groups.update_session(session, self.local.shard_state()),
+            }
+        }
+        self.local_groups.changes()
+    }
+
+    /// Sends a peer the complete list of local groups.
+    pub(super) fn advertise_all_groups(&self, peer: NodeId, gateway: &mut Gateway) {
+        let groups = self.local_groups.advertised().iter();
+        let groups: Vec<_> = groups.map(|(group, presence)| (group.clone(), Some(*presence))).collect();
+        send_frame(peer, &groups_frame(true, &groups), gateway);
+    }
+
+    /// The filters of the local groups, without their share names.
+    pub(super) fn group_filters(&self) -> BTreeSet<ByteString> {
+        self.local_groups.advertised().keys().map(|group| group.as_str().into()).collect()
+    }
+
+    /// Merges the changes of filters and groups into one advertisement for older peers.
+    pub(super) fn legacy_advertisement(&self, filters: Option<&Changes>, groups: &GroupChanges) -> Frame {
+        let Changes { mut begun, mut ended } = filters.cloned().unwrap_or_default();
+        for (group, presence) in groups {
+            let list = if presence.is_some() { &mut begun } else { &mut ended };
+            list.push(group.as_str().into());
+        }
+        if let Some(local_filters) = self.local_filters.as_ref().filter(|_| !ended.is_empty()) {
+            let shared = self.group_filters();
+            ended.retain(|filter| !shared.contains(filter) && !local_filters.is_advertised(filter));
+        }
+        Frame::Listens { all: false, begun, ended }
+    }
+
+    /// Applies a peer's advertised groups to its session on this node.
+    pub(super) fn on_group_advertisement(
+        &mut self,
+        peer: NodeId,
+        all: bool,
+        groups: &[(ByteString, Option<Presence>)],
+        gateway: &mut Gateway,
+    ) {
+        let Some(conn) = self.conn_for_injection(peer, gateway) else { return };
+        let is_group = |text| TopicFilter::parse(text).is_ok_and(|filter| filter.share().is_some());
+        if !groups.iter().all(|(text, _)| is_group(text)) {
+            return gateway.event(Event::PeerFrameRefused { peer });
+        }
+        let with = |wanted| -> Vec<ByteString> {
+            groups.iter().filter(|(_, presence)| *presence == wanted).map(|(text, _)| text.clone()).collect()
+        };
+        for presence in Presence::ALL {
+            let id = Some(presence as u32);
+            for filters in with(Some(presence)).chunks(FILTERS_PER_PACKET_MAX) {
+                // A shared subscription must not have No Local. [MQTT-3.8.3-4]
+                subscribe_with_id(conn, filters.to_vec(), false, RetainHandling::Never, id, gateway);
+            }
+        }
+        let mut ended = with(None);
+        if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
+            let listed: BTreeSet<&ByteString> = groups.iter().map(|(text, _)| text).collect();
+            let known = session.subscriptions.keys().filter(|filter| filter.share().is_some());
+            ended.extend(known.map(text_of).filter(|text| !listed.contains(text)));
+        }
+        unsubscribe(conn, &ended, gateway);
+    }
+
+    /// Removes a migrated session from its groups here, once this node has the routes to its new node.
+    /// Messages that still arrive for these groups are passed on. Those of an older peer are not, so in
+    /// a mixed cluster the session stays a member until the migration ends.
+    pub(super) fn leave_groups_after_migration(&mut self, key: (NodeId, u64), gateway: &Gateway) {
+        let Some(outbound) = self.migrations.outbound.update(key) else { return };
+        let is_returning = self.migrations.inbound.of_client(&outbound.client_id).next().is_some()
+            || self.migrations.pending_connects.of_client(&outbound.client_id).next().is_some();
+        let is_mixed = self.links.values().any(|link| link.is_legacy);
+        if gateway.is_open(outbound.conn) && !is_returning && !is_mixed {
+            self.local.leave_groups(&outbound.client_id, gateway);
+        }
+    }
+}
+
+pub(super) fn groups_frame(all: bool, groups: &GroupChanges) -> Frame {
+    Frame::Groups {
+        all,
+        groups: groups.iter().map(|(group, presence)| (text_of(group), *presence)).collect(),
+    }
+}
+
+fn text_of(group: &TopicFilter) -> ByteString {
+    group.to_string().into()
+}

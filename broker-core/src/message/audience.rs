@@ -1,0 +1,87 @@
+//! Tells a peer in the `routes` architecture which subscriptions a forwarded message is for.
+//!
+//! The audience is sent and stored as the message's Subscription Identifiers. A client cannot forge
+//! them, because they are a protocol error in its PUBLISH \[MQTT-3.3.4-6\], and never sees them, because
+//! each delivery has its own.
+//!
+//! | identifiers | audience |
+//! |---|---|
+//! | none | all subscriptions; sent by older versions and by the other architectures |
+//! | [`NON_SHARED`] | the non-shared subscriptions and the retained store |
+//! | [`GROUP`], then the code points of a text such as `1,3 $share/g/a` | one member of that group; the numbers are the earlier senders |
+
+use super::{Message, is_node, node_of};
+use crate::base::ids::NodeId;
+use crate::base::limits::Limits;
+use crate::topic::TopicFilter;
+
+/// The identifier of all non-shared subscriptions of a peer that advertises its groups separately.
+pub(crate) const NON_SHARED: u32 = 1;
+const GROUP: u32 = 2;
+
+/// The maximum number of links that a [`GroupCopy`] crosses in search of a member.
+pub(crate) const HOPS_MAX: usize = 128;
+
+/// The subscriptions that a message is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    All,
+    NonShared,
+    /// The group that [`GroupCopy::of`] returns.
+    Group,
+}
+
+impl Audience {
+    pub(crate) fn of(message: &Message) -> Self {
+        match message.properties.subscription_ids.first() {
+            Some(&NON_SHARED) if is_node(&message.publisher) => Audience::NonShared,
+            Some(&GROUP) if is_node(&message.publisher) => Audience::Group,
+            _ => Audience::All,
+        }
+    }
+}
+
+/// The address of a message that was forwarded for one shared subscription.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct GroupCopy {
+    pub(crate) group: TopicFilter,
+    /// The nodes that have sent the copy, in order.
+    pub(crate) path: Vec<NodeId>,
+}
+
+impl GroupCopy {
+    /// Returns `None` if the message has another audience, or a malformed one.
+    pub(crate) fn of(message: &Message) -> Option<Self> {
+        let code_points = message.properties.subscription_ids.strip_prefix(&[GROUP])?;
+        let text: String = code_points.iter().map(|id| char::from_u32(*id)).collect::<Option<_>>()?;
+        let (earlier, group) = text.split_once(' ')?;
+        let earlier = earlier.split_terminator(',').map(|node| node.parse().ok().map(NodeId));
+        let path = earlier.chain([node_of(&message.publisher)]).collect::<Option<_>>()?;
+        Some(GroupCopy { group: TopicFilter::parse(&group.into()).ok()?, path })
+    }
+
+    /// The identifiers for a copy that has reached this node along `path`. None of them is 0, because a
+    /// filter cannot contain U+0000.
+    pub(crate) fn encode(group: &TopicFilter, path: &[NodeId]) -> Vec<u32> {
+        let path: Vec<String> = path.iter().map(|node| node.0.to_string()).collect();
+        let text = format!("{} {group}", path.join(","));
+        std::iter::once(GROUP).chain(text.chars().map(u32::from)).collect()
+    }
+}
+
+/// The maximum size of a peer's PUBLISH with an audience. Each byte of its text takes at most two.
+pub(crate) fn packet_bytes_max(limits: &Limits) -> u32 {
+    const PATH_BYTES_MAX: u32 = 2_048;
+    const { assert!(HOPS_MAX * "4294967295,".len() < PATH_BYTES_MAX as usize) };
+    limits.peer_packet_bytes_max().saturating_add(2 * (u32::from(limits.topic_bytes_max) + PATH_BYTES_MAX))
+}
+
+/// The identifiers to send to a peer. Overlapping subscriptions repeat [`NON_SHARED`], and an older
+/// version closes the link on any identifier.
+pub(crate) fn for_link(ids: &[u32], is_supported: bool) -> &[u32] {
+    match ids {
+        _ if !is_supported => &[],
+        [NON_SHARED, ..] => &[NON_SHARED],
+        _ => ids,
+    }
+}

@@ -1,0 +1,166 @@
+//! Shared subscriptions that span the nodes of the `routes` architecture.
+//!
+//! The session of a peer is a member of each group that has members at that peer. The publisher's node
+//! chooses one node for a message, and that node chooses the client. If it has no suitable client any
+//! more, it passes the message on.
+
+use super::{Group, GroupMember, SharedSubscriptions};
+use crate::base::ids::NodeId;
+use crate::codec::packet::QoS;
+use crate::message::audience::{Audience, GroupCopy, HOPS_MAX};
+use crate::message::{Message, is_node, node_of};
+use crate::shard::participant::{Participants, Recipient};
+use crate::topic::TopicFilter;
+use serde::{Deserialize, Serialize};
+
+/// A node gets a message again after passing it on once, because a member may have migrated there.
+const VISITS_MAX: usize = 2;
+
+/// The state of the most available member of a group at one node, best first. The variant order is part
+/// of the wire format. The value is stored as the identifier of the peer's subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Presence {
+    Connected = 1,
+    /// Disconnected, with a subscription of QoS 1 or 2.
+    Queueing = 2,
+    /// Disconnected, with a subscription of QoS 0.
+    Absent = 3,
+}
+
+impl Presence {
+    pub(crate) const ALL: [Presence; 3] = [Presence::Connected, Presence::Queueing, Presence::Absent];
+}
+
+/// How well a node suits a message. The lowest rank wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    /// The node discards the message, unless a member has connected since its last advertisement.
+    would_discard: bool,
+    /// The number of times that the node has passed the message on.
+    visits: usize,
+    is_unreachable: bool,
+    presence: Presence,
+}
+
+/// A group that is owed a message.
+pub(in crate::shard) struct Target {
+    pub(in crate::shard) group: TopicFilter,
+    /// The nodes that have sent the message, or `None` if it must stay at this node.
+    pub(in crate::shard) path: Option<Vec<NodeId>>,
+}
+
+impl SharedSubscriptions {
+    /// The groups that are owed a newly arrived message.
+    pub(in crate::shard) fn targets(&self, message: &Message) -> Vec<Target> {
+        match Audience::of(message) {
+            Audience::NonShared => Vec::new(),
+            Audience::Group => {
+                let copy = GroupCopy::of(message).filter(|copy| copy.group.matches(&message.topic));
+                Vec::from_iter(copy.map(|GroupCopy { group, path }| Target { group, path: Some(path) }))
+            }
+            Audience::All => {
+                // A peer that names no audience has sent the message to every node with a member.
+                let mut targets = Vec::new();
+                self.routes.for_each_match(&message.topic, |group, ()| {
+                    let path = (!is_node(&message.publisher)).then(Vec::new);
+                    targets.push(Target { group: group.clone(), path });
+                });
+                targets
+            }
+        }
+    }
+
+    /// Chooses the node for a logged message. Returns `None` for this node.
+    pub(in crate::shard) fn pick_peer(
+        &mut self,
+        target: &Target,
+        message: &Message,
+        participants: &Participants,
+    ) -> Option<Recipient> {
+        let nodes = self.best_nodes(target, message, participants)?;
+        let turn = if nodes.len() > 1 { self.groups.groups.get_mut(&target.group)?.next_node() } else { 0 };
+        target.recipient(&nodes, turn, message)
+    }
+
+    /// Chooses the peer or the client for a message that is not logged.
+    pub(in crate::shard) fn pick_unlogged(
+        &self,
+        target: &Target,
+        message: &Message,
+        mut rotation: u64,
+        participants: &Participants,
+    ) -> Option<Recipient> {
+        if let Some(nodes) = self.best_nodes(target, message, participants) {
+            if let Some(peer) = target.recipient(&nodes, rotation, message) {
+                return Some(peer);
+            }
+            rotation /= nodes.len() as u64;
+        }
+        let member = self.pick_volatile(&target.group, &message.topic, rotation, participants)?;
+        Some(member.recipient(message, &target.group))
+    }
+
+    /// The nodes with the best rank, where `None` is this node. Returns `None` if no peer is a candidate.
+    fn best_nodes(
+        &self,
+        target: &Target,
+        message: &Message,
+        participants: &Participants,
+    ) -> Option<Vec<Option<GroupMember>>> {
+        // Nodes refuse each other's statistics.
+        let path =
+            target.path.as_ref().filter(|path| !message.topic.is_reserved() && path.len() < HOPS_MAX)?;
+        let group = self.groups.groups.get(&target.group)?;
+        let peers = group.members[..group.peers]
+            .iter()
+            .filter_map(|peer| Some((peer_rank(peer, path, message, participants)?, Some(*peer))));
+        let mut nodes: Vec<_> = peers.collect();
+        let mut best = nodes.iter().map(|(rank, _)| *rank).min()?;
+        if let Some(local) = self.local_rank(group, message, participants).filter(|local| *local <= best) {
+            if !path.is_empty() {
+                return None;
+            }
+            best = local;
+            nodes.insert(0, (local, None));
+        }
+        Some(nodes.into_iter().filter(|(rank, _)| *rank == best).map(|(_, node)| node).collect())
+    }
+
+    fn local_rank(&self, group: &Group, message: &Message, participants: &Participants) -> Option<Rank> {
+        let may_read = |session| self.read_rules.get(&session).is_none_or(|it| it.allow(&message.topic));
+        let connected = |session| participants.is_connected(session);
+        let is_connected = connected(group.clients()[group.next_client(may_read, connected)?].session);
+        let presence = if is_connected { Presence::Connected } else { Presence::Queueing };
+        let rank = Rank { would_discard: false, visits: 0, is_unreachable: false, presence };
+        (is_connected || message.qos > QoS::AtMostOnce).then_some(rank)
+    }
+}
+
+fn peer_rank(
+    peer: &GroupMember,
+    path: &[NodeId],
+    message: &Message,
+    participants: &Participants,
+) -> Option<Rank> {
+    let session = participants.get(peer.session)?;
+    let (node, is_unreachable) = (node_of(&session.client_id)?, session.bound.is_none());
+    let presence = Presence::ALL.into_iter().find(|it| peer.subscription.id == Some(*it as u32))?;
+    let would_discard = match message.qos {
+        QoS::AtMostOnce => is_unreachable || presence != Presence::Connected,
+        QoS::AtLeastOnce | QoS::ExactlyOnce => presence == Presence::Absent,
+    };
+    // The first sender may have suitable members: it only spreads the load.
+    let visits = path.iter().skip(1).filter(|sender| **sender == node).count();
+    let visits_max = if would_discard { 1 } else { VISITS_MAX };
+    (visits < visits_max).then_some(Rank { would_discard, visits, is_unreachable, presence })
+}
+
+impl Target {
+    /// The delivery to the node whose turn it is, unless that is this node. The queue entry names no group,
+    /// so it can move to disk like the peer's other messages.
+    fn recipient(&self, nodes: &[Option<GroupMember>], turn: u64, message: &Message) -> Option<Recipient> {
+        let peer = nodes[usize::try_from(turn.checked_rem(nodes.len() as u64)?).ok()?]?;
+        let subscription_ids = GroupCopy::encode(&self.group, self.path.as_ref()?);
+        Some(Recipient { subscription_ids, ..Recipient::new(message, peer.session, &peer.subscription) })
+    }
+}
