@@ -229,6 +229,15 @@ fn the_largest_message_reaches_the_group_with_the_longest_name() {
     assert_eq!(shares(bed, [member]), [1]);
 }
 
+#[test]
+fn the_longest_queue_filter_is_routed() {
+    let bed = &mut routes();
+    let topic = "a".repeat(usize::from(bed.limits.topic_bytes_max) - "$queue/".len());
+    let (member, publisher) = (subscriber(bed, 2, "m", &format!("$queue/{topic}")), connect(bed, 1, "p"));
+    bed.publish(publisher, message(&topic, "0"));
+    assert_eq!(shares(bed, [member]), [1]);
+}
+
 /// Clears the feature bit of `Hello`, so that each node takes its peers for an older version.
 fn as_released(frame: Bytes) -> Bytes {
     match frame[..] {
