@@ -157,6 +157,13 @@ const HALVES: Shortcoming = Shortcoming {
     when: Occasion::Apart,
 };
 
+/// A node cannot tell a repeated message from a new one, and picks a member again.
+const SHARED_REPEATED: Shortcoming = Shortcoming {
+    what: "a message that is repeated after a node or link failure can reach two members of a group",
+    breaks: &[34],
+    when: Occasion::Apart,
+};
+
 /// All architectures.
 pub const ALL: [Architecture; 8] = [
     Architecture { name: "centralized", kind: Kind::Centralized, shortcomings: &[] },
@@ -173,7 +180,7 @@ pub const ALL: [Architecture; 8] = [
     Architecture {
         name: "routes",
         kind: federated(RoutingPolicy::Routes, Forward::Durable),
-        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, TWO_SESSIONS],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED, TWO_SESSIONS],
     },
     Architecture {
         name: "routes-refusing",
@@ -182,7 +189,7 @@ pub const ALL: [Architecture; 8] = [
             forward: Forward::Durable,
             apart: PartitionPolicy::all(Availability::Refuse),
         }),
-        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES],
+        shortcomings: &[RETAINED, TWICE, LATE, STRANDED, HALVES, SHARED_REPEATED],
     },
     Architecture { name: "ownership", kind: Kind::Ownership { shards: 16, replicas: 3 }, shortcomings: &[] },
     Architecture { name: "single-log", kind: Kind::Ownership { shards: 1, replicas: 3 }, shortcomings: &[] },
