@@ -14,6 +14,7 @@ mod events;
 mod invitation;
 mod measuring;
 mod mosquitto;
+mod prepared;
 mod protection;
 mod proxied;
 mod recovery;

@@ -1,5 +1,7 @@
 //! Argument definitions and accessors that several subcommands share.
 
+use crate::config::ArchitectureOption;
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
 
 /// A `--name` switch without a value.
@@ -10,6 +12,22 @@ pub(super) fn flag(name: &'static str, help: &'static str) -> Arg {
 /// The value of an argument that is required or has a default.
 pub(super) fn value<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> T {
     matches.get_one::<T>(name).cloned().expect("the argument is required or has a default")
+}
+
+/// The `--architecture NAME` option.
+pub(super) fn architecture_option() -> Arg {
+    Arg::new("architecture")
+        .long("architecture")
+        .value_name("NAME")
+        .value_parser(PossibleValuesParser::new(ArchitectureOption::ALL.map(|(name, _)| name)))
+        .help("The cluster architecture; docs/report/architectures.md compares them [default: ownership]")
+}
+
+/// The value of [`architecture_option`].
+pub(super) fn architecture(matches: &ArgMatches) -> ArchitectureOption {
+    let requested = matches.get_one::<String>("architecture").map(String::as_str);
+    let found = ArchitectureOption::ALL.into_iter().find(|(name, _)| Some(*name) == requested);
+    found.map(|(_, architecture)| architecture).unwrap_or_default()
 }
 
 /// The command-line argument for a replica count.

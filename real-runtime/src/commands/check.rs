@@ -126,8 +126,7 @@ fn describe(listener: &ListenerConfig) -> String {
 /// Describes how many nodes may fail while every shard keeps a quorum.
 fn fault_tolerance(cluster: &ClusterOptions, directory: Option<&Directory>) -> String {
     if cluster.federation().is_some() {
-        return "the cluster tolerates 0 node failures: this architecture does not replicate sessions"
-            .to_owned();
+        return replica_count::UNREPLICATED.to_owned();
     }
     let assigned =
         directory.and_then(|known| known.assignments().values().map(|group| group.replicas.len()).min());

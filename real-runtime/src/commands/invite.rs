@@ -84,10 +84,20 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
     let member_dir = first_member_dir(folder)?;
     let source = Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths();
     let config = source.checked()?;
-    let cluster =
-        config.cluster.as_ref().filter(|cluster| cluster.ca.is_some() && cluster.federation().is_none());
-    let Some((cluster, secret)) = cluster.and_then(|cluster| Some((cluster, cluster.secret_file.as_ref()?)))
-    else {
+    let Some(cluster) = &config.cluster else {
+        return Err(Failure::usage(format!(
+            "{} contains a standalone node, which no host can join; create a cluster with `quorate prepare`",
+            folder.display()
+        )));
+    };
+    if cluster.federation().is_some() {
+        return Err(Failure::usage(format!(
+            "the {} architecture has a static membership; edit `cluster.members` in the configuration of \
+             each member, and restart the members",
+            cluster.architecture.name()
+        )));
+    }
+    let Some(secret) = cluster.secret_file.as_ref().filter(|_| cluster.ca.is_some()) else {
         return Err(Failure::usage(format!(
             "{} does not configure a cluster that can be joined over TLS; set `cluster.ca` and \
              `cluster.secret_file`",

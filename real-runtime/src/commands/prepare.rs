@@ -9,12 +9,12 @@
 //! ```
 
 use crate::auth::Passwords;
-use crate::commands::args::{replicas_option, value};
+use crate::commands::args::{architecture, architecture_option, replicas_option, value};
 use crate::commands::certs;
 use crate::commands::certs::CertsArgs;
 use crate::commands::output::print_line;
 use crate::config::replica_count;
-use crate::config::{ClusterOptions, MONITORING_PORT, Source};
+use crate::config::{ArchitectureOption, ClusterOptions, MONITORING_PORT, Source};
 use crate::error::Failure;
 use crate::peer::new_secret;
 use crate::util::address::Host;
@@ -106,6 +106,7 @@ pub(super) fn command() -> Command {
             "A file of [[acl]] rules, such as the output of `quorate import-acl`. By default \
              each user may access the topics under its own name",
         ))
+        .arg(architecture_option())
         .arg(replicas_option())
         .after_help("Example:\n  quorate prepare lab 192.168.1.5 192.168.1.6 192.168.1.7")
 }
@@ -118,7 +119,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         passwords: value(matches, "passwords"),
         rules: matches.get_one::<PathBuf>("rules").cloned(),
     };
-    run_with_replicas(&args, matches.get_one::<u8>("replicas").copied())
+    run_as(&args, architecture(matches), matches.get_one::<u8>("replicas").copied())
 }
 
 /// Generates the node directories. The replica count is 5 for five or more nodes, and 3 otherwise.
@@ -127,17 +128,17 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If a file cannot be read or written, or the directory already contains a cluster. The input is
 /// validated before anything is written.
 pub fn run(args: &PrepareArgs) -> Result<(), Failure> {
-    run_with_replicas(args, None)
+    run_as(args, ArchitectureOption::default(), None)
 }
 
-/// Like [`run`], with the replica count of `--replicas`, if that is given.
-fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Failure> {
+/// Like [`run`], with the values of `--architecture` and `--replicas`.
+fn run_as(args: &PrepareArgs, architecture: ArchitectureOption, replicas: Option<u8>) -> Result<(), Failure> {
     let folder = &args.folder;
-    let replicas = check_hosts(&args.addresses, replicas)?;
+    let replicas = check_architecture(architecture, &args.addresses, replicas)?;
     if folder.join("node-1/quorate.toml").exists() {
+        let join = replicas.map_or("", |_| ", or add a node to that cluster with `quorate members join`");
         return Err(Failure::run(format!(
-            "{} already contains a cluster; choose another directory, or add a node to that cluster with \
-             `quorate members join`",
+            "{} already contains a cluster; choose another directory{join}",
             folder.display()
         )));
     }
@@ -154,14 +155,47 @@ fn run_with_replicas(args: &PrepareArgs, replicas: Option<u8>) -> Result<(), Fai
         }
         None => RULES.to_owned(),
     };
+    let count = replicas.unwrap_or(ClusterOptions::DEFAULT_REPLICAS);
     let configurations: Vec<String> = (1..=args.addresses.len())
-        .map(|number| configuration(&args.addresses, number, replicas, &rules))
+        .map(|number| configuration(&args.addresses, number, architecture, count, &rules))
         .collect();
     for (text, number) in configurations.iter().zip(1..) {
         Source::from_text(&folder.join(format!("node-{number}/quorate.toml")), text.clone()).checked()?;
     }
     write_nodes(folder, &args.addresses, configurations, &[("passwords".to_owned(), passwords)])?;
-    print_line(&replica_count::fault_tolerance(usize::from(replicas)))
+    print_line(
+        "copy each node's directory to its host, and run `quorate serve --config quorate.toml` in it",
+    )?;
+    print_line(&match (architecture, replicas) {
+        (_, Some(replicas)) => replica_count::fault_tolerance(usize::from(replicas)),
+        (ArchitectureOption::Centralized, None) => "a standalone node tolerates 0 node failures".to_owned(),
+        (ArchitectureOption::Routes, None) => replica_count::UNREPLICATED.to_owned(),
+        (_, None) => format!(
+            "give each device the address of only one node, because its session stays there\n{}",
+            replica_count::UNREPLICATED
+        ),
+    })
+}
+
+/// Checks that the hosts and `--replicas` suit the architecture, and returns its replica count, if any.
+fn check_architecture(
+    architecture: ArchitectureOption,
+    addresses: &[Host],
+    replicas: Option<u8>,
+) -> Result<Option<u8>, Failure> {
+    let problem = match (architecture, addresses.len()) {
+        (ArchitectureOption::Ownership | ArchitectureOption::SingleLog, _) => {
+            return check_hosts(addresses, replicas).map(Some);
+        }
+        _ if replicas.is_some() => "has no replicas; omit --replicas",
+        (ArchitectureOption::Centralized, 1) => return Ok(None),
+        (ArchitectureOption::Centralized, _) => "has exactly one node; specify only one address",
+        (_, 0 | 1) => {
+            "needs at least 2 hosts; specify the address of each, or use --architecture centralized"
+        }
+        _ => return check_distinct(addresses).map(|()| None),
+    };
+    Err(Failure::usage(format!("the {} architecture {problem}", architecture.name())))
 }
 
 /// Validates the hosts of a new cluster, and returns its replica count.
@@ -172,12 +206,17 @@ pub(super) fn check_hosts(addresses: &[Host], replicas: Option<u8>) -> Result<u8
              of each host"
         )));
     }
+    check_distinct(addresses)?;
+    replica_count::choose(addresses.len(), replicas)
+}
+
+fn check_distinct(addresses: &[Host]) -> Result<(), Failure> {
     if addresses.iter().collect::<BTreeSet<_>>().len() < addresses.len() {
         return Err(Failure::usage(
             "two nodes have the same address; specify a different address for each host".to_owned(),
         ));
     }
-    replica_count::choose(addresses.len(), replicas)
+    Ok(())
 }
 
 /// Creates the certificates and secrets, and writes each node's directory. `shared` has the names and
@@ -217,6 +256,7 @@ pub(super) fn write_nodes(
             // Written last, so that a missing `quorate.toml` identifies an incomplete directory.
             ("quorate.toml", text),
         ];
+        let files = files.into_iter().filter(|(file, _)| addresses.len() > 1 || *file != "cluster-secret");
         for (file, text) in shared.iter().map(|(file, text)| (file.as_str(), text.clone())).chain(files) {
             let path = node_dir.join(file);
             text_file::replace(&path, &text, 0o600)
@@ -255,13 +295,22 @@ fn read(path: &Path, remedy: &str) -> Result<String, Failure> {
 /// can append `members`.
 pub(crate) fn node_config_text(host: &Host, ports: Ports, number: u32, cluster: &str, rules: &str) -> String {
     format!(
-        "# Node {number} of a cluster. Start it in the directory of this file. `quorate config` prints every option.\n\
+        "{}\n[cluster]\nname = \"{cluster}\"\nnode = {number}\nlisten = \"{}\"\n\
+         secret_file = \"./cluster-secret\"\nca = \"./ca.crt\"\n",
+        base_config_text(&format!("Node {number} of a cluster"), host, ports, rules),
+        host.at(ports.members),
+    )
+}
+
+/// Renders the options that a cluster member and a standalone node have in common.
+fn base_config_text(title: &str, host: &Host, ports: Ports, rules: &str) -> String {
+    format!(
+        "# {title}. Start it in the directory of this file. `quorate config` prints every option.\n\
          listen = []\ndata = \"./data\"\npassword_file = \"./passwords\"\n\n\
          {rules}\n\
-         [tls]\nlisten = [\"{clients}\"]\ncertificate = \"./node.crt\"\nkey = \"./node.key\"\nclient_ca = \"./ca.crt\"\n\n\
-         [cluster]\nname = \"{cluster}\"\nnode = {number}\nlisten = \"{members}\"\nsecret_file = \"./cluster-secret\"\nca = \"./ca.crt\"\n",
-        clients = host.at(ports.clients),
-        members = host.at(ports.members),
+         [tls]\nlisten = [\"{}\"]\ncertificate = \"./node.crt\"\nkey = \"./node.key\"\n\
+         client_ca = \"./ca.crt\"\n",
+        host.at(ports.clients),
     )
 }
 
@@ -284,11 +333,24 @@ pub(crate) fn admin_section() -> String {
 }
 
 /// Renders the configuration of the founder with the given number, from 1.
-pub(super) fn configuration(addresses: &[Host], number: usize, replicas: u8, rules: &str) -> String {
+pub(super) fn configuration(
+    addresses: &[Host],
+    number: usize,
+    architecture: ArchitectureOption,
+    replicas: u8,
+    rules: &str,
+) -> String {
     let node_id = u32::try_from(number).expect("the number of nodes fits in u32");
     let host = &addresses[number - 1];
     let rules = format!("{rules}\n{}{}", monitoring_section(host, DEFAULT_PORTS.monitoring), admin_section());
+    if architecture == ArchitectureOption::Centralized {
+        return base_config_text("A standalone node", host, DEFAULT_PORTS, &rules);
+    }
     let mut text = node_config_text(host, DEFAULT_PORTS, node_id, "lab", &rules);
+    if architecture != ArchitectureOption::default() {
+        writeln!(text, "architecture = \"{}\"", architecture.name())
+            .expect("writing to a String cannot fail");
+    }
     if replicas != ClusterOptions::DEFAULT_REPLICAS {
         writeln!(text, "replicas = {replicas}").expect("writing to a String cannot fail");
     }
@@ -303,7 +365,7 @@ pub(super) fn configuration(addresses: &[Host], number: usize, replicas: u8, rul
 
 #[cfg(test)]
 mod tests {
-    use super::{PrepareArgs, configuration, run, run_with_replicas};
+    use super::{ArchitectureOption, PrepareArgs, configuration, run, run_as};
     use crate::commands::import_acl::convert;
     use crate::config::Source;
     use std::fs;
@@ -314,7 +376,8 @@ mod tests {
         let addresses =
             ["192.0.2.1", "broker-2.lab", "2001:db8::3"].map(|text| text.parse().expect("an address"));
         for number in 1..=3 {
-            let text = configuration(&addresses, number as usize, 3, super::RULES);
+            let text =
+                configuration(&addresses, number as usize, ArchitectureOption::Ownership, 3, super::RULES);
             let config = Source::from_text(Path::new("q.toml"), text).checked().expect("a configuration");
             assert_eq!(config.cluster.expect("a cluster member").node, number);
             assert_eq!(config.acl.len(), 2);
@@ -335,7 +398,7 @@ mod tests {
                 passwords: passwords.clone(),
                 rules: None,
             };
-            run_with_replicas(&args, replicas).map_err(|_| args.folder.exists())?;
+            run_as(&args, ArchitectureOption::Ownership, replicas).map_err(|_| args.folder.exists())?;
             let source =
                 Source::read(&args.folder.join("node-3/quorate.toml")).expect("the file was written");
             Ok(source.parse().expect("valid").cluster.expect("a cluster member").replicas)

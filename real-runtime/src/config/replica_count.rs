@@ -8,6 +8,10 @@ use broker_core::membership::Directory;
 /// counts as large. More replicas would slow down every write.
 const LARGE_CLUSTER_REPLICAS: u8 = 5;
 
+/// The fault tolerance of a federated architecture.
+pub(crate) const UNREPLICATED: &str =
+    "the cluster tolerates 0 node failures: this architecture does not replicate sessions";
+
 /// Describes how many node failures a cluster tolerates with `replicas` actual replicas per shard,
 /// which is the lower of the configured count and the number of members.
 pub(crate) fn fault_tolerance(replicas: usize) -> String {

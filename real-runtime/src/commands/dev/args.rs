@@ -1,8 +1,7 @@
 //! The command line of `quorate dev`.
 
-use crate::commands::args::{flag, replicas_option};
+use crate::commands::args::{architecture, architecture_option, flag, replicas_option};
 use crate::config::ArchitectureOption;
-use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use std::path::PathBuf;
 
@@ -43,13 +42,7 @@ impl DevArgs {
     /// Reads the arguments from the matches of [`command`].
     pub(crate) fn from_matches(matches: &ArgMatches) -> Self {
         let default = DevArgs::default();
-        let architecture = matches.get_one::<String>("architecture").and_then(|requested| {
-            ArchitectureOption::ALL
-                .into_iter()
-                .find(|(name, _)| name == requested)
-                .map(|(_, architecture)| architecture)
-        });
-        let architecture = architecture.unwrap_or_default();
+        let architecture = architecture(matches);
         let nodes = if architecture == ArchitectureOption::Centralized { 1 } else { default.nodes };
         DevArgs {
             architecture,
@@ -66,11 +59,7 @@ pub(crate) fn command() -> Command {
     Command::new("dev")
                 .about("Run a local development cluster. Each node is a separate process that can be killed")
                 .args([
-        Arg::new("architecture")
-            .long("architecture")
-            .value_name("NAME")
-            .value_parser(PossibleValuesParser::new(ArchitectureOption::ALL.map(|(name, _)| name)))
-            .help("The cluster architecture; docs/report/architectures.md compares them [default: ownership]"),
+        architecture_option(),
         Arg::new("nodes")
             .long("nodes")
             .value_name("N")

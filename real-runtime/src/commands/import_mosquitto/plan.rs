@@ -8,7 +8,7 @@ use super::locator::Locator;
 use super::persistence::{self, DatabaseChoice};
 use super::{bridges, limits};
 use crate::commands::prepare;
-use crate::config::{AclRule, Source};
+use crate::config::{AclRule, ArchitectureOption, Source};
 use crate::error::Failure;
 use crate::util::address::Host;
 use crate::util::escape::plain;
@@ -109,7 +109,7 @@ impl Plan {
 
 /// The sections that `quorate prepare` gives a node, without its users and its client listener.
 fn cluster_sections(nodes: &[Host], number: usize, replicas: u8) -> DocumentMut {
-    let text = prepare::configuration(nodes, number, replicas, "");
+    let text = prepare::configuration(nodes, number, ArchitectureOption::Ownership, replicas, "");
     let mut document: DocumentMut = text.parse().expect("`prepare` writes valid TOML");
     document.retain(|_, item| item.is_table());
     let tls = document["tls"].as_table_mut().expect("`prepare` writes this section");
