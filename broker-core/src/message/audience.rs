@@ -8,7 +8,7 @@
 //! |---|---|
 //! | none | all subscriptions; sent by older versions and by the other architectures |
 //! | [`NON_SHARED`] | the non-shared subscriptions and the retained store |
-//! | [`GROUP`], then the code points of a text such as `1,3 $share/g/a` | one member of that group; the numbers are the earlier senders |
+//! | [`GROUP`], then the code points of `1,3 $share/g/a` | that group; nodes 1 and 3 were earlier senders |
 
 use super::{Message, is_node, node_of};
 use crate::base::ids::NodeId;
