@@ -33,11 +33,11 @@ pub(crate) struct Reassignment {
 pub(super) struct Group {
     /// The sessions of peer nodes, followed by those of clients.
     members: Vec<GroupMember>,
-    /// The cursor over the clients, plus [`NODE_TURN`] times the cursor over the nodes.
-    turn: u64,
     /// The number of peers in `members`.
     #[serde(skip)]
     peers: usize,
+    /// The cursor over the clients, plus [`NODE_TURN`] times the cursor over the nodes.
+    turn: u64,
 }
 
 const NODE_TURN: u64 = 1 << 32;
