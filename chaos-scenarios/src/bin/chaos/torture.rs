@@ -84,8 +84,10 @@ fn store(folder: &Path, attempts: &[(u64, bool, Result<Attempt, String>)]) -> io
     for (seed, with_faults, attempt) in attempts {
         let Ok(attempt) = attempt else { continue };
         let how = if *with_faults { "" } else { "-without-faults" };
-        let name = format!("{}-{seed}{how}.txt", attempt.trial.story);
-        fs::write(folder.join(name), history(&attempt.outcome))?;
+        let file = folder.join(format!("{}-{seed}{how}.txt", attempt.trial.story));
+        // The names of cluster scenarios start with `cluster/`.
+        fs::create_dir_all(file.parent().unwrap_or(folder))?;
+        fs::write(file, history(&attempt.outcome))?;
     }
     Ok(())
 }
