@@ -1,6 +1,7 @@
 //! The engine for third-party brokers. It runs them as real processes, injects faults with signals or
 //! commands, and checks the history that their clients observed.
 
+mod features;
 mod host;
 mod recipe;
 
@@ -41,6 +42,8 @@ use tokio::time::sleep;
 const TICK: Duration = Duration::from_millis(2);
 /// The keep alive for clients that have none of their own, in seconds.
 const KEEP_ALIVE_S: u16 = 60;
+/// The delay between warm-up connections to a node.
+const WARM_UP_RETRY: Duration = Duration::from_millis(200);
 /// How long the nodes may take until all of them listen.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -56,9 +59,9 @@ const FAMILIES: [&str; 7] = [
     "session-expiry-crash",
 ];
 
-/// Invariants that are not checked here. They depend on broker events, on limits that only Quorate has, or on
-/// behaviour that MQTT leaves unspecified.
-const QUORATE_ONLY: [u8; 9] = [2, 33, 36, 39, 41, 50, 51, 52, 53];
+/// Invariants that are not checked here. They depend on broker events, on limits or deadlines that only
+/// Quorate has, or on behaviour that MQTT leaves unspecified.
+const QUORATE_ONLY: [u8; 14] = [2, 33, 36, 39, 41, 46, 50, 51, 52, 53, 69, 70, 71, 72];
 
 /// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
@@ -93,6 +96,11 @@ fn scenario(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -
     for client in scenario.clients.iter_mut().filter(|client| client.keep_alive_s == 0) {
         client.keep_alive_s = KEEP_ALIVE_S;
     }
+    // MQTT allows a second PUBREL only after a reconnect.
+    scenario.clients.iter_mut().for_each(|client| client.conduct.double_pubrel_percent = 0);
+    // A run ends when its clients are idle. A cluster that is still recovering would appear to lose messages.
+    scenario.phases.safety_ms += recipe.settles_ms;
+    recipe.missing_features().for_each(|feature| feature.remove_from(&mut scenario));
     Some(scenario)
 }
 
@@ -123,11 +131,18 @@ impl Attempt {
 /// # Errors
 /// If the scenario does not apply to the broker, or the broker does not start.
 pub fn torture(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -> Result<Attempt, String> {
+    if let Some(feature) = recipe.missing_features().find(|feature| feature.is_required_by(family.name)) {
+        let (family, feature) = (family.name, feature.name());
+        return Err(format!("{family} needs {feature}, which the recipe excludes; choose another scenario"));
+    }
     let scenario =
         scenario(recipe, family, seed, faults).ok_or("this scenario family does not apply to this broker")?;
     let outcome = perform(recipe, &scenario).map_err(|error| error.to_string())?;
     let mut trial = trial::judge(family, &scenario, &outcome);
     trial.broken.retain(|broken| !QUORATE_ONLY.contains(&broken.number));
+    for feature in recipe.missing_features() {
+        trial.broken.retain(|broken| !feature.invariants().contains(&broken.number));
+    }
     // Convergence is checked for clients only: leadership is not observable here.
     trial.broken.retain(|broken| broken.number != CONVERGES || broken.because.client.is_some());
     Ok(Attempt { scenario, outcome, trial })
@@ -170,6 +185,13 @@ async fn drive(
         pause(TICK, &mut signals).await?;
     }
     pause(Duration::from_millis(recipe.settles_ms), &mut signals).await?;
+    // Some clusters create their replicated state for the first client, which can outlast a scenario's
+    // workload. If a node accepts no client in time, the run starts anyway.
+    for host in hosts.iter().filter(|_| recipe.nodes > 1) {
+        while !host.accepts_client() && started.elapsed() < START_TIMEOUT {
+            pause(WARM_UP_RETRY, &mut signals).await?;
+        }
+    }
     begun.set(Some(std::time::Instant::now()));
     for (client, spec) in (0..).map(ClientNo).zip(&scenario.clients) {
         let addresses: Vec<SocketAddr> = hosts.iter().map(|host| host.address(spec.version)).collect();

@@ -256,12 +256,10 @@ fn why() -> Command {
 fn torture() -> Command {
     Command::new("torture")
         .about("Injects faults into a third-party MQTT broker and checks its clients' history")
-        .arg(
-            Arg::new("recipe")
-                .value_name("RECIPE")
-                .required(true)
-                .help("A built-in recipe (mosquitto, mosquitto-careful, rmqtt, rmqtt-cluster, rumqttd), or a recipe file"),
-        )
+        .arg(Arg::new("recipe").value_name("RECIPE").required(true).help(
+            "A built-in recipe (mosquitto, mosquitto-careful, nats-cluster, quorate-cluster, rmqtt, \
+             rmqtt-cluster, rmqtt-cluster-store, rumqttd), or a recipe file",
+        ))
         .arg(
             family_arg("scenario")
                 .long("scenario")

@@ -7,7 +7,7 @@ use broker_core::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};
 use sim::history::{NodeDown, Version, What};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,8 @@ use std::process::{Child, Command, Stdio};
 const RESTART_DELAY: Duration = Duration::from_millis(200);
 /// How long to wait for a connection to a node that may be listening.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
+/// How long to wait for the CONNACK of a warm-up connection.
+const CONNACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The file in a node's folder that holds its output.
 const OUTPUT: &str = "output.log";
 
@@ -80,6 +82,20 @@ impl Host {
     /// The address for clients that speak `version`.
     pub(super) fn address(&self, version: Version) -> SocketAddr {
         self.addresses[usize::from(version == Version::V311)]
+    }
+
+    /// Whether the node accepts an MQTT 3.1.1 client with a clean session. Blocks until it answers.
+    pub(super) fn accepts_client(&self) -> bool {
+        // The client identifier is `warmup` and the node's number, which has one digit.
+        let connect = format!("\x10\x13\0\x04MQTT\x04\x02\0\x3c\0\x07warmup{}", self.node.0);
+        let mut connack = [0; 4];
+        let stream = TcpStream::connect_timeout(&self.address(Version::V311), CONNACK_TIMEOUT);
+        let exchange = stream.and_then(|mut stream| {
+            stream.set_read_timeout(Some(CONNACK_TIMEOUT))?;
+            stream.write_all(connect.as_bytes())?;
+            stream.read_exact(&mut connack)
+        });
+        exchange.is_ok() && connack == [0x20, 2, 0, 0]
     }
 
     /// Schedules a start of the node at `at`, unless it is already started.

@@ -1,6 +1,7 @@
 //! Recipes: how to start, kill and pause a third-party broker.
 
 use super::FAMILIES;
+use super::features::Feature;
 use serde::Deserialize;
 use sim::history::Version;
 use std::collections::BTreeMap;
@@ -39,10 +40,11 @@ pub struct Recipe {
     pub pause: Option<String>,
     /// The command that resumes a node [default: SIGCONT].
     pub resume: Option<String>,
-    /// How long the nodes take to find each other, in milliseconds after all of them listen.
+    /// How long the nodes take to find each other, in milliseconds after all of them listen. They
+    /// get the same time to recover at the end of a run.
     #[serde(default)]
     pub settles_ms: u64,
-    /// Scenario families to skip, because they need a feature that the broker lacks.
+    /// Features that the broker lacks (`mqtt-5`, `qos-2`), and scenario families to skip.
     #[serde(default)]
     pub without: Vec<String>,
     /// The files in each node's folder when a run begins.
@@ -51,11 +53,14 @@ pub struct Recipe {
 }
 
 /// The recipes that are part of the program.
-const BUILT_IN: [(&str, &str); 5] = [
+const BUILT_IN: [(&str, &str); 8] = [
     ("mosquitto", include_str!("../../../recipes/mosquitto.toml")),
     ("mosquitto-careful", include_str!("../../../recipes/mosquitto-careful.toml")),
+    ("nats-cluster", include_str!("../../../recipes/nats-cluster.toml")),
+    ("quorate-cluster", include_str!("../../../recipes/quorate-cluster.toml")),
     ("rmqtt", include_str!("../../../recipes/rmqtt.toml")),
     ("rmqtt-cluster", include_str!("../../../recipes/rmqtt-cluster.toml")),
+    ("rmqtt-cluster-store", include_str!("../../../recipes/rmqtt-cluster-store.toml")),
     ("rumqttd", include_str!("../../../recipes/rumqttd.toml")),
 ];
 
@@ -105,12 +110,14 @@ impl Recipe {
         if !(1..=9).contains(&recipe.nodes) {
             return Err(format!("{}: `nodes` must be between 1 and 9", path.display()));
         }
-        let is_family = |name: &String| FAMILIES.contains(&name.as_str());
-        if !recipe.without.iter().all(is_family) || recipe.families().next().is_none() {
+        let features = Feature::ALL.map(Feature::name);
+        let is_known = |name: &String| FAMILIES.iter().chain(&features).any(|known| known == name);
+        if !recipe.without.iter().all(is_known) || recipe.families().next().is_none() {
             return Err(format!(
-                "{}: `without` may list some, but not all, of {}",
+                "{}: `without` may list some, but not all, of {}, and the features {}",
                 path.display(),
-                FAMILIES.join(", ")
+                FAMILIES.join(", "),
+                features.join(", ")
             ));
         }
         Ok(recipe)
@@ -118,7 +125,18 @@ impl Recipe {
 
     /// The scenario families that apply to the broker.
     pub(super) fn families(&self) -> impl Iterator<Item = &'static str> {
-        FAMILIES.into_iter().filter(|name| !self.without.iter().any(|without| without == name))
+        FAMILIES.into_iter().filter(|name| {
+            !self.excludes(name) && !self.missing_features().any(|feature| feature.is_required_by(name))
+        })
+    }
+
+    /// The protocol features that the broker does not implement.
+    pub(super) fn missing_features(&self) -> impl Iterator<Item = Feature> {
+        Feature::ALL.into_iter().filter(|feature| self.excludes(feature.name()))
+    }
+
+    fn excludes(&self, name: &str) -> bool {
+        self.without.iter().any(|excluded| excluded == name)
     }
 
     /// The version that the broker reports.

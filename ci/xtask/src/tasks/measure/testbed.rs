@@ -80,8 +80,7 @@ impl Testbed {
         self.add_target(Some("three"), &CLUSTER)
     }
 
-    /// Configured like `chaos-scenarios/recipes/rmqtt-cluster.toml`, but without a session database
-    /// and with more messages in flight.
+    /// Three nodes with the Raft plugin, without a session database.
     pub(super) fn start_rmqtt_if_installed(&mut self) -> Result<()> {
         let Some(program) = find_or_skip("rmqttd") else { return Ok(()) };
         let peers =

@@ -1,0 +1,71 @@
+//! Protocol features that a recipe can declare missing, and how scenarios avoid them.
+
+use sim::history::{Qos, Version};
+use sim::scenario::{Action, Scenario};
+
+/// Invariant `NoOtherResend`. MQTT 3.1.1 allows retransmission within a connection.
+const NO_OTHER_RESEND: u8 = 9;
+
+/// A part of MQTT that some brokers do not implement.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Feature {
+    Mqtt5,
+    Qos2,
+}
+
+impl Feature {
+    pub(super) const ALL: [Feature; 2] = [Feature::Mqtt5, Feature::Qos2];
+
+    /// The name in a recipe's `without` list.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Feature::Mqtt5 => "mqtt-5",
+            Feature::Qos2 => "qos-2",
+        }
+    }
+
+    /// Whether the scenario family cannot run without this feature.
+    pub(super) fn is_required_by(self, family: &str) -> bool {
+        family.ends_with(match self {
+            Feature::Mqtt5 => "session-expiry-crash",
+            // A workload draws the QoS of each retained message from all three levels.
+            Feature::Qos2 => "retained-power-loss",
+        })
+    }
+
+    /// The invariants that clients would still check, but that bind only brokers with this feature.
+    pub(super) fn invariants(self) -> &'static [u8] {
+        match self {
+            Feature::Mqtt5 => &[NO_OTHER_RESEND],
+            Feature::Qos2 => &[],
+        }
+    }
+
+    /// Downgrades the scenario's clients to MQTT 3.1.1 or to QoS 1.
+    pub(super) fn remove_from(self, scenario: &mut Scenario) {
+        match self {
+            Feature::Mqtt5 => {
+                for client in &mut scenario.clients {
+                    client.version = Version::V311;
+                    client.receive_max = None;
+                }
+            }
+            Feature::Qos2 => limit_to_qos1(scenario),
+        }
+    }
+}
+
+fn limit_to_qos1(scenario: &mut Scenario) {
+    let limit = |qos: &mut Qos| *qos = Qos::AtLeastOnce.min(*qos);
+    for workload in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
+        workload.weights.publish_qos1 += std::mem::take(&mut workload.weights.publish_qos2);
+        workload.subscriptions.iter_mut().for_each(|filter| limit(&mut filter.qos));
+    }
+    for step in &mut scenario.steps {
+        if let Action::Publish(publish) = &mut step.action {
+            limit(&mut publish.qos);
+        } else if let Action::Subscribe { filters, .. } = &mut step.action {
+            filters.iter_mut().for_each(|filter| limit(&mut filter.qos));
+        }
+    }
+}
