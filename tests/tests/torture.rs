@@ -2,18 +2,34 @@
 //! broker that does not do what it should.
 
 use chaos_scenarios::engines::torture::{Recipe, torture, turn};
+use chaos_scenarios::families;
 use chaos_scenarios::trial::Trial;
-use tempfile::tempdir;
-use tests::broker::quorate_binary;
-use tests::installed::has_loopback_network;
+use sim::history::{Packet, Qos, Version, What};
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use tempfile::{NamedTempFile, tempdir};
+use tests::broker::{chaos_binary, quorate_binary};
+use tests::installed::{has_loopback_network, runs, skip};
+use tests::sources::{files_in, read, root};
+
+const SERVE: &str = "quorate serve --listen {host}:1883 --data {dir}/data";
+
+/// Saves a recipe, with the path of this build's `quorate`.
+fn save(recipe: &str) -> NamedTempFile {
+    let file = NamedTempFile::new().expect("a temporary file can be created");
+    let recipe = recipe.replace("quorate serve", &format!("{} serve", quorate_binary().display()));
+    std::fs::write(&file, recipe).expect("the recipe can be written");
+    file
+}
+
+fn load(start: &str, without: &[&str]) -> Result<Recipe, String> {
+    Recipe::load(save(&format!("name = \"ours\"\nstart = {start:?}\nwithout = {without:?}\n")).path())
+}
 
 /// Runs a seed, with its faults or without, against a broker that is started like this.
 fn run(start: &str, seed: u64, faults: bool) -> Result<Trial, String> {
-    let folder = tempdir().expect("there is room for a folder");
-    let path = folder.path().join("recipe.toml");
-    let start = start.replace("quorate serve", &format!("{} serve", quorate_binary().display()));
-    std::fs::write(&path, format!("name = \"ours\"\nstart = \"{start}\"\n")).expect("it can be written");
-    let recipe = Recipe::load(&path)?;
+    let recipe = load(start, &[])?;
     torture(&recipe, turn(&recipe, seed), seed, faults).map(|attempt| attempt.trial)
 }
 
@@ -22,9 +38,7 @@ fn our_own_broker_breaks_no_promise() {
     if !has_loopback_network() {
         return;
     }
-    let runs = (0..7).map(|seed| {
-        std::thread::spawn(move || run("quorate serve --listen {host}:1883 --data {dir}/data", seed, true))
-    });
+    let runs = (0..7).map(|seed| std::thread::spawn(move || run(SERVE, seed, true)));
     let runs: Vec<_> = runs.collect();
     let mut kills = 0;
     for run in runs {
@@ -56,4 +70,88 @@ fn a_broker_that_does_not_start_is_told_of_in_its_own_words() {
     let start = "quorate serve --listen {host}:1883 --config /dev/null/quorate.toml";
     let words = run(start, 0, true).expect_err("it cannot");
     assert!(words.contains("before it listened") && words.contains("/dev/null/quorate.toml"), "{words}");
+}
+
+#[test]
+fn clients_avoid_the_features_that_a_recipe_excludes() {
+    if !has_loopback_network() {
+        return;
+    }
+    let recipe = &load(SERVE, &["mqtt-5", "qos-2"]).expect("the recipe is valid");
+    let families: BTreeSet<&str> = (0..7).map(|seed| turn(recipe, seed).name).collect();
+    assert_eq!(families.len(), 5, "{families:?}");
+    let check = |seed| {
+        let attempt = torture(recipe, turn(recipe, seed), seed, true).expect("the scenario runs");
+        assert!(attempt.trial.broken.is_empty() && attempt.trial.messages > 20, "{:#?}", attempt.trial);
+        for record in &attempt.outcome.history.records {
+            let What::Sent { packet, .. } = &record.what else { continue };
+            let is_supported = match packet {
+                Packet::Connect(connect) => connect.version == Version::V311,
+                Packet::Publish(publish) => publish.qos != Qos::ExactlyOnce,
+                Packet::Subscribe(request) => request.filters.iter().all(|one| one.qos != Qos::ExactlyOnce),
+                _ => true,
+            };
+            assert!(is_supported, "seed {seed}: {packet:?}");
+        }
+    };
+    std::thread::scope(|scope| {
+        for seed in 0..5 {
+            scope.spawn(move || check(seed));
+        }
+    });
+}
+
+#[test]
+fn unknown_features_and_scenarios_that_need_an_excluded_one_are_refused() {
+    let error = load(SERVE, &["qos2"]).expect_err("the name is misspelled");
+    assert!(error.ends_with("the features mqtt-5, qos-2"), "{error}");
+    let recipe = load(SERVE, &["mqtt-5"]).expect("the recipe is valid");
+    let family = families::find("cluster/session-expiry-crash").expect("the family exists");
+    let error = torture(&recipe, family, 0, true).expect_err("MQTT 3.1.1 has no session expiry");
+    assert!(error.contains("needs mqtt-5"), "{error}");
+}
+
+#[test]
+fn every_recipe_file_is_built_in() {
+    let files = files_in(&root().join("chaos-scenarios/recipes"), "toml");
+    assert!(!files.is_empty());
+    for file in files {
+        let built_in = Recipe::load(Path::new(file.file_stem().expect("a file has a name")));
+        assert_eq!(built_in.expect("it is built in").name, Recipe::load(&file).expect("it is valid").name);
+    }
+}
+
+#[test]
+fn a_quorate_cluster_passes_the_reproductions() {
+    let has_python = runs("python3", &["-c", "import tomllib"]) || skip("Python 3.11 is not installed");
+    if !(has_python && has_loopback_network()) {
+        return;
+    }
+    let recipes = root().join("chaos-scenarios/recipes");
+    let recipe = save(&read(&recipes.join("quorate-cluster.toml")));
+    let check = |script: &str, expected: &str| {
+        let script = recipes.join("reproductions").join(script);
+        let output = Command::new("python3").arg(script).arg(recipe.path()).output().expect("Python starts");
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(String::from_utf8_lossy(&output.stdout).trim_end(), expected, "{log}");
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| check("node_lost.py", "session present: True, received 21 of 21"));
+        scope.spawn(|| check("publish_during_reconnect.py", "session present: True, received 200 of 200"));
+        scope.spawn(|| check("resend_order.py", "sent [1, 2, 3, 4, 5], resent [1, 2, 3, 4, 5]"));
+    });
+}
+
+#[test]
+fn the_histories_of_a_cluster_are_written() {
+    if !has_loopback_network() {
+        return;
+    }
+    let recipe = save(&read(&root().join("chaos-scenarios/recipes/quorate-cluster.toml")));
+    let folder = tempdir().expect("a temporary folder can be created");
+    let mut chaos = Command::new(chaos_binary());
+    chaos.arg("torture").arg(recipe.path()).args(["--seeds", "1", "--histories"]).arg(folder.path());
+    let output = chaos.output().expect("chaos starts");
+    assert!(output.status.success(), "{output:?}");
+    assert!(read(&folder.path().join("cluster/queued-at-crash-0.txt")).contains("PUBLISH"));
 }
