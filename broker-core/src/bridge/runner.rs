@@ -206,7 +206,7 @@ impl Runner {
         match self.election.poll(&self.session, cx) {
             Decision::Wait => {}
             Decision::TakeOver => {
-                self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx))
+                self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx));
             }
             Decision::RunsElsewhere => (self.error, self.retained, self.subscribed_at) = Default::default(),
         }

@@ -162,7 +162,7 @@ impl Relaying {
                     self.subscriptions.on_suback(ack, &ends.config.incoming, cx.now, ends.config.backoff_max);
                 }
                 Received::Packet(packet) => {
-                    self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?
+                    self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?;
                 }
             }
         }

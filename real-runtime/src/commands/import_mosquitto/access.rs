@@ -103,7 +103,7 @@ fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure
             }
             Ok(None) => {}
             Err(why) => {
-                note(format!("the line is left out, because {why}; add the user with `quorate passwd`"))
+                note(format!("the line is left out, because {why}; add the user with `quorate passwd`"));
             }
         }
     }
