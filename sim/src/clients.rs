@@ -4,7 +4,8 @@
 use crate::client::{Client, ClientContext, ClientFaults, Command, Store, Traffic};
 use crate::context::{ClientEvent, CoreTime, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer};
-use crate::scenario::{ClientSpec, FaultKind, Scenario};
+use crate::measure::{Environment, Reading};
+use crate::scenario::{ClientSpec, FaultKind, PublishSpec, Scenario};
 use crate::script::Script;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
@@ -41,6 +42,8 @@ pub(crate) struct Clients {
     faults: Vec<BTreeMap<FaultId, FaultKind>>,
     script: Script,
     traffic: Traffic,
+    /// See [`Environment::closed_loop`].
+    closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
     /// A buffer that is empty between calls.
     commands: Vec<Command>,
 }
@@ -65,8 +68,19 @@ impl Clients {
             faults: vec![BTreeMap::new(); count],
             script: Script::begin(scenario, context),
             traffic: Traffic::default(),
+            closed_loop: BTreeMap::new(),
             commands: Vec::new(),
         }
+    }
+
+    /// Prepares a measured run.
+    pub(crate) fn measure(&mut self, environment: &Environment) {
+        self.traffic.readings = Some(Vec::new());
+        self.closed_loop.clone_from(&environment.closed_loop);
+    }
+
+    pub(crate) fn take_readings(&mut self) -> Vec<Reading> {
+        self.traffic.readings.take().unwrap_or_default()
     }
 
     /// Schedules the first timer of each client.
@@ -218,6 +232,7 @@ impl Clients {
         let (traffic, commands) = (&mut self.traffic, &mut self.commands);
         action(client, &mut ClientContext { context: transport.context(), traffic, store, commands });
         transport.context().trace("client", &[u64::from(number.0), client.draws()], b"");
+        let mut deliveries = 0;
         for command in self.commands.drain(..) {
             match command {
                 Command::Open(conn) => transport.open(conn, number, client.node()),
@@ -226,10 +241,18 @@ impl Clients {
                 Command::Reached(step, milestone) => {
                     self.script.reached(transport.context(), step, milestone);
                 }
-                Command::Received(count) => self.script.received(transport.context(), number, count),
+                Command::Received(count) => {
+                    deliveries += 1;
+                    self.script.received(transport.context(), number, count);
+                }
             }
         }
         self.schedule_timer(transport.context(), number);
+        if deliveries > 0
+            && let Some((publisher, spec)) = self.closed_loop.get(&number).cloned()
+        {
+            self.drive(transport, publisher, publish_times(spec, deliveries));
+        }
     }
 
     fn schedule_timer(&mut self, context: &mut SimContext, number: ClientNo) {
@@ -249,6 +272,11 @@ impl Clients {
         let owner = users.iter().find(|user| self.clients[user.index()].owns(&self.stores[store]));
         *owner.or(users.first()).expect("a store belongs to a client")
     }
+}
+
+/// A closure within the generic [`Clients::drive`] would instantiate that function without end.
+fn publish_times(spec: PublishSpec, times: u32) -> impl FnOnce(&mut Client, &mut ClientContext<'_>) {
+    move |client, cx| (0..times).for_each(|_| client.publish(cx, &spec, None))
 }
 
 /// The index of each client's store. Clients with the same client identifier use the store of the first

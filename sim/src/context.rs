@@ -41,6 +41,8 @@ pub(crate) enum NodeEvent {
     SegmentsRead,
     /// The credentials of this connection have been verified.
     Authenticated(ConnId),
+    /// The processor has completed a socket write.
+    OutputsDue,
 }
 
 #[derive(Clone, Copy, Debug)]

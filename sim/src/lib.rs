@@ -35,6 +35,8 @@ mod context;
 pub mod disk;
 pub mod history;
 mod markers;
+#[doc(hidden)]
+pub mod measure;
 mod monitor;
 mod nemesis;
 mod node;
@@ -52,7 +54,7 @@ mod world_config;
 pub use markers::{ProbeRecord, Reach};
 pub use opener::{Opener, Production};
 #[doc(hidden)]
-pub use run::{ObservedRun, run_guided, run_observed, run_probed};
+pub use run::{ObservedRun, run_guided, run_measured, run_observed, run_probed};
 pub use run::{Outcome, RunOptions, Stats, run};
 pub use sans_io_sim::panics;
 pub use sans_io_sim::world::TraceHash;

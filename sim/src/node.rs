@@ -3,6 +3,7 @@
 
 mod admin;
 mod context;
+mod cpu;
 mod directory_copy;
 mod enhanced_auth;
 mod group_commit;
@@ -11,8 +12,10 @@ mod permissions;
 mod process;
 mod protection;
 mod segment_io;
+mod trace;
 
 pub(crate) use context::NodeContext;
+pub(crate) use cpu::Cpu;
 pub(crate) use directory_copy::DirectoryCopy;
 pub(crate) use enhanced_auth::AUTH_METHOD;
 pub(crate) use process::Process;

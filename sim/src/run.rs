@@ -5,8 +5,9 @@ use crate::client::Store;
 use crate::context::{CoreTime, SimContext};
 use crate::history::{BackupEvent, FaultId, History, NodeDown, Packet, Record, RestoreRun, What};
 use crate::markers::{CoreHooks, ProbeLog, ProbeRecord, Reach};
+use crate::measure::{Environment, Measurements};
 use crate::nemesis::Nemesis;
-use crate::opener::Opener;
+use crate::opener::{Opener, Production};
 use crate::scenario::{Fault, Scenario};
 use crate::system::BrokerSystem;
 use crate::time;
@@ -184,9 +185,21 @@ pub fn run_probed(
     (outcome, hooks.probes.take().map(|log| log.records).unwrap_or_default())
 }
 
+/// Runs `scenario` in `environment`, to [measure](crate::measure) its performance.
+pub fn run_measured(
+    scenario: &Scenario,
+    environment: &Environment,
+    options: RunOptions,
+) -> (Outcome, Measurements) {
+    let mut measurements = Measurements::default();
+    let extras = Extras { measured: Some((environment, &mut measurements)), ..Extras::default() };
+    (simulate(scenario, &Production, options, extras).0, measurements)
+}
+
 /// The optional parts of a run.
 #[derive(Default)]
-struct Extras {
+struct Extras<'a> {
+    measured: Option<(&'a Environment, &'a mut Measurements)>,
     nemesis: Option<Nemesis>,
     hooks: Rc<CoreHooks>,
     /// The file that the run restores.
@@ -200,7 +213,7 @@ fn simulate(
     scenario: &Scenario,
     opener: &dyn Opener,
     options: RunOptions,
-    extras: Extras,
+    extras: Extras<'_>,
 ) -> (Outcome, Reach, Vec<Fault>) {
     let mut config = world_config(scenario);
     config.end_at = options.until.map_or(config.end_at, |until| time::to_engine(until).min(config.end_at));
@@ -211,7 +224,10 @@ fn simulate(
     let is_target = extras.backup.is_some();
     (system.nemesis, system.hooks, system.backup.input) = (extras.nemesis, extras.hooks, extras.backup);
     system.clients.adopt(extras.stores);
-    let _installed = install(system.hooks.clone());
+    if let Some((environment, _)) = &extras.measured {
+        system.measure(environment);
+    }
+    let _installed = extras.measured.is_none().then(|| install(system.hooks.clone()));
     let mut crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),
         Ending::Livelock => {
@@ -231,6 +247,9 @@ fn simulate(
         records.insert(records.len() - 1, Record { at: end.at, what: What::ExactTiming });
     }
     (outcome.stats.frames, outcome.stats.frame_bytes) = (system.frames, system.frame_bytes);
+    if let Some((_, measurements)) = extras.measured {
+        *measurements = system.take_measurements();
+    }
     if options.states {
         outcome.states = system.states();
     }

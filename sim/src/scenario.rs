@@ -358,7 +358,9 @@ impl Scenario {
         numbers.filter(|number| {
             let connects = self.clients[number.index()].connect_at.is_some();
             connects
-                || self.sites().is_some_and(|sites| sites.client == *number)
+                || self
+                    .sites()
+                    .is_some_and(|sites| sites.bridges.iter().any(|bridge| bridge.client == *number))
                 || self.steps.iter().any(|step| step.client == *number)
         })
     }

@@ -3,21 +3,23 @@
 mod backup;
 mod bridges;
 mod points;
+mod streams;
 
 use crate::backup::Backup;
-use crate::clients::{Clients, Transport};
+use crate::clients::Clients;
 use crate::cluster_view::ClusterView;
 use crate::context::{CoreTime, NodeEvent, SimContext, SimEvent};
 use crate::history::{ClientNo, Closer, What};
 use crate::markers::CoreHooks;
+use crate::measure::{CpuModel, Environment, Measurements, Operations};
 use crate::monitor::{Monitor, RunningNode};
 use crate::nemesis::Nemesis;
-use crate::node::{DirectoryCopy, NodeContext, Process};
+use crate::node::{Cpu, DirectoryCopy, NodeContext, Process};
 use crate::opener::Opener;
 use crate::operator::{self, Operator};
 use crate::scenario::{FaultKind, Scenario, Sites};
 use crate::world_config::{engine_fault, engine_node, fault_kind};
-use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::ids::{NodeId, ShardId};
 use broker_core::{FeatureLevel, Input, Output};
 use bytes::Bytes;
 use sans_io_sim::fault::{Fault, FaultId};
@@ -25,6 +27,7 @@ use sans_io_sim::world::{ClientEvent, Exit, FaultPhase, PeerEvent, ServerEvent, 
 use sans_io_sim::{Node, StopReason};
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use streams::{Paths, Streams, conn_of, stream_of};
 
 pub(crate) struct BrokerSystem<'a> {
     scenario: &'a Scenario,
@@ -34,6 +37,10 @@ pub(crate) struct BrokerSystem<'a> {
     /// For each node, the latest version of the cluster directory in which it reported itself as a member.
     member_in: Vec<Option<u64>>,
     pub(crate) clients: Clients,
+    paths: Paths<'a>,
+    cpu: Option<CpuModel>,
+    /// The operations of each node's ended processes.
+    operations: Vec<Operations>,
     view: ClusterView,
     /// One monitor for each site.
     monitors: Vec<Monitor>,
@@ -82,6 +89,7 @@ impl<'a> System for BrokerSystem<'a> {
             program,
         )?;
         process.set_faults(self.overloads.values().filter(|kind| kind.node() == Some(id)));
+        process.cpu = self.cpu.clone().map(|model| Cpu::new(model, world.host_mut(node).0.rng.next_u64()));
         self.processes[node.0] = Some(Box::new(process));
         Ok(())
     }
@@ -92,6 +100,7 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn on_stopped(&mut self, node: Node) {
+        self.operations[node.0] = self.operations_of(node.0);
         self.processes[node.0] = None;
         self.observe_stop(node);
         self.sockets.retain(|_, (owner, _)| *owner != node);
@@ -110,7 +119,7 @@ impl<'a> System for BrokerSystem<'a> {
     fn handle_event(&mut self, world: &mut World<Self>, event: SimEvent) {
         match event {
             SimEvent::Client(event) => {
-                self.clients.handle(&mut Streams(world, self.scenario), self.scenario, event);
+                self.clients.handle(&mut Streams(world, &mut self.paths), self.scenario, event);
             }
             SimEvent::OperatorTimeout(request) => {
                 if self.operator.awaits(request) {
@@ -120,7 +129,7 @@ impl<'a> System for BrokerSystem<'a> {
             SimEvent::Backup(step) => self.poll_backup(world, step),
             SimEvent::QuiescenceCheck => {
                 for (site, monitor) in self.monitors.iter_mut().enumerate() {
-                    let running = running_nodes(self.scenario, &self.processes, self.sites, site);
+                    let running = running_nodes(self.scenario, &self.processes, self.sites.as_ref(), site);
                     monitor.check_progress(&mut world.context, self.scenario, &running);
                 }
                 let is_settled = self.view.is_settled(self.scenario)
@@ -170,8 +179,9 @@ impl<'a> System for BrokerSystem<'a> {
         let conn = conn_of(stream);
         let input = match event {
             ServerEvent::Accepted(client) => {
-                self.observe_accept(conn, ClientNo(client as u32));
-                Input::ClientOpened { conn, peer: ClientNo(client as u32).to_string() }
+                let client = self.paths.client(stream, client);
+                self.observe_accept(conn, client);
+                Input::ClientOpened { conn, peer: client.to_string() }
             }
             ServerEvent::Data(bytes) => Input::ClientBytes { conn, bytes },
             ServerEvent::Written(bytes) => Input::ClientSent { conn, bytes },
@@ -191,8 +201,8 @@ impl<'a> System for BrokerSystem<'a> {
         if self.sockets.contains_key(&stream) {
             return self.on_bridge_stream_event(world, stream, event);
         }
-        let (streams, client, conn) =
-            (&mut Streams(world, self.scenario), ClientNo(client as u32), conn_of(stream));
+        let (client, conn) = (self.paths.client(stream, client), conn_of(stream));
+        let streams = &mut Streams(world, &mut self.paths);
         match event {
             ClientEvent::Data(bytes) => self.clients.on_bytes(streams, client, conn, &bytes),
             ClientEvent::Closed => self.clients.on_closed(streams, client, conn, Closer::Broker),
@@ -213,7 +223,7 @@ impl<'a> System for BrokerSystem<'a> {
         let kind = &self.fault_kind(id).clone();
         self.hooks.on_fault(id, kind, phase, self.scenario.seed, world.context.core_now());
         self.monitors.iter_mut().for_each(|monitor| monitor.on_fault(kind));
-        self.clients.on_fault(&mut Streams(world, self.scenario), id, kind, phase);
+        self.clients.on_fault(&mut Streams(world, &mut self.paths), id, kind, phase);
         if let FaultKind::PermanentFailure { node } | FaultKind::Replace { old: node, lost: true, .. } = *kind
             && phase == FaultPhase::Started
         {
@@ -226,7 +236,7 @@ impl<'a> System for BrokerSystem<'a> {
     }
 
     fn on_healed(&mut self, world: &mut World<Self>) {
-        self.clients.on_healed(&mut Streams(world, self.scenario));
+        self.clients.on_healed(&mut Streams(world, &mut self.paths));
     }
 
     fn reseed(&mut self, seed: u64) {
@@ -244,9 +254,12 @@ impl<'a> BrokerSystem<'a> {
             processes: nodes.iter().map(|_| None).collect(),
             member_in: vec![None; nodes.len()],
             clients: Clients::new(scenario, context),
+            paths: Paths::new(scenario),
+            cpu: None,
+            operations: vec![Operations::default(); nodes.len()],
             view: ClusterView::default(),
-            monitors: std::iter::once(Monitor::new())
-                .chain(scenario.sites().map(|_| Monitor::new()))
+            monitors: (0..scenario.sites().map_or(1, |sites| sites.nodes.len()))
+                .map(|_| Monitor::new())
                 .collect(),
             sites: scenario.sites(),
             sockets: BTreeMap::new(),
@@ -263,16 +276,35 @@ impl<'a> BrokerSystem<'a> {
         }
     }
 
+    /// Prepares a measured run.
+    pub(crate) fn measure(&mut self, environment: &Environment) {
+        (self.cpu, self.paths.wan) = (environment.cpu.clone(), environment.wan.clone());
+        self.clients.measure(environment);
+        self.monitors.iter_mut().for_each(Monitor::disable);
+    }
+
+    pub(crate) fn take_measurements(&mut self) -> Measurements {
+        let operations = (0..self.processes.len()).map(|node| self.operations_of(node)).collect();
+        Measurements { readings: self.clients.take_readings(), operations }
+    }
+
+    fn operations_of(&self, node: usize) -> Operations {
+        let running = self.processes[node].as_ref().and_then(|process| Some(process.cpu.as_ref()?.counted));
+        self.operations[node] + running.unwrap_or_default()
+    }
+
     /// The clients that have unfinished work.
     pub(crate) fn unfinished_clients(&self) -> Vec<ClientNo> {
-        let bridge = self.sites.filter(|_| !self.are_bridges_settled()).map(|sites| sites.client);
+        let bridge =
+            self.sites.as_ref().filter(|_| !self.are_bridges_settled()).map(|sites| sites.bridges[0].client);
         self.clients.unfinished().chain(bridge).collect()
     }
 
     /// Runs the state monitor's final checks.
     pub(crate) fn finish(&mut self, context: &mut SimContext) {
         for (site, monitor) in self.monitors.iter_mut().enumerate() {
-            monitor.finish(context, &running_nodes(self.scenario, &self.processes, self.sites, site));
+            monitor
+                .finish(context, &running_nodes(self.scenario, &self.processes, self.sites.as_ref(), site));
         }
     }
 
@@ -327,7 +359,7 @@ impl<'a> BrokerSystem<'a> {
         if matches!(result, Some(Ok(()))) {
             let id = self.id(node);
             self.monitors[site].check_links(&mut world.context, id, || {
-                running_nodes(self.scenario, &self.processes, self.sites, site)
+                running_nodes(self.scenario, &self.processes, self.sites.as_ref(), site)
             });
         }
         self.observe_step(world, node, &outputs);
@@ -344,8 +376,10 @@ impl<'a> BrokerSystem<'a> {
         match output {
             Output::SendPeer { peer, frame } => {
                 world.context.trace("send frame", &[index, peer.0.into()], &frame);
-                self.frames += 1;
-                self.frame_bytes += frame.len() as u64;
+                if self.cpu.as_ref().is_none_or(|cpu| cpu.counted.contains(&world.context.core_now())) {
+                    self.frames += 1;
+                    self.frame_bytes += frame.len() as u64;
+                }
                 world.send(node, engine_node(self.scenario, peer), frame);
             }
             Output::SendClient { conn, bytes } => {
@@ -436,7 +470,7 @@ impl<'a> BrokerSystem<'a> {
 fn running_nodes<'a>(
     scenario: &'a Scenario,
     processes: &'a [Option<Box<Process>>],
-    sites: Option<Sites<'_>>,
+    sites: Option<&Sites<'_>>,
     site: usize,
 ) -> Vec<RunningNode<'a>> {
     let nodes = scenario.topology.nodes.iter().zip(processes);
@@ -454,35 +488,4 @@ fn node_context<'a>(
     let process = world.process(node);
     let (host, context) = world.host_mut(node);
     NodeContext { process, scenario, spec: &scenario.topology.nodes[node.0], host, context, view, monitor }
-}
-
-/// Carries the clients' connections over the engine's streams.
-struct Streams<'w, 'a>(&'w mut World<BrokerSystem<'a>>, &'a Scenario);
-
-impl Transport for Streams<'_, '_> {
-    fn context(&mut self) -> &mut SimContext {
-        &mut self.0.context
-    }
-
-    fn open(&mut self, conn: ConnId, client: ClientNo, node: NodeId) {
-        let stream = self.0.connect(client.index(), engine_node(self.1, node));
-        assert_eq!(conn_of(stream), conn, "connections are opened in the order of their numbers");
-    }
-
-    fn write(&mut self, conn: ConnId, bytes: Bytes) {
-        self.0.client_write(stream_of(conn), bytes);
-    }
-
-    fn close(&mut self, conn: ConnId, orderly: bool) {
-        self.0.client_close(stream_of(conn), orderly);
-    }
-}
-
-/// Connections are numbered from 1, and streams from 0.
-fn conn_of(stream: StreamId) -> ConnId {
-    ConnId(stream.0 as u64 + 1)
-}
-
-fn stream_of(conn: ConnId) -> StreamId {
-    StreamId(usize::try_from(conn.0 - 1).expect("each connection has a stream in memory"))
 }

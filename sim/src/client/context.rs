@@ -3,6 +3,7 @@
 use super::store::Store;
 use crate::context::{CoreTime, SimContext};
 use crate::history::What;
+use crate::measure::Reading;
 use crate::scenario::{FaultKind, Milestone, StepId};
 use broker_core::ids::ConnId;
 use broker_core::time::{Duration, Instant};
@@ -57,6 +58,8 @@ pub(crate) struct Traffic {
     pub(crate) connections: u64,
     /// The time of the latest packet, other than pings and the nodes' `$SYS` reports.
     pub(crate) last_packet_at: Instant,
+    /// Present in a measured run.
+    pub(crate) readings: Option<Vec<Reading>>,
 }
 
 /// The resources that a client borrows while it handles an event.

@@ -5,6 +5,7 @@ use super::request::{Kind, Request};
 use super::wire::Login;
 use super::{Client, ClientContext, Command, wire};
 use crate::history::{Ack, Closer, Connect, Packet, Publish, Qos, Version, What};
+use crate::measure::Reading;
 use crate::scenario::{Milestone, Misdeed, PublishSpec, StepId};
 use broker_core::time::Duration;
 use bytes::Bytes;
@@ -18,9 +19,12 @@ const REAUTHENTICATE: u8 = 0x19;
 
 impl Client {
     /// Queues a publish until a connection and send quota are available.
-    pub(super) fn publish(&mut self, cx: &mut ClientContext<'_>, spec: &PublishSpec, step: Option<StepId>) {
+    pub(crate) fn publish(&mut self, cx: &mut ClientContext<'_>, spec: &PublishSpec, step: Option<StepId>) {
         let payload = match spec.payload_bytes {
-            Some(bytes) => self.next_tag().payload(bytes as usize),
+            Some(bytes) => {
+                self.record_reading(cx, Some(self.next_number), spec.qos);
+                self.next_tag().payload(bytes as usize)
+            }
             None => Bytes::new(),
         };
         let v5 = self.spec.version == Version::V5;
@@ -39,6 +43,14 @@ impl Client {
         };
         self.pending.push_back((publish, step));
         self.flush(cx);
+    }
+
+    pub(super) fn record_reading(&self, cx: &mut ClientContext<'_>, number: Option<u32>, qos: Qos) {
+        let reading =
+            Reading { client: self.number, number, at: cx.now(), qos, is_online: self.wants_connection };
+        if let Some(readings) = &mut cx.traffic.readings {
+            readings.push(reading);
+        }
     }
 
     /// Queues a SUBSCRIBE or UNSUBSCRIBE until a connection is available.

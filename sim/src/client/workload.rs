@@ -144,7 +144,7 @@ impl Client {
 
     fn publish_random(&mut self, cx: &mut ClientContext<'_>, load: &Workload, qos: Qos, retain: bool) {
         if self.pending.len() >= PENDING_MAX {
-            return;
+            return self.record_reading(cx, None, qos);
         }
         let Some(topic) = self.pick_topic(load) else {
             return;

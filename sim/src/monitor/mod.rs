@@ -106,6 +106,11 @@ impl Monitor {
         }
     }
 
+    /// Turns all checks off.
+    pub(crate) fn disable(&mut self) {
+        self.is_active = false;
+    }
+
     /// Wraps the disk of a new process, so that the monitor can try power losses within WAL operations.
     pub(crate) fn watch(&self, seed: u64, spec: &NodeSpec, disk: Disk) -> MonitoredDisk {
         self.crash_points.watch(seed, spec, disk)

@@ -2,14 +2,16 @@
 
 use super::admin::AdminRequests;
 use super::context::NodeContext;
+use super::cpu::Cpu;
 use super::enhanced_auth::{AUTH_METHOD, EnhancedAuth};
 use super::group_commit::{GroupCommit, Next};
 use super::health::HealthSampler;
 use super::permissions::Permissions;
 use super::protection::Protection;
 use super::segment_io::SegmentIo;
+use super::trace::{trace_event, trace_input};
 use crate::backup::Response;
-use crate::context::{NodeEvent, SimContext};
+use crate::context::NodeEvent;
 use crate::history::What;
 use crate::monitor::{MonitoredDisk, RunningNode};
 use crate::opener::Opener;
@@ -55,6 +57,8 @@ pub(crate) struct Process {
     health: HealthSampler,
     wake_at: Option<Instant>,
     outputs: Vec<Output>,
+    /// Present in a measured run.
+    pub(crate) cpu: Option<Cpu>,
 }
 
 impl Process {
@@ -104,7 +108,7 @@ impl Process {
             );
         }
         if let Some(port) = BridgePort::of(&mut *broker) {
-            port.configure(cx.scenario.bridge(spec.node).into_iter().collect(), wal.data_id());
+            port.configure(cx.scenario.bridges(spec.node), wal.data_id());
         }
         cx.host.rng = rng;
         cx.monitor.on_start(cx.context, monitored_setup, &monitored, &*broker);
@@ -136,6 +140,7 @@ impl Process {
             health: HealthSampler::default(),
             wake_at: None,
             outputs: Vec::new(),
+            cpu: None,
         })
     }
 
@@ -177,6 +182,10 @@ impl Process {
     ) -> Result<(), Exit> {
         match event {
             NodeEvent::Turn => self.turn_scheduled = false,
+            NodeEvent::OutputsDue => {
+                self.cpu.as_mut().expect("only a processor delays outputs").release(cx.now(), network);
+                return Ok(());
+            }
             NodeEvent::Wake => {
                 if self.wake_at.take_if(|at| *at <= cx.now()).is_none() {
                     return Ok(());
@@ -211,7 +220,31 @@ impl Process {
             }
         }
         guarded(|| self.permissions.review(&mut *self.broker, &mut self.inbox, cx.scenario, cx.now()))?;
-        self.turn(cx, network)
+        match self.cpu.take() {
+            None => self.turn(cx, network),
+            Some(mut cpu) => {
+                let result = self.timed_turn(cx, &mut cpu);
+                self.cpu = Some(cpu);
+                result
+            }
+        }
+    }
+
+    /// Runs a turn on `cpu`, or defers the turn while `cpu` is busy.
+    fn timed_turn(&mut self, cx: &mut NodeContext<'_>, cpu: &mut Cpu) -> Result<(), Exit> {
+        if cpu.busy_until() > cx.now() {
+            if !std::mem::replace(&mut self.turn_scheduled, true) {
+                cx.schedule_at(cpu.busy_until(), NodeEvent::Turn);
+            }
+            return Ok(());
+        }
+        let mut outputs = Vec::new();
+        cpu.count_inputs(&self.inbox);
+        self.turn(cx, &mut outputs)?;
+        for at in cpu.finish_turn(cx.now(), &*self.broker, outputs) {
+            cx.schedule_at(at, NodeEvent::OutputsDue);
+        }
+        Ok(())
     }
 
     pub(crate) fn bridge_port(&mut self) -> Option<BridgePort<'_>> {
@@ -232,7 +265,11 @@ impl Process {
     /// Whether the process may exit: all writes are durable, no work is pending, and it has handed over
     /// its leadership.
     pub(crate) fn is_idle(&self) -> bool {
-        self.broker.may_stop() && self.commit.is_idle() && self.snapshot.is_none() && self.inbox.is_empty()
+        self.broker.may_stop()
+            && self.commit.is_idle()
+            && self.snapshot.is_none()
+            && self.inbox.is_empty()
+            && !self.cpu.as_ref().is_some_and(Cpu::has_delayed_outputs)
     }
 
     /// Whether a power loss could undo a write.
@@ -437,31 +474,4 @@ fn guarded<T>(code: impl FnOnce() -> T) -> Result<T, Exit> {
 #[expect(clippy::needless_pass_by_value, reason = "it is an argument of `map_err`")]
 fn wal_error(error: WalError) -> Exit {
     Exit::Error(error.to_string())
-}
-
-fn trace_event(context: &mut SimContext, index: u64, event: &Event) {
-    match event {
-        // Durable events are frequent, and dropped ones have long descriptions.
-        Event::Durable { write } => context.trace("durable", &[index, write.0], b""),
-        Event::Dropped { reason, payload, .. } => context.trace("dropped", &[index, *reason as u64], payload),
-        event => context.trace("event", &[index], format!("{event:?}").as_bytes()),
-    }
-}
-
-fn trace_input(context: &mut SimContext, index: u64, input: &Input) {
-    match input {
-        Input::Wake => context.trace("wake", &[index], b""),
-        Input::ClientOpened { conn, .. } => context.trace("opened", &[index, conn.0], b""),
-        Input::ClientBytes { conn, bytes } => context.trace("bytes", &[index, conn.0], bytes),
-        Input::ClientSent { conn, bytes } => context.trace("sent", &[index, conn.0, *bytes as u64], b""),
-        Input::ClientClosed { conn } => context.trace("closed", &[index, conn.0], b""),
-        Input::Authenticated { conn, .. } => context.trace("authenticated", &[index, conn.0], b""),
-        Input::PeerUp { peer } => context.trace("peer up", &[index, peer.0.into()], b""),
-        Input::PeerFrame { peer, frame } => context.trace("frame", &[index, peer.0.into()], frame),
-        Input::PeerDown { peer } => context.trace("peer down", &[index, peer.0.into()], b""),
-        Input::Persisted { write } => context.trace("persisted", &[index, write.0], b""),
-        Input::SnapshotStored { upto } => context.trace("snapshot stored", &[index, upto.0], b""),
-        Input::ChangeMembers { request, .. } => context.trace("change members", &[index, *request], b""),
-        Input::Shutdown => context.trace("shutdown", &[index], b""),
-    }
 }

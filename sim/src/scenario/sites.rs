@@ -1,4 +1,4 @@
-//! The division of a scenario's nodes into two bridged sites.
+//! The division of a scenario's nodes into bridged sites.
 
 use super::{FaultKind, NodeSpec, Scenario};
 use crate::history::{ClientNo, Version};
@@ -8,56 +8,81 @@ use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
 use broker_core::time::Duration;
 
 /// The meaning of [`FaultKind::BridgedSites`] for one scenario.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sites<'a> {
-    pub(crate) nodes: [&'a [NodeSpec]; 2],
+    /// The nodes of each site. The first site is the hub.
+    pub(crate) nodes: Vec<&'a [NodeSpec]>,
+    pub(crate) bridges: Vec<SiteBridge>,
+}
+
+/// A bridge that the site `from` runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SiteBridge {
+    from: usize,
+    pub(crate) to: usize,
     pub(crate) client: ClientNo,
-    both_dial: bool,
+    is_outgoing_only: bool,
 }
 
 impl Sites<'_> {
     /// The index of the site of `node`.
     pub(crate) fn of(&self, node: NodeId) -> usize {
-        usize::from(self.nodes[1].iter().any(|spec| spec.node == node))
+        self.nodes.iter().position(|site| site.iter().any(|spec| spec.node == node)).unwrap_or(0)
+    }
+
+    /// The bridges of a site, in the order of its configuration.
+    pub(crate) fn bridges_of(&self, site: usize) -> impl Iterator<Item = SiteBridge> {
+        self.bridges.iter().copied().filter(move |bridge| bridge.from == site)
     }
 }
 
 impl Scenario {
     pub(crate) fn sites(&self) -> Option<Sites<'_>> {
-        let nodes = &self.topology.nodes;
-        self.faults.iter().find_map(|fault| match fault.kind {
-            FaultKind::BridgedSites { remote_nodes, client, both_dial }
-                if nodes.len() > 1 && self.has_leaders() =>
+        let mut sites = Sites { nodes: vec![&self.topology.nodes], bridges: Vec::new() };
+        for fault in &self.faults {
+            let (hub, remote) = (sites.nodes[0], sites.nodes.len());
+            if let FaultKind::BridgedSites { remote_nodes, client, both_dial } = fault.kind
+                && hub.len() > 1
+                && self.has_leaders()
             {
-                let (first, second) =
-                    nodes.split_at(nodes.len() - usize::from(remote_nodes).clamp(1, nodes.len() - 1));
-                Some(Sites { nodes: [first, second], client, both_dial })
+                let (hub, nodes) =
+                    hub.split_at(hub.len() - usize::from(remote_nodes).clamp(1, hub.len() - 1));
+                sites.nodes[0] = hub;
+                sites.nodes.push(nodes);
+                let bridge = |from, to| SiteBridge { from, to, client, is_outgoing_only: both_dial };
+                sites.bridges.push(bridge(0, remote));
+                sites.bridges.extend(both_dial.then(|| bridge(remote, 0)));
             }
-            _ => None,
-        })
+        }
+        (!sites.bridges.is_empty()).then_some(sites)
     }
 
-    /// The number of bridges. Bridge `n` runs at site `n`.
+    /// The number of bridges.
     #[doc(hidden)]
     pub fn bridge_count(&self) -> usize {
-        self.sites().map_or(0, |sites| 1 + usize::from(sites.both_dial))
+        self.sites().map_or(0, |sites| sites.bridges.len())
     }
 
-    /// The bridge in the configuration of `node`. Its addresses are the nodes of the other site.
-    pub(crate) fn bridge(&self, node: NodeId) -> Option<BridgeConfig> {
-        let sites = self.sites().filter(|sites| sites.of(node) < self.bridge_count())?;
-        let (site, spec) = (sites.of(node), &self.clients[sites.client.index()]);
-        let addresses = sites.nodes[1 - site].iter().map(|spec| format!("node {}", spec.node)).collect();
-        let rule = Rule::new("#", QoS::ExactlyOnce, "", "").expect("the filter is valid");
-        Some(BridgeConfig {
-            protocol: if spec.version == Version::V5 { Protocol::V5 } else { Protocol::V311 },
-            incoming: if sites.both_dial { Vec::new() } else { vec![rule.clone()] },
-            outgoing: vec![rule],
-            user: Some("bridge".into()),
-            keep_alive_s: spec.keep_alive_s.max(2),
-            backoff_min: Duration::from_millis(spec.conduct.backoff.first_ms.max(1)),
-            backoff_max: Duration::from_millis(spec.conduct.backoff.max_ms.max(1)),
-            ..BridgeConfig::new(format!("site{}", 2 - site), addresses)
-        })
+    /// The bridges in the configuration of `node`. Their addresses are the nodes of the other site.
+    pub(crate) fn bridges(&self, node: NodeId) -> Vec<BridgeConfig> {
+        let Some(sites) = self.sites() else { return Vec::new() };
+        let config = |SiteBridge { from, to, client, is_outgoing_only }| {
+            let spec = &self.clients[client.index()];
+            let addresses = sites.nodes[to].iter().map(|spec| format!("node {}", spec.node)).collect();
+            let rule = Rule::new("#", QoS::ExactlyOnce, "", "").expect("the filter is valid");
+            // Names are unique among all sites.
+            let name = if from > 1 { format!("site1-{from}") } else { format!("site{}", to + 1) };
+            BridgeConfig {
+                protocol: if spec.version == Version::V5 { Protocol::V5 } else { Protocol::V311 },
+                incoming: if is_outgoing_only { Vec::new() } else { vec![rule.clone()] },
+                outgoing: vec![rule],
+                user: Some("bridge".into()),
+                keep_alive_s: spec.keep_alive_s.max(2),
+                backoff_min: Duration::from_millis(spec.conduct.backoff.first_ms.max(1)),
+                backoff_max: Duration::from_millis(spec.conduct.backoff.max_ms.max(1)),
+                ..BridgeConfig::new(name, addresses)
+            }
+        };
+        sites.bridges_of(sites.of(node)).map(config).collect()
     }
 }

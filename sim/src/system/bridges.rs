@@ -1,4 +1,4 @@
-//! Carries the connections of bridges between two sites.
+//! Carries the connections of bridges between sites.
 
 use super::BrokerSystem;
 use crate::context::CoreTime as _;
@@ -16,11 +16,13 @@ pub(super) type BridgeSockets = BTreeMap<StreamId, (Node, SocketId)>;
 impl BrokerSystem<'_> {
     /// The index of the site of `node`.
     pub(super) fn site(&self, node: Node) -> usize {
-        self.sites.map_or(0, |sites| sites.of(self.id(node)))
+        self.sites.as_ref().map_or(0, |sites| sites.of(self.id(node)))
     }
 
     pub(super) fn execute_bridge_commands(&mut self, world: &mut World<Self>, node: Node) {
-        let Some(sites) = self.sites else { return };
+        if self.sites.is_none() {
+            return;
+        }
         let Some(port) = self.processes[node.0].as_mut().and_then(|process| process.bridge_port()) else {
             return;
         };
@@ -28,15 +30,19 @@ impl BrokerSystem<'_> {
             let stream =
                 self.sockets.iter().find(|(_, owner)| **owner == (node, socket)).map(|(stream, _)| *stream);
             match (command, stream) {
-                (SocketCommand::Dial { address, .. }, _) => {
-                    let target = engine_node(self.scenario, sites.nodes[1 - self.site(node)][address].node);
+                (SocketCommand::Dial { bridge, address }, _) => {
+                    let sites = self.sites.as_ref().expect("only sites have bridges");
+                    let bridge =
+                        sites.bridges_of(self.site(node)).nth(bridge).expect("the bridge is configured");
+                    let target = engine_node(self.scenario, sites.nodes[bridge.to][address].node);
                     self.clients.on_bridge_dialled(world.context.core_now());
-                    self.sockets.insert(world.connect(sites.client.index(), target), (node, socket));
-                    let password = Password::new(sites.client.to_string());
+                    self.sockets.insert(world.connect(bridge.client.index(), target), (node, socket));
+                    let password = Password::new(bridge.client.to_string());
                     self.push_socket_event(world, (node, socket), SocketEvent::Connected(Some(password)));
                 }
                 (SocketCommand::Send(bytes), Some(stream)) => {
                     world.context.trace("bridge send", &[node.0 as u64, stream.0 as u64], &bytes);
+                    self.count_bridge_io(node, &bytes);
                     self.push_socket_event(world, (node, socket), SocketEvent::Sent(bytes.len()));
                     world.client_write(stream, bytes);
                 }
@@ -58,7 +64,10 @@ impl BrokerSystem<'_> {
     ) {
         let Some(owner) = self.sockets.get(&stream).copied() else { return };
         let event = match event {
-            ClientEvent::Data(bytes) => SocketEvent::Received(bytes),
+            ClientEvent::Data(bytes) => {
+                self.count_bridge_io(owner.0, &bytes);
+                SocketEvent::Received(bytes)
+            }
             _ => SocketEvent::Closed("the connection was closed".to_owned()),
         };
         self.push_socket_event(world, owner, event);
@@ -66,13 +75,21 @@ impl BrokerSystem<'_> {
 
     /// Whether exactly one node runs each bridge, which is connected and has no queued message.
     pub(super) fn are_bridges_settled(&self) -> bool {
-        (0..self.scenario.bridge_count()).all(|site| {
-            let running = super::running_nodes(self.scenario, &self.processes, self.sites, site);
+        let Some(sites) = &self.sites else { return true };
+        (0..sites.nodes.len()).all(|site| {
+            let running = super::running_nodes(self.scenario, &self.processes, Some(sites), site);
             let statuses: Vec<_> = running.iter().flat_map(|node| bridge::statuses(node.broker)).collect();
             let active =
                 statuses.iter().map(|status| status.state).filter(|state| *state != BridgeState::Standby);
-            active.eq([BridgeState::Connected]) && statuses.iter().all(|status| status.queued_messages == 0)
+            active.eq(sites.bridges_of(site).map(|_| BridgeState::Connected))
+                && statuses.iter().all(|status| status.queued_messages == 0)
         })
+    }
+
+    fn count_bridge_io(&mut self, node: Node, bytes: &[u8]) {
+        if let Some(cpu) = self.processes[node.0].as_mut().and_then(|process| process.cpu.as_mut()) {
+            cpu.count_bridge_io(bytes);
+        }
     }
 
     fn push_socket_event(

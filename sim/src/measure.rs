@@ -1,0 +1,126 @@
+//! Runs that measure performance. Computation takes time in them, and clients are located at sites.
+//!
+//! They skip the state monitor and the core's audits. This module is not covered by the compatibility promise.
+
+use crate::history::{ClientNo, Qos};
+use crate::scenario::PublishSpec;
+use broker_core::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+/// The conditions of a measured run that a scenario cannot express.
+#[derive(Clone, Debug, Default)]
+pub struct Environment {
+    /// The processor of each node. Without one, computation takes no time.
+    pub cpu: Option<CpuModel>,
+    /// The location of nodes and clients.
+    pub wan: Wan,
+    /// For each subscriber in a closed loop, the publish that each of its deliveries triggers.
+    pub closed_loop: BTreeMap<ClientNo, (ClientNo, PublishSpec)>,
+}
+
+/// One processor core, which runs all threads of a node.
+#[derive(Clone, Debug)]
+pub struct CpuModel {
+    /// The CPU time of each operation, in microseconds.
+    pub costs_us: Operations,
+    /// The CPU time that a node gets in each period, and that period, as in a Linux cgroup.
+    pub quota: Option<(Duration, Duration)>,
+    /// Earlier work is free.
+    pub charged_from: Instant,
+    /// The time in which operations, and the frames of [`Stats`](crate::Stats), are counted.
+    pub counted: Range<Instant>,
+}
+
+/// A count or a cost for each kind of operation.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Operations {
+    /// Turns of the event loop.
+    pub turns: f64,
+    /// Reads and writes. In one turn, a socket is read at most once and written at most once.
+    pub socket_calls: f64,
+    /// MQTT packets from and to clients.
+    pub packets: f64,
+    /// Frames from and to other nodes.
+    pub frames: f64,
+    /// Log entries that a replica applies.
+    pub entries: f64,
+    /// Syncs of the log.
+    pub syncs: f64,
+}
+
+impl Operations {
+    /// The number of fields.
+    pub const KINDS: usize = 6;
+
+    /// The fields, in order.
+    pub fn to_array(self) -> [f64; Self::KINDS] {
+        [self.turns, self.socket_calls, self.packets, self.frames, self.entries, self.syncs]
+    }
+
+    /// The inverse of [`Operations::to_array`].
+    pub fn from_array([turns, socket_calls, packets, frames, entries, syncs]: [f64; Self::KINDS]) -> Self {
+        Operations { turns, socket_calls, packets, frames, entries, syncs }
+    }
+
+    /// The CPU time of these operations, in microseconds.
+    pub fn cost_us(self, costs_us: Operations) -> f64 {
+        self.to_array().iter().zip(costs_us.to_array()).map(|(count, cost)| count * cost).sum()
+    }
+}
+
+impl std::ops::Add for Operations {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Operations::from_array(std::array::from_fn(|kind| self.to_array()[kind] + other.to_array()[kind]))
+    }
+}
+
+/// The network between a client and the nodes of other sites. Sites are numbered from 0.
+#[derive(Clone, Debug, Default)]
+pub struct Wan {
+    /// The site of each node, in the order of the topology.
+    pub node_sites: Vec<usize>,
+    /// The site of each client.
+    pub client_sites: Vec<usize>,
+    /// For each site but the first, an idle client. Its network faults apply to all connections between
+    /// that site and the sites before it. Without uplinks, all connections are local.
+    pub uplinks: Vec<ClientNo>,
+}
+
+impl Wan {
+    /// The client whose network path carries a connection from `client` to the node at index `node`.
+    pub(crate) fn path(&self, client: ClientNo, node: usize) -> ClientNo {
+        if self.uplinks.is_empty() {
+            return client;
+        }
+        let (from, to) = (self.client_sites[client.index()], self.node_sites[node]);
+        if from == to { client } else { self.uplinks[from.max(to) - 1] }
+    }
+}
+
+/// A message that an application produced. Its client may send it later, or never.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading {
+    /// The publisher.
+    pub client: ClientNo,
+    /// The number in the message's tag. `None` if the client's buffer was full.
+    pub number: Option<u32>,
+    /// The time of production.
+    pub at: Instant,
+    /// The QoS of the publish.
+    pub qos: Qos,
+    /// Whether the client was connected or trying to connect.
+    pub is_online: bool,
+}
+
+/// The observations of a measured run, in addition to its history.
+#[derive(Clone, Debug, Default)]
+pub struct Measurements {
+    /// All readings, in the order of production.
+    pub readings: Vec<Reading>,
+    /// The operations of each node, in the order of the topology.
+    pub operations: Vec<Operations>,
+}

@@ -1,0 +1,32 @@
+//! Adds a core's inputs and events to the trace of the run.
+
+use crate::context::SimContext;
+use broker_core::Input;
+use broker_core::event::Event;
+
+pub(super) fn trace_event(context: &mut SimContext, index: u64, event: &Event) {
+    match event {
+        // Durable events are frequent, and dropped ones have long descriptions.
+        Event::Durable { write } => context.trace("durable", &[index, write.0], b""),
+        Event::Dropped { reason, payload, .. } => context.trace("dropped", &[index, *reason as u64], payload),
+        event => context.trace("event", &[index], format!("{event:?}").as_bytes()),
+    }
+}
+
+pub(super) fn trace_input(context: &mut SimContext, index: u64, input: &Input) {
+    match input {
+        Input::Wake => context.trace("wake", &[index], b""),
+        Input::ClientOpened { conn, .. } => context.trace("opened", &[index, conn.0], b""),
+        Input::ClientBytes { conn, bytes } => context.trace("bytes", &[index, conn.0], bytes),
+        Input::ClientSent { conn, bytes } => context.trace("sent", &[index, conn.0, *bytes as u64], b""),
+        Input::ClientClosed { conn } => context.trace("closed", &[index, conn.0], b""),
+        Input::Authenticated { conn, .. } => context.trace("authenticated", &[index, conn.0], b""),
+        Input::PeerUp { peer } => context.trace("peer up", &[index, peer.0.into()], b""),
+        Input::PeerFrame { peer, frame } => context.trace("frame", &[index, peer.0.into()], frame),
+        Input::PeerDown { peer } => context.trace("peer down", &[index, peer.0.into()], b""),
+        Input::Persisted { write } => context.trace("persisted", &[index, write.0], b""),
+        Input::SnapshotStored { upto } => context.trace("snapshot stored", &[index, upto.0], b""),
+        Input::ChangeMembers { request, .. } => context.trace("change members", &[index, *request], b""),
+        Input::Shutdown => context.trace("shutdown", &[index], b""),
+    }
+}
