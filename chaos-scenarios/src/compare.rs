@@ -4,22 +4,22 @@
 
 mod charts;
 mod measure;
-mod page;
 mod scenario;
 
-pub use charts::{Chart, charts};
-pub(crate) use measure::round;
-pub use measure::{Figures, Measured, Percentiles};
-pub use page::{markdown, page, table};
+pub use crate::experiment::{Chart, FaultClass, Percentiles};
+#[doc(hidden)]
+pub use crate::experiment::{Estimated, Table, Variant, json_lines};
+pub use charts::charts;
+#[doc(hidden)]
+pub use charts::tables;
+pub(crate) use charts::tabulated_settings;
+pub use measure::{Figures, Measured};
 
 use crate::architectures::{self, Architecture};
-use crate::trial;
-use sans_io_sim::search::in_order;
-use scenario::Work;
-pub(crate) use scenario::add_faults;
+use crate::experiment::{calibrated_costs, run_seeds};
 use serde::{Deserialize, Serialize};
-use sim::history::Qos;
-use std::collections::BTreeMap;
+use sim::measure::Operations;
+use std::collections::BTreeSet;
 
 /// One cell of the comparison: an architecture in one situation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,49 +51,6 @@ pub enum Choice {
     InTurn,
     /// The first node for every client. This happens when all clients are given one address.
     First,
-}
-
-/// The kind of fault that a comparison injects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FaultClass {
-    /// No fault.
-    None,
-    /// A node loses its power for six seconds.
-    Crash,
-    /// The node that leads the first shard loses its power for six seconds. Where no node leads,
-    /// the first node does.
-    LeaderCrash,
-    /// A node is cut off from the others for six seconds; clients still reach it.
-    Partition,
-    /// Everything that a node sends to other nodes takes 300 ms longer, for six seconds.
-    SlowLink,
-    /// Nodes are stopped cleanly and started again, one after the other.
-    RollingRestart,
-}
-
-impl FaultClass {
-    /// All fault classes.
-    pub const ALL: [FaultClass; 6] = [
-        FaultClass::None,
-        FaultClass::Crash,
-        FaultClass::LeaderCrash,
-        FaultClass::Partition,
-        FaultClass::SlowLink,
-        FaultClass::RollingRestart,
-    ];
-
-    /// A short description.
-    pub fn words(self) -> &'static str {
-        match self {
-            FaultClass::None => "nothing happens",
-            FaultClass::Crash => "a node loses power",
-            FaultClass::LeaderCrash => "a leader loses power",
-            FaultClass::Partition => "a node is cut off",
-            FaultClass::SlowLink => "a slow link",
-            FaultClass::RollingRestart => "all are restarted",
-        }
-    }
 }
 
 impl Choice {
@@ -141,65 +98,75 @@ pub struct Row {
 
 /// The settings to be compared.
 pub fn settings(extent: Extent) -> Vec<Setting> {
-    let mut settings = Vec::new();
-    for architecture in 0..architectures::ALL.len() {
-        let baseline = Setting { architecture, ..BASELINE };
-        settings.extend(FaultClass::ALL.map(|trouble| Setting { trouble, ..baseline }));
-        settings.extend(Choice::ALL.map(|choice| Setting { choice, delay_ms: 25, ..baseline }));
-        match extent {
-            Extent::Quick => {
-                settings.extend([5, 9].map(|nodes| Setting { nodes, ..baseline }));
-                settings.extend([25, 50].map(|delay_ms| Setting { delay_ms, ..baseline }));
-                settings.extend([0, 2].map(|qos| Setting { qos, ..baseline }));
-                settings.push(Setting { near_percent: 100, ..baseline });
-            }
-            Extent::Full => {
+    let mut settings = settings_with_bridges(extent);
+    settings.retain(|setting| Variant(setting.architecture) != Variant::BRIDGED);
+    settings
+}
+
+/// Like [`settings`], with the variant `bridged`, whose index follows those of [`architectures::ALL`].
+#[doc(hidden)]
+pub fn settings_with_bridges(extent: Extent) -> Vec<Setting> {
+    let mut settings = BTreeSet::from_iter(tabulated_settings());
+    match extent {
+        Extent::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),
+        Extent::Full => {
+            for architecture in 0..architectures::ALL.len() {
                 for nodes in [1, 3, 5, 9, 27] {
                     for (near_percent, delay_ms) in
                         [0, 50, 100].into_iter().flat_map(|near| [0, 25, 50].map(|delay| (near, delay)))
                     {
-                        let one = Setting { nodes, near_percent, delay_ms, ..baseline };
-                        settings.extend([0, 1, 2].map(|qos| Setting { qos, ..one }));
+                        let setting = Setting { architecture, nodes, near_percent, delay_ms, ..BASELINE };
+                        settings.extend([0, 1, 2].map(|qos| Setting { qos, ..setting }));
                     }
                 }
             }
         }
     }
-    settings.sort_unstable();
-    settings.dedup();
-    settings
+    settings.into_iter().collect()
 }
 
 /// Runs each setting with `seeds` seeds on `jobs` threads. Calls `done` after each run.
+///
+/// # Panics
+/// If a simulated node panics.
 pub fn compare(settings: &[Setting], seeds: u64, jobs: usize, mut done: impl FnMut()) -> Vec<Row> {
-    let runs: Vec<(Setting, u64)> =
-        settings.iter().flat_map(|setting| (0..seeds).map(|seed| (*setting, seed))).collect();
-    let measured =
-        in_order(&runs, jobs, |(setting, seed)| run(*setting, *seed), || true, |_| false, |_| done());
-    let mut by_setting: BTreeMap<Setting, Vec<Measured>> = BTreeMap::new();
-    for (index, measured) in measured {
-        by_setting.entry(runs[index].0).or_default().push(measured);
-    }
-    let row =
-        |(setting, measured): (Setting, Vec<Measured>)| Row { setting, figures: Figures::of(&measured) };
-    by_setting.into_iter().map(row).collect()
+    let rows = estimate(settings, None, seeds, jobs, &mut done).unwrap_or_else(|error| panic!("{error}"));
+    rows.into_iter().map(|estimated| estimated.row).collect()
 }
 
-/// Executes one run and measures it.
-fn run(setting: Setting, seed: u64) -> Measured {
-    let scenario = scenario::build(setting, seed, Work::Steady);
-    let outcome = trial::perform(&scenario);
-    // Subtract the idle traffic between nodes, which is not a cost of publishing.
-    let idle = match setting.trouble {
-        FaultClass::None => trial::perform(&scenario::build(setting, seed, Work::None)).stats,
-        _ => outcome.stats,
+/// Like [`compare`], with confidence intervals. `costs_us` replaces the calibrated CPU costs.
+#[doc(hidden)]
+pub fn estimate(
+    settings: &[Setting],
+    costs_us: Option<Operations>,
+    seeds: u64,
+    jobs: usize,
+    done: &mut dyn FnMut(),
+) -> Result<Vec<Estimated<Row>>, String> {
+    let costs_us = costs_us.unwrap_or_else(calibrated_costs);
+    let settings = Vec::from_iter(BTreeSet::from_iter(settings.iter().copied().filter(|_| seeds > 0)));
+    let runs =
+        run_seeds(&settings, 0..seeds, jobs, |setting, seed| Measured::run(*setting, costs_us, seed), done)?;
+    let row = |(setting, runs): (Setting, Vec<Measured>)| {
+        let samples: Vec<_> = runs.iter().map(Measured::sample).collect();
+        Estimated::new(Row { setting, figures: Figures::of(&runs) }, &samples)
     };
-    let mut measured = measure::measure(&scenario, &outcome, idle);
-    if setting == (Setting { architecture: setting.architecture, delay_ms: setting.delay_ms, ..BASELINE }) {
-        let scenario = scenario::build(setting, seed, Work::WhileSubscribing);
-        measured.missed_ms = measure::missed_ms(&scenario, &trial::perform(&scenario));
-    }
-    measured
+    Ok(settings.into_iter().zip(runs).map(row).collect())
+}
+
+/// Formats charts as tables for a terminal.
+pub fn table(charts: &[Chart]) -> String {
+    Table::text(&Table::from_charts(charts))
+}
+
+/// Formats charts as Markdown.
+pub fn markdown(charts: &[Chart]) -> String {
+    Table::markdown(&Table::from_charts(charts))
+}
+
+/// Formats charts as a self-contained HTML page. `command` is the command that generated the page.
+pub fn page(charts: &[Chart], command: &str) -> String {
+    Table::html(&Table::from_charts(charts), &[], command)
 }
 
 impl Setting {
@@ -208,32 +175,23 @@ impl Setting {
     /// # Panics
     /// If there is no architecture at that index.
     pub fn of(&self) -> &'static Architecture {
-        architectures::find(architectures::ALL[self.architecture].name).expect("it is one of all")
-    }
-
-    fn quality(self) -> Qos {
-        match self.qos {
-            0 => Qos::AtMostOnce,
-            1 => Qos::AtLeastOnce,
-            _ => Qos::ExactlyOnce,
-        }
+        Variant(self.architecture).architecture()
     }
 }
 
 /// Stores an architecture by its name, because the indexes change when an architecture is added.
 mod by_name {
-    use crate::architectures::ALL;
+    use crate::experiment::Variant;
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
     pub(super) fn serialize<S: Serializer>(index: &usize, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(ALL[*index].name)
+        to.serialize_str(Variant(*index).name())
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
         let name = String::deserialize(from)?;
-        let index = ALL.iter().position(|one| one.name == name);
-        index.ok_or_else(|| D::Error::custom(format!("there is no architecture '{name}'")))
+        Variant::named(&name).map(|variant| variant.0).map_err(D::Error::custom)
     }
 }
 

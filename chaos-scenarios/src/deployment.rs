@@ -1,25 +1,27 @@
 //! `chaos compare --deployment`: simulates a user's deployment, described in a file, on each architecture.
 
 mod charts;
+mod comparison;
 mod file;
+mod memory;
 mod plot;
 mod scenario;
-mod tally;
 mod topics;
+mod verdict;
 
 pub use charts::charts;
+#[doc(hidden)]
+pub use comparison::{Comparison, Request};
 pub use file::{Clients, Deployment, Session};
 pub use plot::plot;
 
 use crate::architectures::{self, Architecture};
-use crate::compare::Percentiles;
-use sans_io_sim::search::in_order;
+use crate::experiment::{
+    Estimated, Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Tally, Variant, calibrated_costs,
+    percent, round, run_seeds,
+};
 use serde::{Deserialize, Serialize};
-use sim::{Production, RunOptions};
-use tally::Tally;
-
-/// The event limit per client and second. A run that exceeds it is livelocked.
-const EVENTS_MAX: u64 = 100_000;
+use sim::measure::Operations;
 
 /// The results of a deployment on one architecture.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -43,13 +45,13 @@ pub struct Figures {
     pub published: u64,
     /// Deliveries to subscribers, without duplicates.
     pub delivered: u64,
-    /// Deliveries that were owed and never happened.
+    /// Deliveries of any QoS that were owed and never happened.
     pub lost: u64,
-    /// Duplicate deliveries.
+    /// Duplicate deliveries, to a client or to a shared subscription.
     pub doubled: u64,
     /// Messages that arrived after a later message of the same publisher.
     pub late: u64,
-    /// The time from sending to arrival, in milliseconds.
+    /// The time from production to arrival, in milliseconds.
     pub latency_ms: Percentiles,
     /// The time that disconnected clients took to reconnect, in milliseconds.
     pub away_ms: Percentiles,
@@ -64,7 +66,7 @@ pub struct Figures {
 /// Simulates each deployment on each architecture, on `jobs` threads. Calls `done` after each run.
 ///
 /// # Errors
-/// If a run does not terminate.
+/// If a deployment does not fit in memory, or a run does not terminate.
 pub fn compare(
     deployments: &[Deployment],
     architectures: &[&'static Architecture],
@@ -72,26 +74,113 @@ pub fn compare(
     jobs: usize,
     mut done: impl FnMut(),
 ) -> Result<Vec<Row>, String> {
-    let runs: Vec<(&Deployment, &'static Architecture)> =
-        deployments.iter().flat_map(|one| architectures.iter().map(move |other| (one, *other))).collect();
-    let simulate = |(deployment, architecture): &(&Deployment, &'static Architecture)| {
-        run(deployment, architecture, seed)
-    };
-    let rows = in_order(&runs, jobs, simulate, || true, Result::is_err, |_| done());
-    rows.into_values().collect()
+    let mut cases = Vec::new();
+    for deployment in deployments {
+        for architecture in architectures {
+            let mut case = Case::new(deployment, Variant(0), calibrated_costs());
+            // The caller may have defined an architecture of its own.
+            (case.name, case.layout.architecture) = (architecture.name, architecture.kind);
+            cases.push(case);
+        }
+    }
+    Ok(simulate(&cases, seed, 1, jobs, &mut done)?.into_iter().map(|estimated| estimated.row).collect())
 }
 
-fn run(deployment: &Deployment, architecture: &'static Architecture, seed: u64) -> Result<Row, String> {
-    let scenario = scenario::build(deployment, architecture.kind, seed);
-    let clients = scenario.clients.len() as u64;
-    let events_max = EVENTS_MAX.saturating_mul(clients.saturating_add(1)).saturating_mul(deployment.seconds);
-    let outcome = sim::run(&scenario, &Production, RunOptions { events_max, ..RunOptions::default() });
-    if let Some(message) = &outcome.crash {
-        return Err(format!("{} on {}, seed {seed}: {message}", deployment.name, architecture.name));
+/// A deployment on one variant.
+pub(crate) struct Case<'a> {
+    deployment: &'a Deployment,
+    name: &'static str,
+    layout: Layout,
+}
+
+impl<'a> Case<'a> {
+    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Operations) -> Self {
+        Case {
+            deployment,
+            name: variant.name(),
+            layout: Layout::new(variant, deployment.nodes, deployment.apart_ms, costs_us),
+        }
     }
-    let figures = Tally::of(deployment, &scenario, &outcome).figures();
-    let (deployment, architecture) = (deployment.name.clone(), architecture.name.to_owned());
-    Ok(Row { deployment, clients, architecture, seed, figures })
+}
+
+/// Runs each case with `seeds` seeds, on as many of `jobs` threads as fit in memory.
+pub(crate) fn simulate(
+    cases: &[Case<'_>],
+    first_seed: u64,
+    seeds: u64,
+    mut jobs: usize,
+    done: &mut dyn FnMut(),
+) -> Result<Vec<Estimated<Row>>, String> {
+    let limit = memory::limit_bytes();
+    for case in cases {
+        jobs = jobs.min((limit / memory::run_bytes(case.deployment, &case.layout, limit)?) as usize);
+    }
+    let run = |case: &Case<'_>, offset| {
+        let experiment = scenario::build(case.deployment, &case.layout, first_seed.wrapping_add(offset));
+        measure(&experiment).map_err(|error| format!("{} on {error}", case.deployment.name))
+    };
+    let row = |(case, runs): (&Case<'_>, Vec<(Figures, Sample)>)| {
+        let (mut figures, samples): (Vec<_>, Vec<_>) = runs.into_iter().unzip();
+        let (deployment, architecture) = (case.deployment.name.clone(), case.name.to_owned());
+        let row = Row {
+            deployment,
+            clients: case.deployment.size(),
+            architecture,
+            seed: first_seed,
+            figures: figures.swap_remove(0),
+        };
+        Estimated::new(row, &samples)
+    };
+    Ok(cases.iter().zip(run_seeds(cases, 0..seeds.max(1), jobs, run, done)?).map(row).collect())
+}
+
+fn measure(experiment: &Experiment) -> Result<(Figures, Sample), String> {
+    let observation = experiment.run()?;
+    let tally = Tally::of(experiment, &observation);
+    let figures = Figures {
+        published: tally.accepted,
+        delivered: tally.delivered,
+        lost: tally.lost(),
+        doubled: tally.duplicated,
+        late: tally.reordered,
+        latency_ms: Percentiles::of(tally.latencies_us.iter().copied(), 1_000.0),
+        away_ms: Percentiles::of(observation.reconnect_ms.iter().copied(), 1.0),
+        packets_per_s: observation.packets.values().copied().max().unwrap_or(0),
+        frames_each: round(observation.stats.frames as f64 / tally.accepted.max(1) as f64),
+        frame_bytes_per_s: observation.stats.frame_bytes * 1_000 / (experiment.end_ms - READY_MS).max(1),
+    };
+    let sample = tally.sample().into_iter().chain(figures.load_metrics()).collect();
+    Ok((figures, sample))
+}
+
+impl Row {
+    /// The heading of the row's column.
+    fn case(&self) -> String {
+        format!("{}, {} clients", self.deployment, self.clients)
+    }
+}
+
+impl Figures {
+    /// The metrics that follow from these figures alone, for rows without estimates.
+    fn sample(&self) -> Sample {
+        let share = |part, whole| round(percent(part, whole).unwrap_or(0.0));
+        let values = [
+            (Metric::LostPercent, share(self.lost, self.delivered + self.lost)),
+            (Metric::DuplicatedOrReorderedPercent, share(self.doubled + self.late, self.delivered)),
+            (Metric::P50Ms, self.latency_ms.p50),
+            (Metric::P99Ms, self.latency_ms.p99),
+        ];
+        values.into_iter().chain(self.load_metrics()).collect()
+    }
+
+    fn load_metrics(&self) -> [(Metric, f64); 4] {
+        [
+            (Metric::ReconnectMs, self.away_ms.p99),
+            (Metric::PeakPacketsPerS, self.packets_per_s as f64),
+            (Metric::FramesPerMessage, self.frames_each),
+            (Metric::FrameKbPerS, round(self.frame_bytes_per_s as f64 / 1_000.0)),
+        ]
+    }
 }
 
 /// The architectures with these names, or all if there are no names.

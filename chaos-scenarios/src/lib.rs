@@ -31,6 +31,7 @@ pub mod deployment;
 pub mod diagnosis;
 pub mod diagram;
 pub mod engines;
+mod experiment;
 pub mod failover;
 pub mod families;
 #[doc(hidden)]
@@ -45,6 +46,8 @@ pub mod scenario_file;
 pub mod seeded_bugs;
 pub mod shrink;
 pub mod situations;
+#[doc(hidden)]
+pub mod study;
 pub mod trial;
 pub mod why;
 mod wire;

@@ -2,16 +2,16 @@
 //! `UPDATE_DOCS=1 cargo test -p chaos-scenarios --test integration documents::` writes them anew.
 
 mod exemptions;
-mod figures;
+
 mod promised;
+mod study;
 
 use chaos_scenarios::architectures;
 use chaos_scenarios::checkers;
-use chaos_scenarios::compare;
-use chaos_scenarios::deployment;
+
 use chaos_scenarios::diagram;
 use chaos_scenarios::families;
-use figures::Data;
+
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -124,51 +124,6 @@ fn the_page_of_the_simulation_lists_every_story() {
 #[test]
 fn the_page_of_publishing_shows_an_exchange_as_it_is() {
     hold("internals/publish.md", "diagram", &diagram::exchange(0));
-}
-
-#[test]
-fn the_page_of_architectures_has_the_figures_of_the_comparison() {
-    let data = include_str!("../../docs/report/comparison.json");
-    let rows: Vec<compare::Row> = serde_json::from_str(data).expect("`chaos compare --json` wrote it");
-    hold("report/architectures.md", "comparison", &compare::markdown(&compare::charts(&rows)));
-}
-
-#[test]
-fn the_page_of_deployments_has_the_figures_of_the_examples() {
-    let data = include_str!("../../docs/report/deployments.json");
-    let rows: Vec<deployment::Row> = serde_json::from_str(data).expect("`chaos compare --json` wrote it");
-    hold("report/example-sites.md", "deployments", &compare::markdown(&deployment::charts(&rows)));
-}
-
-#[test]
-fn the_report_has_the_plot_of_its_data() {
-    let rows = serde_json::from_str::<Vec<deployment::Row>>(include_str!("../../docs/report/sizes.json"));
-    let plot =
-        deployment::plot(&rows.expect("`chaos compare --json` wrote it")).expect("it has several sizes");
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/report/sizes.svg");
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(&path, &plot).expect("the picture can be written");
-    }
-    let there = std::fs::read_to_string(&path).expect("the picture is there");
-    assert_eq!(there, plot, "docs/report/sizes.svg is out of date; run this test with UPDATE_DOCS=1");
-}
-
-#[test]
-fn the_report_has_the_figures_of_its_data() {
-    let rows = |text: &str| serde_json::from_str(text).expect("`chaos compare --json` wrote it");
-    let mut deployments: Vec<serde_json::Value> = rows(include_str!("../../docs/report/deployments.json"));
-    deployments.extend(rows(include_str!("../../docs/report/sizes.json")));
-    let data = Data { comparison: rows(include_str!("../../docs/report/comparison.json")), deployments };
-    for page in ["report/README.md", "report/summary.html"] {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(page);
-        let text = std::fs::read_to_string(&path).expect("the page is there");
-        let updated = data.put_into(&text);
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(&path, updated).expect("the page can be written");
-        } else {
-            assert_eq!(text, updated, "docs/{page} is out of date; run this test with UPDATE_DOCS=1");
-        }
-    }
 }
 
 #[test]

@@ -1,148 +1,197 @@
-//! The questions that a comparison answers, and the figures that answer each.
+//! The questions that a comparison answers, and the settings that answer each.
 
-use super::{BASELINE, Choice, FaultClass, Figures, Row, Setting};
-use crate::architectures;
+use super::{BASELINE, Choice, Row, Setting};
+use crate::experiment::{Chart, Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
 
-/// One question, with a figure for each architecture and case.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Chart {
-    /// The question.
-    pub question: &'static str,
-    /// What the figures mean.
-    pub about: &'static str,
-    /// The unit that follows each figure.
-    pub unit: &'static str,
-    /// The cases.
-    pub cases: Vec<String>,
-    /// For each architecture, a figure for each case. It is `None` if the case was not measured.
-    pub figures: Vec<(&'static str, Vec<Option<f64>>)>,
+/// The columns of a table.
+type Cases = Vec<(String, Setting)>;
+
+/// The tables, in the order of their output.
+const QUESTIONS: [(fn() -> Cases, Question); 13] = [
+    (
+        sizes,
+        (
+            Metric::FramesPerMessage,
+            "How many messages do nodes send each other for one publish?",
+            "Frames for QoS 1 to a subscriber at another node, without idle traffic and packets on bridges.",
+        ),
+    ),
+    (
+        qos_levels,
+        (
+            Metric::FramesPerMessage,
+            "What does the quality of service cost, and what does being near save?",
+            "Frames between three nodes for one publish.",
+        ),
+    ),
+    (
+        distances_and_localities,
+        (
+            Metric::P50Ms,
+            "How long does a message take to its subscriber?",
+            "The median, over three sites. A sync takes 0.5 to 3 ms.",
+        ),
+    ),
+    (
+        distances,
+        (
+            Metric::MissedMs,
+            "How long after SUBACK can messages still be missed?",
+            "The longest such time in a run, with a publish every millisecond at another site.",
+        ),
+    ),
+    (
+        choices,
+        (
+            Metric::P50Ms,
+            "Which node should a client connect to?",
+            "The median latency, over three sites that are 25 ms apart.",
+        ),
+    ),
+    (
+        choices,
+        (
+            Metric::Imbalance,
+            "How even is the load?",
+            "Client packets of the busiest node, relative to the mean. This does not measure capacity.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::LostPercent,
+            "How many acknowledged messages are lost?",
+            "QoS 1, in a run of 14 s. A temporary fault lasts 6 s. Before a node is lost for good, subscribers are \
+         offline for 2 s.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::DuplicatedOrReorderedPercent,
+            "How many messages come twice, or behind later ones?",
+            "Percent of the deliveries in the same runs.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::ServedPercent,
+            "How much can clients of the node that has the trouble still publish?",
+            "Their acknowledgements in the first 6 s of the fault, relative to the usual rate. Higher is better.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::OthersServedPercent,
+            "And clients of the other nodes?",
+            "The same for all other clients. Higher is better.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::SilenceMs,
+            "How long does a subscriber hear nothing?",
+            "The longest gap in a run. Each subscriber is sent five messages a second.",
+        ),
+    ),
+    (
+        faults,
+        (
+            Metric::UnacceptedPercent,
+            "How many readings are never accepted?",
+            "Neither acknowledged nor delivered. A client buffers 64 readings, and drops those in flight if it \
+         loses its session.",
+        ),
+    ),
+    (
+        site_cut,
+        (
+            Metric::LocalP99Ms,
+            "Does a site keep working without its uplink?",
+            "The 99th percentile of latency within a site, over three sites that are 50 ms apart.",
+        ),
+    ),
+];
+
+fn sizes() -> Cases {
+    let case =
+        |nodes| (format!("{nodes} node{}", if nodes == 1 { "" } else { "s" }), Setting { nodes, ..BASELINE });
+    [1, 3, 5, 9, 27].map(case).into()
+}
+
+fn qos_levels() -> Cases {
+    let near = ("subscriber at the same node".to_owned(), Setting { near_percent: 100, ..BASELINE });
+    (0..=2).map(|qos| (format!("QoS {qos}"), Setting { qos, ..BASELINE })).chain([near]).collect()
+}
+
+fn distances() -> Cases {
+    [0, 25, 50].map(|delay_ms| (format!("{delay_ms} ms apart"), Setting { delay_ms, ..BASELINE })).into()
+}
+
+fn distances_and_localities() -> Cases {
+    let near = Setting { delay_ms: 50, near_percent: 100, ..BASELINE };
+    [distances(), vec![("50 ms apart, within a site".to_owned(), near)]].concat()
+}
+
+fn choices() -> Cases {
+    Choice::ALL.map(|choice| (choice.words().to_owned(), Setting { choice, delay_ms: 25, ..BASELINE })).into()
+}
+
+fn faults() -> Cases {
+    let case = |trouble: FaultClass| (trouble.words().to_owned(), Setting { trouble, ..BASELINE });
+    let two_of_five = (
+        "two of five are lost".to_owned(),
+        Setting { trouble: FaultClass::TwoNodesLost, nodes: 5, ..BASELINE },
+    );
+    let of_nodes =
+        FaultClass::ALL.into_iter().skip(1).chain([FaultClass::NodeLost, FaultClass::TwoNodesLost]);
+    of_nodes.map(case).chain([two_of_five]).chain(site_cut()).collect()
+}
+
+fn site_cut() -> Cases {
+    let trouble = FaultClass::SiteCut;
+    vec![(trouble.words().to_owned(), Setting { trouble, delay_ms: 50, near_percent: 50, ..BASELINE })]
+}
+
+/// The settings that the tables show.
+pub(crate) fn tabulated_settings() -> Vec<Setting> {
+    let cases = QUESTIONS.iter().flat_map(|(cases, _)| cases());
+    let mut settings: Vec<Setting> = cases
+        .flat_map(|(_, case)| Variant::all().map(move |variant| Setting { architecture: variant.0, ..case }))
+        .collect();
+    // A client of a bridged site has no choice of cluster, and the columns by size count nodes, not sites.
+    settings.retain(|setting| {
+        Variant(setting.architecture) != Variant::BRIDGED
+            || (setting.nodes, setting.choice) == (3, Choice::Nearest)
+    });
+    settings.sort_unstable();
+    settings.dedup();
+    settings
+}
+
+/// All tables that `rows` can fill.
+pub fn tables(rows: &[Estimated<Row>]) -> Vec<Table> {
+    let find = |variant: Variant, case: &Setting| {
+        let found =
+            rows.iter().find(|one| one.row.setting == Setting { architecture: variant.0, ..*case })?;
+        Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })
+    };
+    QUESTIONS.iter().filter_map(|(cases, question)| Table::new(*question, &cases(), find)).collect()
 }
 
 /// All questions that `rows` can answer.
 pub fn charts(rows: &[Row]) -> Vec<Chart> {
-    let nodes = |nodes: u32| {
-        (format!("{nodes} node{}", if nodes == 1 { "" } else { "s" }), Setting { nodes, ..BASELINE })
+    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
+    let with_all_architectures = |mut chart: Chart| {
+        for variant in Variant::all().filter(|variant| *variant != Variant::BRIDGED) {
+            if chart.figures.iter().all(|(name, _)| *name != variant.name()) {
+                chart.figures.insert(variant.0, (variant.name(), vec![None; chart.cases.len()]));
+            }
+        }
+        chart
     };
-    let delay = |delay_ms: u64| (format!("{delay_ms} ms apart"), Setting { delay_ms, ..BASELINE });
-    let trouble = |trouble: FaultClass| (trouble.words().to_owned(), Setting { trouble, ..BASELINE });
-    let quality = |qos: u8| (format!("QoS {qos}"), Setting { qos, ..BASELINE });
-    let fault_cases =
-        || FaultClass::ALL.into_iter().filter(|one| *one != FaultClass::None).map(trouble).collect();
-    let choice = |choice: Choice| (choice.words().to_owned(), Setting { choice, delay_ms: 25, ..BASELINE });
-    let near = ("subscriber at the same node".to_owned(), Setting { near_percent: 100, ..BASELINE });
-    let share = |count: u64, of: u64| (count as f64 * 10_000.0 / of.max(1) as f64).round() / 100.0;
-    let questions = [
-        chart(
-            "How many messages do nodes send each other for one publish?",
-            "QoS 1, with answers; the subscriber is at another node than the publisher. What nodes say to each other anyway is not counted.",
-            "",
-            [1, 3, 5, 9, 27].map(nodes).into(),
-            rows,
-            |figures| figures.frames_each,
-        ),
-        chart(
-            "What does the quality of service cost, and what does being near save?",
-            "Messages between three nodes for one publish.",
-            "",
-            [0, 1, 2].map(quality).into_iter().chain([near]).collect(),
-            rows,
-            |figures| figures.frames_each,
-        ),
-        chart(
-            "How long does a message take to its subscriber?",
-            "The median, over three sites that are so far from each other. A disk takes 0.5 to 3 ms for a write.",
-            " ms",
-            [0, 25, 50].map(delay).into(),
-            rows,
-            |figures| figures.latency_ms.p50,
-        ),
-        chart(
-            "How long after SUBACK can messages still be missed?",
-            "The longest time between SUBACK and a message that was published later and never came, while somebody publishes each millisecond at another site.",
-            " ms",
-            [0, 25, 50].map(delay).into(),
-            rows,
-            |figures| figures.missed_ms,
-        ),
-        chart(
-            "Which node should a client connect to?",
-            "The median of the time to the subscriber, over three sites that are 25 ms from each other.",
-            " ms",
-            Choice::ALL.map(choice).into(),
-            rows,
-            |figures| figures.latency_ms.p50,
-        ),
-        chart(
-            "How even is the load?",
-            "The packets that the busiest of three nodes has with clients, by those of an average one: 1 is even, 3 is all at one node.",
-            "",
-            Choice::ALL.map(choice).into(),
-            rows,
-            |figures| figures.imbalance,
-        ),
-        chart(
-            "How many acknowledged messages are lost?",
-            "Percent of the messages of QoS 1 of a run of 14 s, of which the trouble lasts 6 s. A client whose node is silent for three seconds goes to another one, and stays there. Where nobody leads, the first node stands for the leader.",
-            " %",
-            fault_cases(),
-            rows,
-            |figures| share(figures.lost, figures.published),
-        ),
-        chart(
-            "How many messages come twice, or behind later ones?",
-            "Percent of the messages of the same runs. QoS 1 allows it.",
-            " %",
-            fault_cases(),
-            rows,
-            |figures| share(figures.doubled + figures.late, figures.published),
-        ),
-        chart(
-            "How much can clients of the node that has the trouble still publish?",
-            "What is acknowledged to them while it lasts, in percent of what is without. Here long bars are good.",
-            " %",
-            fault_cases(),
-            rows,
-            |figures| figures.served_percent[0],
-        ),
-        chart(
-            "And clients of the other nodes?",
-            "The same of all others. With one node there are none. Here, too, long bars are good.",
-            " %",
-            fault_cases(),
-            rows,
-            |figures| figures.served_percent[1],
-        ),
-        chart(
-            "How long does a subscriber hear nothing?",
-            "The longest silence of a run: of 100 subscribers 99 have one no longer than that. Somebody publishes for each five times a second.",
-            " ms",
-            fault_cases(),
-            rows,
-            |figures| figures.silence_ms.p99,
-        ),
-    ];
-    questions.into_iter().filter(|chart| !chart.cases.is_empty()).collect()
-}
-
-fn chart<F: Into<Option<f64>>>(
-    question: &'static str,
-    about: &'static str,
-    unit: &'static str,
-    cases: Vec<(String, Setting)>,
-    rows: &[Row],
-    figure: impl Fn(&Figures) -> F,
-) -> Chart {
-    let of = |architecture: usize, setting: &Setting| {
-        let wanted = Setting { architecture, ..*setting };
-        rows.iter().find(|row| row.setting == wanted).and_then(|row| figure(&row.figures).into())
-    };
-    let all = 0..architectures::ALL.len();
-    let measured = |(_, setting): &(String, Setting)| all.clone().any(|one| of(one, setting).is_some());
-    let cases: Vec<(String, Setting)> = cases.into_iter().filter(measured).collect();
-    let figures = all.clone().map(|architecture| {
-        let figures = cases.iter().map(|(_, setting)| of(architecture, setting)).collect();
-        (architectures::ALL[architecture].name, figures)
-    });
-    let figures = figures.collect();
-    Chart { question, about, unit, cases: cases.into_iter().map(|(name, _)| name).collect(), figures }
+    tables(&rows).into_iter().map(Table::into_chart).map(with_all_architectures).collect()
 }

@@ -1,40 +1,27 @@
-//! Builds the scenario of a setting: pairs of a publisher and a subscriber, spread over sites that
-//! have one node each.
+//! Builds the experiment of a setting: pairs of a publisher and a subscriber, spread over sites.
 
-use super::{Choice, FaultClass, Setting};
-use broker_core::ids::{NodeId, ShardId};
+use super::{Choice, Setting};
+use crate::experiment::{Experiment, FaultClass, Layout, READY_MS, Variant, periodic, qos};
 use broker_core::time::Instant;
-use sim::history::{ClientNo, Qos, Subscription, Version};
-use sim::scenario::{
-    Action, Architecture, ClientSpec, FaultKind, PeerRoads, Phases, PublishSpec, Scenario, Span, Weights,
-    When, Workload,
-};
+use sim::history::{ClientNo, Disconnect, Qos, Version};
+use sim::measure::Operations;
+use sim::scenario::{Action, ClientSpec, Span};
 
-/// The number of pairs.
-pub(super) const PAIRS: u32 = 6;
-/// The times of a run, in milliseconds. In this order: clients connect, subscribers subscribe, publishers
-/// start, the fault starts, the fault ends, and publishers stop.
-const CONNECTED_MS: u64 = 2_500;
-const SUBSCRIBED_MS: u64 = 3_000;
-pub(super) const BEGIN_MS: u64 = 4_000;
-pub(super) const FAULT_START_MS: u64 = 7_000;
-pub(super) const FAULT_END_MS: u64 = 13_000;
-pub(super) const END_MS: u64 = 18_000;
-/// The pause between two messages of a publisher, in milliseconds.
+const PAIRS: u32 = 6;
+/// The times of a run. In this order: subscribers subscribe, publishers start, the fault starts, the fault
+/// ends, and publishers stop.
+const SUBSCRIBED_MS: u64 = READY_MS + 1_000;
+pub(super) const BEGIN_MS: u64 = SUBSCRIBED_MS + 1_000;
+pub(super) const FAULT_START_MS: u64 = BEGIN_MS + 3_000;
+pub(super) const FAULT_END_MS: u64 = BEGIN_MS + 9_000;
+pub(super) const END_MS: u64 = BEGIN_MS + 14_000;
+/// Subscribers are offline for this long before a permanent fault, so that the nodes hold queues.
+const OFFLINE_MS: u64 = 2_000;
+/// The mean pause between two messages of a publisher. It lets each message travel alone.
 pub(super) const PAUSE_MS: u64 = 200;
-/// How much longer a slow link takes, in milliseconds.
-const SLOW_MS: u64 = 300;
-
-/// The topic of a pair. Each seed has other topics, because with shards it matters which node leads
-/// the shard of a topic.
-pub(super) fn topic(seed: u64, pair: u32) -> String {
-    format!("site/{seed}/{pair}")
-}
-
-/// The client that subscribes to the topic of a pair.
-pub(super) fn subscriber(pair: u32) -> u32 {
-    2 * pair + 1
-}
+/// A client notices a silent node after three seconds.
+const KEEP_ALIVE_S: u16 = 2;
+const PAYLOAD_BYTES: u32 = 100;
 
 /// The publishers' workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,130 +34,58 @@ pub(super) enum Work {
     WhileSubscribing,
 }
 
-/// Builds the scenario.
-pub(super) fn build(setting: Setting, seed: u64, work: Work) -> Scenario {
-    let mut scenario = Scenario::cluster("compare", seed, setting.nodes, 1, 3);
-    scenario.architecture = setting.of().kind;
-    let is_central = scenario.architecture == Architecture::Centralized;
-    if is_central {
-        scenario.topology.nodes.truncate(1);
-    }
-    let delay_us = setting.delay_ms * 1_000;
-    scenario.topology.peers =
-        PeerRoads { latency_us: Span { min: 50 + delay_us, max: 500 + delay_us }, ..PeerRoads::default() };
-    let mut far = Vec::new();
+/// Returns the experiment, and the publisher and subscriber of each pair.
+pub(super) fn build(
+    setting: Setting,
+    costs_us: Operations,
+    seed: u64,
+    work: Work,
+) -> (Experiment, Vec<[ClientNo; 2]>) {
+    let at = Instant::from_millis;
+    let layout = Layout::new(Variant(setting.architecture), setting.nodes, setting.delay_ms, costs_us);
+    let mut experiment = Experiment::new(&layout, seed, END_MS, KEEP_ALIVE_S);
+    let mut pairs = Vec::new();
     for pair in 0..PAIRS {
         let is_near = pair * 100 < setting.near_percent * PAIRS;
-        let home = pair % setting.nodes;
-        let other = if is_near { home } else { (home + 1) % setting.nodes };
-        for (role, site) in [("publisher", home), ("subscriber", other)] {
-            let client = ClientNo(u32::try_from(scenario.clients.len()).expect("few clients"));
-            let node = match setting.choice {
-                _ if is_central => 0,
+        let [publisher, subscriber] = [0, 1].map(|role| {
+            let site = (pair + if is_near { 0 } else { role }) % setting.nodes;
+            let nodes = experiment.assign_nodes(match setting.choice {
                 Choice::Nearest => site,
-                Choice::InTurn => client.0 % setting.nodes,
+                Choice::InTurn => (2 * pair + role) % setting.nodes,
                 Choice::First => 0,
-            };
-            if node != site {
-                far.push(client);
-            }
-            // Earlier, a cluster may not know its leaders yet and turn clients away from their
-            // site.
-            let connect_at = Some(Instant::from_millis(CONNECTED_MS));
-            let spec = ClientSpec::durable(&format!("{role}-{pair}"), Version::V5);
-            let nodes = if is_central { vec![NodeId(1)] } else { from_site(setting.nodes, node) };
-            // A client whose node has lost its power notices this after three seconds.
-            scenario.client(ClientSpec { nodes, keep_alive_s: 2, connect_at, ..spec });
-        }
-    }
-    scenario.phases = Phases { safety_ms: END_MS + 1_000, liveness_ms: 60_000, until_led: false };
-    for pair in 0..PAIRS {
-        let filter = Subscription::plain(topic(seed, pair), setting.quality());
-        let subscribe = Action::Subscribe { filters: vec![filter], subscription_id: None };
-        scenario.step(When::At(Instant::from_millis(SUBSCRIBED_MS)), ClientNo(subscriber(pair)), subscribe);
-        let publisher = ClientNo(2 * pair);
-        match work {
-            Work::None => {}
-            Work::Steady => {
-                scenario.clients[publisher.0 as usize].workload = Some(workload(setting, topic(seed, pair)));
-            }
+            });
+            // The seed varies the shards of sessions and topics, and so their leaders.
+            let spec = ClientSpec::durable(&format!("client-{seed}-{pair}-{role}"), Version::V5);
+            experiment.client(
+                site,
+                ClientSpec { nodes, keep_alive_s: KEEP_ALIVE_S, connect_at: Some(at(READY_MS)), ..spec },
+            )
+        });
+        let topic = format!("lab/{seed}-{pair}/reading");
+        experiment.subscribe(at(SUBSCRIBED_MS), subscriber, topic.clone(), qos(setting.qos));
+        let workload = |qos, pause_ms, time| Some(periodic(Some(topic), qos, PAYLOAD_BYTES, pause_ms, time));
+        experiment.scenario.clients[publisher.index()].workload = match work {
+            Work::None => workload(Qos::AtMostOnce, Span::exactly(END_MS), at(BEGIN_MS)..at(END_MS)),
+            Work::Steady => workload(
+                qos(setting.qos),
+                Span { min: PAUSE_MS - 50, max: PAUSE_MS + 50 },
+                at(BEGIN_MS)..at(END_MS),
+            ),
             Work::WhileSubscribing => {
-                for at_ms in SUBSCRIBED_MS..BEGIN_MS {
-                    let publish = Action::Publish(PublishSpec::new(&topic(seed, pair), Qos::AtMostOnce));
-                    scenario.step(When::At(Instant::from_millis(at_ms)), publisher, publish);
-                }
+                workload(Qos::AtMostOnce, Span::exactly(1), at(SUBSCRIBED_MS)..at(BEGIN_MS))
             }
+        };
+        if matches!(setting.trouble, FaultClass::NodeLost | FaultClass::TwoNodesLost) {
+            let disconnect = Action::Disconnect(Disconnect { reason: 0, session_expiry_s: None });
+            experiment.step(at(FAULT_START_MS - OFFLINE_MS), subscriber, disconnect);
+            experiment.step(
+                at(FAULT_START_MS + 1),
+                subscriber,
+                Action::Connect { clean_start: None, node: None },
+            );
         }
+        pairs.push([publisher, subscriber]);
     }
-    // A client reaches a node at another site with the same latency as a node does.
-    for client in far.into_iter().filter(|_| setting.delay_ms > 0) {
-        let kind = FaultKind::Latency { client, extra_ms: setting.delay_ms };
-        scenario.fault(0, END_MS + 1_000, kind);
-    }
-    add_faults(&mut scenario, setting.trouble, (FAULT_START_MS, FAULT_END_MS, END_MS));
-    scenario
-}
-
-/// The nodes in the order in which a client of `site` tries them.
-fn from_site(nodes: u32, site: u32) -> Vec<NodeId> {
-    (0..nodes).map(|step| NodeId((site + step) % nodes + 1)).collect()
-}
-
-fn workload(setting: Setting, topic: String) -> Workload {
-    let mut weights = Weights::default();
-    match setting.qos {
-        0 => weights.publish_qos0 = 1,
-        1 => weights.publish_qos1 = 1,
-        _ => weights.publish_qos2 = 1,
-    }
-    Workload {
-        from: Instant::from_millis(BEGIN_MS),
-        until: Instant::from_millis(END_MS),
-        // The pause is long enough for each message to travel alone.
-        pause_ms: Span { min: PAUSE_MS - 50, max: PAUSE_MS + 50 },
-        weights,
-        topics: vec![topic],
-        subscriptions: Vec::new(),
-        initial: 0,
-        subscription_ids: false,
-        payload_bytes: Span { min: 100, max: 100 },
-        expiry_percent: 0,
-        expiry_s: Span::default(),
-    }
-}
-
-/// Adds the faults of `trouble` between `from_ms` and `until_ms`. A rolling restart lasts until `end_ms`.
-pub(crate) fn add_faults(
-    scenario: &mut Scenario,
-    trouble: FaultClass,
-    (from_ms, until_ms, end_ms): (u64, u64, u64),
-) {
-    let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
-    let node = nodes[0];
-    match trouble {
-        FaultClass::None => {}
-        FaultClass::Crash => {
-            scenario.fault(from_ms, until_ms, FaultKind::PowerLoss { node });
-        }
-        FaultClass::LeaderCrash => {
-            let kind = FaultKind::CrashLeader { shard: ShardId(0), otherwise: node, power: true };
-            scenario.fault(from_ms, until_ms, kind);
-        }
-        FaultClass::Partition => {
-            scenario.fault(from_ms, until_ms, FaultKind::Isolate { node });
-        }
-        FaultClass::SlowLink => {
-            for to in nodes.iter().copied().filter(|to| *to != node) {
-                let kind = FaultKind::PeerLatency { from: node, to, extra_ms: SLOW_MS };
-                scenario.fault(from_ms, until_ms, kind);
-            }
-        }
-        FaultClass::RollingRestart => {
-            let each_ms = (end_ms - from_ms) / nodes.len() as u64;
-            for (index, node) in nodes.into_iter().enumerate() {
-                let from_ms = from_ms + index as u64 * each_ms;
-                scenario.fault(from_ms, from_ms + each_ms.min(1_000), FaultKind::Stop { node });
-            }
-        }
-    }
+    experiment.inject(setting.trouble, FAULT_START_MS, FAULT_END_MS);
+    (experiment, pairs)
 }

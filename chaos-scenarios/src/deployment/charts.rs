@@ -1,90 +1,98 @@
 //! The questions that a user has about a deployment.
 
-use super::{Figures, Row};
-use crate::architectures;
-use crate::compare::{Chart, round};
+use super::{Comparison, Row};
+use crate::experiment::{Chart, Estimated, Metric, Question, Table, Variant, estimates};
 
-/// A chart's question, explanation, unit, and the function that selects its value.
-type Question = (&'static str, &'static str, &'static str, fn(&Figures) -> f64);
+const QUESTIONS: [Question; 12] = [
+    (
+        Metric::LostPercent,
+        "How many acknowledged messages are lost?",
+        "Percent of the deliveries that were owed with QoS 1 or 2.",
+    ),
+    (
+        Metric::LostQos0Percent,
+        "How many QoS 0 messages are lost?",
+        "Percent of the deliveries that were owed with QoS 0, which promises nothing.",
+    ),
+    (
+        Metric::UnacceptedPercent,
+        "How many readings are never accepted?",
+        "Neither acknowledged nor delivered. A publisher without a session drops its messages in flight when \
+         it reconnects.",
+    ),
+    (
+        Metric::DuplicatedOrReorderedPercent,
+        "How many messages come twice, or behind later ones?",
+        "Percent of the deliveries. A copy for a second member of a shared subscription counts.",
+    ),
+    (
+        Metric::P50Ms,
+        "How long does a message take to its subscriber?",
+        "The median. A node has one core, and a sync takes 0.5 to 3 ms.",
+    ),
+    (
+        Metric::P99Ms,
+        "And the slowest of a hundred?",
+        "The 99th percentile. It includes the time for which a subscriber is offline.",
+    ),
+    (
+        Metric::LocalP50Ms,
+        "How long does a message take within a site?",
+        "The median, with publisher and subscriber at the same site.",
+    ),
+    (
+        Metric::ReconnectMs,
+        "How long do clients look for another node?",
+        "The 99th percentile, from the detection of a lost connection.",
+    ),
+    (
+        Metric::BusiestCpuPercent,
+        "How much CPU does the busiest node use?",
+        "The mean, in percent of a core. It grows more slowly than the load, because batches grow.",
+    ),
+    (
+        Metric::PeakPacketsPerS,
+        "How much does the busiest node have to do?",
+        "Its client packets in its busiest second. This does not measure capacity.",
+    ),
+    (
+        Metric::FramesPerMessage,
+        "How many messages do nodes send each other for one publish?",
+        "Frames, with idle traffic and without packets on bridges.",
+    ),
+    (Metric::FrameKbPerS, "How much do nodes send each other?", "Kilobytes a second, of all nodes together."),
+];
 
 /// All questions, with a figure for each architecture and deployment.
 pub fn charts(rows: &[Row]) -> Vec<Chart> {
-    let questions: [Question; 8] = [
-        (
-            "How many acknowledged messages are lost?",
-            "Percent of what subscribers were owed. With QoS 0, of what was sent.",
-            " %",
-            |figures| share(figures.lost, figures.delivered + figures.lost),
-        ),
-        (
-            "How many messages come twice, or behind later ones?",
-            "Percent of what subscribers got. QoS 1 allows that a message comes twice.",
-            " %",
-            |figures| share(figures.doubled + figures.late, figures.delivered),
-        ),
-        (
-            "How long does a message take to its subscriber?",
-            "The median. A disk takes 0.5 to 3 ms for a write. Computing takes no time here.",
-            " ms",
-            |figures| figures.latency_ms.p50,
-        ),
-        (
-            "And the slowest of a hundred?",
-            "99 of 100 messages take no longer. The time for which a subscriber is away counts.",
-            " ms",
-            |figures| figures.latency_ms.p99,
-        ),
-        (
-            "How long do clients look for another node?",
-            "From when they notice that their connection is lost. 99 of 100 take no longer.",
-            " ms",
-            |figures| figures.away_ms.p99,
-        ),
-        (
-            "How much does the busiest node have to do?",
-            "The packets that a node has with its clients in its busiest second.",
-            "",
-            |figures| figures.packets_per_s as f64,
-        ),
-        (
-            "How many messages do nodes send each other for one publish?",
-            "With all that they say anyway, which counts more the less is published.",
-            "",
-            |figures| figures.frames_each,
-        ),
-        (
-            "How much do nodes send each other?",
-            "Kilobytes a second, of all nodes together.",
-            " kB",
-            |figures| round(figures.frame_bytes_per_s as f64 / 1_000.0),
-        ),
-    ];
-    let mut cases: Vec<(&str, u64)> = Vec::new();
-    for row in rows {
-        let case = (row.deployment.as_str(), row.clients);
-        if !cases.contains(&case) {
-            cases.push(case);
-        }
-    }
-    let names = architectures::ALL.iter().map(|architecture| architecture.name);
-    let names: Vec<&'static str> =
-        names.filter(|name| rows.iter().any(|row| row.architecture == *name)).collect();
-    let chart = |(question, about, unit, figure): Question| {
-        let of = |name: &str, (deployment, clients): (&str, u64)| {
-            let row = rows.iter().find(|row| {
-                (row.architecture.as_str(), row.deployment.as_str(), row.clients)
-                    == (name, deployment, clients)
-            });
-            row.map(|row| figure(&row.figures))
-        };
-        let figures = names.iter().map(|name| (*name, cases.iter().map(|case| of(name, *case)).collect()));
-        let cases = cases.iter().map(|(deployment, clients)| format!("{deployment}, {clients} clients"));
-        Chart { question, about, unit, cases: cases.collect(), figures: figures.collect() }
-    };
-    questions.into_iter().map(chart).collect()
+    let rows: Vec<_> = rows.iter().map(|row| Estimated::new(row.clone(), &[])).collect();
+    tables(&rows.iter().collect::<Vec<_>>()).into_iter().map(Table::into_chart).collect()
 }
 
-/// `count` in percent of `of`.
-fn share(count: u64, of: u64) -> f64 {
-    round(count as f64 * 100.0 / of.max(1) as f64)
+impl Comparison {
+    /// All tables that the results can fill.
+    pub fn tables(&self) -> Vec<Table> {
+        tables(&self.0.iter().map(|entry| &entry.estimated).collect::<Vec<_>>())
+    }
+}
+
+fn tables(rows: &[&Estimated<Row>]) -> Vec<Table> {
+    let mut cases: Vec<(String, String)> = Vec::new();
+    for case in rows.iter().map(|one| one.row.case()) {
+        if cases.iter().all(|(known, _)| *known != case) {
+            cases.push((case.clone(), case));
+        }
+    }
+    let find = |variant: Variant, case: &String| {
+        let found =
+            rows.iter().find(|one| one.row.architecture == variant.name() && one.row.case() == *case)?;
+        Some(if found.runs == 0 { estimates(&[found.row.figures.sample()]) } else { found.estimates.clone() })
+    };
+    let table = |(metric, question, about): Question| {
+        // Rows without estimates have one count for the losses of all QoS levels.
+        let is_combined = metric == Metric::LostPercent && rows.iter().any(|one| one.runs == 0);
+        let about = if is_combined { "Percent of the owed deliveries, including QoS 0." } else { about };
+        Table::new((metric, question, about), &cases, find)
+    };
+    QUESTIONS.into_iter().filter_map(table).collect()
 }

@@ -1,8 +1,8 @@
 //! The deployment file format.
 
 use super::topics::Topic;
-use crate::compare::FaultClass;
-use broker_core::TopicFilter;
+use crate::experiment::FaultClass;
+use broker_core::{TopicFilter, TopicName};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::path::Path;
 /// The maximum number of clients.
 const CLIENTS_MAX: u64 = 200_000;
 /// The maximum number of nodes.
-const NODES_MAX: u32 = 100;
+pub(super) const NODES_MAX: u32 = 100;
 /// The longest run, in seconds.
 const SECONDS_MAX: u64 = 3_600;
 /// The maximum number of messages in a run. Received messages stay in memory until the run ends.
@@ -159,6 +159,22 @@ impl Deployment {
         Ok(scaled)
     }
 
+    /// Each client's group, its number in the group from 0, and its site from 1.
+    pub(super) fn each_client(&self) -> impl Iterator<Item = (&Clients, u64, u32)> {
+        let clients = self.clients.iter().flat_map(|kind| (0..kind.count).map(move |number| (kind, number)));
+        clients.zip((1..=self.nodes).cycle()).map(|((kind, number), site)| (kind, number, site))
+    }
+
+    /// Whether the sites are distant, or can be cut off.
+    pub(super) fn has_separate_sites(&self) -> bool {
+        self.apart_ms > 0 || self.trouble == Some(FaultClass::SiteCut)
+    }
+
+    /// Whether a cluster at each site is an option that can be simulated.
+    pub(super) fn can_be_bridged(&self) -> bool {
+        (2..=NODES_MAX / 3).contains(&self.nodes)
+    }
+
     fn check(&self) -> Result<(), String> {
         let within = |name: &str, value: u64, most: u64| {
             (1..=most)
@@ -208,8 +224,7 @@ impl Clients {
             return Err(format!("bytes = {} is more than 1048576", self.bytes));
         }
         if let Some(topic) = &self.publish {
-            Topic::parse(topic)?;
-            if topic.is_empty() || topic.contains(['+', '#']) {
+            if TopicName::parse(Topic::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
                 return Err(format!(
                     "publish = '{topic}' is no topic: it must not be empty, nor have + or #"
                 ));
@@ -224,8 +239,8 @@ impl Clients {
             return Err("publish is missing, and every_s or retain is set".to_owned());
         }
         for filter in &self.subscribe {
-            let of_first = Topic::parse(filter)?.of(0, 1);
-            TopicFilter::parse(&of_first.as_str().into())
+            let longest = Topic::parse(filter)?.of(self.count, NODES_MAX);
+            TopicFilter::parse(&longest.as_str().into())
                 .map_err(|_| format!("subscribe has '{filter}', which is no topic filter"))?;
         }
         let is_sound = |(second, percent): &(f64, f64)| {

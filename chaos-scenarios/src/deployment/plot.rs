@@ -1,22 +1,10 @@
 //! Plots the results of a deployment against its number of clients.
 
 use super::{Figures, Row};
+use crate::experiment::Variant;
+use crate::experiment::page::short;
 use real_runtime::internal::util::chart::{Axis, Chart, Line, Medium, svg};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The colour of an architecture, as in `compare/page.css`.
-fn colour(architecture: &str) -> &'static str {
-    match architecture {
-        "flooding" => "#d97706",
-        "flooding-memory" => "#e8b44c",
-        "routes" => "#2f9e6e",
-        "routes-refusing" => "#86cfae",
-        "ownership" => "#0a6bc4",
-        "single-log" => "#6cb2ff",
-        "tree" => "#9b59c9",
-        _ => "#7a828c",
-    }
-}
 
 /// The heading of a chart, and the function that selects its value.
 type Metric = (&'static str, fn(&Figures) -> f64);
@@ -45,7 +33,7 @@ pub fn plot(rows: &[Row]) -> Result<String, String> {
             "a plot needs one deployment with several numbers of clients: --clients 1000,10000".to_owned()
         );
     };
-    let x = Axis { label: "clients", min, max, ticks };
+    let x = Axis { label: "clients".to_owned(), min, max, ticks };
     Ok(svg(&METRICS.map(|metric| chart(&by_architecture, x.clone(), metric)), Medium::File))
 }
 
@@ -55,20 +43,16 @@ fn chart<'a>(by_architecture: &BTreeMap<&'a str, Vec<&Row>>, x: Axis, (label, va
         let points = points.filter(|(_, y)| *y > 0.0).map(|(x, y)| (x.log10(), y.log10())).collect();
         // Each line is narrower than the previous one, so that overlapping lines stay visible.
         let width = 2.0 + 1.8 * (by_architecture.len() - 1 - index) as f64;
-        Line { name, colour: colour(name), dashes: None, width, points }
+        Line {
+            name,
+            colour: Variant::named(name).map_or("gray", Variant::colour),
+            dashes: None,
+            width,
+            points,
+        }
     });
     let lines: Vec<Line<'a>> = lines.collect();
     let logarithms = lines.iter().flat_map(|line| &line.points).map(|point| point.1);
     let y = Axis::decades(label, logarithms, |exponent| short(10_f64.powi(exponent)));
     Chart { x, y, lines }
-}
-
-/// Formats a tick label, such as `10 k` for 10,000.
-fn short(value: f64) -> String {
-    match value {
-        value if value >= 999_500.0 => format!("{:.0} M", value / 1_000_000.0),
-        value if value >= 999.5 => format!("{:.0} k", value / 1_000.0),
-        value if value >= 1.0 => format!("{value:.0}"),
-        value => format!("{value:.2}"),
-    }
 }

@@ -132,6 +132,11 @@ pub(crate) fn release_quorate() -> Build {
     build("--release -p real-runtime --bin quorate", "release/quorate")
 }
 
+/// `chaos`, with `quorate` and `bench` next to it.
+pub(crate) fn release_binaries() -> Build {
+    build("--release", "release/chaos")
+}
+
 /// The `bench` binary, and `quorate` next to it.
 pub(crate) fn release_bench() -> Build {
     build("--release -p real-runtime --bins", "release/bench")

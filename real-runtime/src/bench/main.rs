@@ -88,6 +88,12 @@ fn options() -> Options {
                 .action(ArgAction::SetTrue)
                 .help("Instead measure 1, 3 and 9 nodes under CPU quotas (needs root; 3 rounds by default)"),
         )
+        .arg(
+            Arg::new("calibrate")
+                .long("calibrate")
+                .action(ArgAction::SetTrue)
+                .help("Instead print the measurements for the simulator's CPU model as JSON (needs root)"),
+        )
         .arg(messages("backlog", "Instead measure a queue of this many messages for one offline subscriber"))
         .arg(
             Arg::new("storm")
@@ -133,6 +139,8 @@ fn options() -> Options {
         Experiment::Durable
     } else if matches.get_flag("scaling") {
         Experiment::Scaling
+    } else if matches.get_flag("calibrate") {
+        Experiment::Calibration
     } else if let Some(counts) = messages("backlog") {
         Experiment::Backlog(counts)
     } else if let Some(devices) = matches.get_one::<u32>("storm") {

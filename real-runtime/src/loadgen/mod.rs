@@ -137,7 +137,9 @@ async fn measure(request: &BenchRequest) -> Result<Vec<Comparison>, Failure> {
             for (target, (_, results)) in targets.iter().zip(&mut comparison.brokers) {
                 let name = plan.workload.name();
                 progress.begin(format!("{}: {name}, round {round} of {}", target.name, request.rounds));
-                let measured = round::measure(target, plan, &request.prefix, &mut progress).await;
+                let measured =
+                    round::measure(target, plan, &request.prefix, round::Sessions::Delete, &mut progress)
+                        .await;
                 progress.end();
                 results.extend(measured?);
                 if progress.has_stopped() {

@@ -38,6 +38,13 @@ const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of intervals that the measurement window is divided into.
 const INTERVALS_MAX: u32 = 600;
 
+/// Whether the durable sessions of a run stay in the broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Sessions {
+    Delete,
+    Keep,
+}
+
 /// Runs `plan` against `target`. Returns `None` if interrupted before the measurement starts.
 ///
 /// # Errors
@@ -47,13 +54,14 @@ pub(crate) async fn measure(
     target: &Target,
     plan: &Plan,
     prefix: &str,
+    sessions: Sessions,
     progress: &mut Progress,
 ) -> Result<Option<RunResults>, Failure> {
     let run = Run::new(plan, target.endpoints.clone(), prefix)
         .map_err(|error| Failure::run(format!("cannot generate a random run identifier: {error}")))?;
     let run = Rc::new(run);
     let measured = drive(&run, target, progress).await;
-    let deleted = delete_sessions(&run).await;
+    let deleted = if sessions == Sessions::Delete { delete_sessions(&run).await } else { Ok(()) };
     let results = measured?;
     deleted.map_err(|error| target.failure("cannot delete the sessions of this run", &error))?;
     Ok(results)

@@ -38,7 +38,7 @@ pub struct Chart<'a> {
 #[derive(Clone, Debug)]
 pub struct Axis {
     /// The quantity and its unit.
-    pub label: &'static str,
+    pub label: String,
     /// The lowest value.
     pub min: f64,
     /// The highest value.
@@ -126,7 +126,7 @@ impl Chart<'_> {
         let x = |value| left + self.x.position(value) * width;
         let y = |value| bottom - self.y.position(value) * HEIGHT;
         let mut out =
-            format!("<text x=\"{left:.0}\" y=\"24\" font-weight=\"600\">{}</text>\n", escape(self.y.label));
+            format!("<text x=\"{left:.0}\" y=\"24\" font-weight=\"600\">{}</text>\n", escape(&self.y.label));
         for (value, label) in &self.y.ticks {
             let (y, label) = (y(*value), escape(label));
             out += &format!("<path d=\"M{left:.0} {y:.1}h{width:.0}\" stroke=\"{grid}\"/>");
@@ -150,7 +150,7 @@ impl Chart<'_> {
             "<text x=\"{:.0}\" y=\"{:.0}\" text-anchor=\"middle\" fill=\"{muted}\">{}</text>\n",
             left + width / 2.0,
             bottom + 34.0,
-            escape(self.x.label)
+            escape(&self.x.label)
         );
         for line in &self.lines {
             let points = line.points.iter().map(|point| format!("{:.1},{:.1}", x(point.0), y(point.1)));
@@ -167,7 +167,7 @@ impl Chart<'_> {
 
 impl Axis {
     /// An axis from 0 to a round number of at least `max`, with ticks at round numbers.
-    pub fn from_zero(label: &'static str, max: f64, tick_label: impl Fn(f64) -> String) -> Self {
+    pub fn from_zero(label: &str, max: f64, tick_label: impl Fn(f64) -> String) -> Self {
         let max = max.max(1.0);
         let step_min = max / 5.0;
         let power = 10_f64.powf(step_min.log10().floor());
@@ -175,13 +175,13 @@ impl Axis {
         let step = steps.into_iter().find(|step| *step >= step_min).unwrap_or(max);
         let count = (max / step).ceil() as u32;
         let ticks = (0..=count).map(|index| f64::from(index) * step).map(|value| (value, tick_label(value)));
-        Axis { label, min: 0.0, max: f64::from(count) * step, ticks: ticks.collect() }
+        Axis { label: label.to_owned(), min: 0.0, max: f64::from(count) * step, ticks: ticks.collect() }
     }
 
     /// A logarithmic axis that spans whole powers of ten and contains all `logarithms` (base 10).
     /// `tick_label` receives the exponent of each tick.
     pub fn decades(
-        label: &'static str,
+        label: &str,
         logarithms: impl IntoIterator<Item = f64>,
         tick_label: impl Fn(i32) -> String,
     ) -> Self {
@@ -189,7 +189,7 @@ impl Axis {
         let (min, max) = ranges.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))).unwrap_or_default();
         let (min, max) = (min.floor(), max.ceil().max(min.floor() + 1.0));
         let ticks = (min as i32..=max as i32).map(|exponent| (f64::from(exponent), tick_label(exponent)));
-        Axis { label, min, max, ticks: ticks.collect() }
+        Axis { label: label.to_owned(), min, max, ticks: ticks.collect() }
     }
 
     /// The relative position of `value` on the axis, from 0 to 1.

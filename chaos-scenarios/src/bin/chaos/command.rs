@@ -1,8 +1,10 @@
 //! The command line of `chaos`.
 
 use chaos_scenarios::architectures;
+use chaos_scenarios::compare::Variant;
 use chaos_scenarios::engines::{Engine, subprocess};
 use chaos_scenarios::seeded_bugs::SeededBug;
+use chaos_scenarios::study::Part;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command, value_parser};
 use clap_complete::Shell;
@@ -35,6 +37,7 @@ pub(crate) fn command() -> Command {
         .subcommand(why())
         .subcommand(super::check::command())
         .subcommand(compare())
+        .subcommand(study())
         .subcommand(failover())
         .subcommand(torture())
         .subcommand(worker())
@@ -276,6 +279,21 @@ fn torture() -> Command {
         .arg(file("histories").value_name("DIR").help("Also write the history of each run to a file in DIR"))
 }
 
+fn study() -> Command {
+    Command::new("study")
+        .about("Regenerates the data, charts and slides in docs/report; run it in the repository")
+        .arg(
+            Arg::new("only")
+                .long("only")
+                .value_name("PART")
+                .value_delimiter(',')
+                .action(ArgAction::Append)
+                .value_parser(PossibleValuesParser::new(Part::ALL.map(|part| part.name)))
+                .help("Only these parts; accepts a comma-separated list"),
+        )
+        .arg(jobs())
+}
+
 fn compare() -> Command {
     Command::new("compare")
         .about("Compares architectures under the same clients and faults")
@@ -284,7 +302,7 @@ fn compare() -> Command {
             file("deployment")
                 .action(ArgAction::Append)
                 .value_parser(value_parser!(PathBuf))
-                .conflicts_with_all(["quick", "seeds", "data"])
+                .conflicts_with_all(["quick", "data"])
                 .help("Simulate the nodes and clients that FILE describes; can be repeated"),
         )
         .arg(
@@ -300,15 +318,17 @@ fn compare() -> Command {
                 .value_name("NAME")
                 .action(ArgAction::Append)
                 .requires("deployment")
-                .value_parser(PossibleValuesParser::new(
-                    architectures::ALL.map(|architecture| architecture.name),
-                ))
+                .value_parser(PossibleValuesParser::new(Variant::all().map(Variant::name)))
                 .help("Only this architecture; can be repeated"),
         )
         .arg(number("seed", "SEED").requires("deployment").help("The random seed [default: 0]"))
         .next_help_heading("How much")
         .arg(flag("quick").help("Run only the main settings"))
-        .arg(number("seeds", "N").default_value("8").help("Runs of each combination"))
+        .arg(
+            number("seeds", "N")
+                .default_value("8")
+                .help("Runs of each combination; a deployment defaults to 5, or to 1 if it is large"),
+        )
         .arg(jobs())
         .arg(
             file("data")

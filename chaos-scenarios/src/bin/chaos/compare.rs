@@ -1,22 +1,30 @@
-//! `chaos compare`.
+//! `chaos compare` and `chaos study`.
 
 use super::print::print;
-use chaos_scenarios::compare::{self, Chart, Extent, Row};
-use chaos_scenarios::deployment::{self, Deployment};
+use chaos_scenarios::compare::{self, Estimated, Extent, Row, Table, Variant};
+use chaos_scenarios::deployment::{self, Comparison, Deployment, Request};
+use chaos_scenarios::study::{self, Part};
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use serde::{Deserialize, Serialize};
-use std::path::PathBuf;
+use serde::Deserialize;
+use std::path::{Path, PathBuf};
+
+/// More seeds than this would not narrow an interval in any useful time.
+const SEEDS_MAX: u64 = 100_000;
 
 /// The results, in the format of `--json`.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Figures {
-    Settings(Vec<Row>),
-    Deployments(Vec<deployment::Row>),
+    Settings(Vec<Estimated<Row>>),
+    Deployments(Comparison),
 }
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
+    if explicit_seeds(options).is_some_and(|seeds| seeds > SEEDS_MAX) {
+        return Err(format!("--seeds must be at most {SEEDS_MAX}"));
+    }
     let figures = match options.get_one::<String>("data") {
         Some(file) => read(file)?,
         None if options.contains_id("deployment") => Figures::Deployments(simulate(options)?),
@@ -28,51 +36,86 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
         Some(file) => std::fs::write(file, text()?).map_err(|error| format!("cannot write {file}: {error}")),
         None => Ok(()),
     };
-    let charts = figures.charts();
+    let (tables, verdicts) = match &figures {
+        Figures::Settings(rows) => (compare::tables(rows), Vec::new()),
+        Figures::Deployments(comparison) => (comparison.tables(), comparison.verdicts()),
+    };
+    let with_verdicts = |tables: String, mark: &str| {
+        tables
+            + &verdicts
+                .iter()
+                .map(|(heading, text)| format!("{mark}{heading}\n{text}\n"))
+                .collect::<Vec<_>>()
+                .join("\n")
+    };
     store("json", &|| figures.to_lines())?;
-    store("markdown", &|| Ok(compare::markdown(&charts)))?;
-    store("html", &|| Ok(compare::page(&charts, &command_line(options))))?;
+    store("markdown", &|| Ok(with_verdicts(Table::markdown(&tables), "### ")))?;
+    store("html", &|| Ok(Table::html(&tables, &verdicts, &command_line(options))))?;
     store("plot", &|| figures.plot())?;
-    let text = compare::table(&charts);
-    print(&text)?;
+    let legend = match &figures {
+        Figures::Deployments(comparison) if comparison.seeds() == 1 => {
+            "The figures come from one seed; --seeds 5 adds confidence intervals.\n\n"
+        }
+        _ => "A figure with ± is a mean over seeds, with its 95 % confidence interval.\n\n",
+    };
+    print(&with_verdicts(Table::text(&tables) + legend, ""))?;
     Ok(0)
 }
 
-impl Figures {
-    fn charts(&self) -> Vec<Chart> {
-        match self {
-            Figures::Settings(rows) => compare::charts(rows),
-            Figures::Deployments(rows) => deployment::charts(rows),
-        }
+pub(crate) fn study(options: &ArgMatches) -> Result<u8, String> {
+    let only: Vec<&String> = options.get_many("only").into_iter().flatten().collect();
+    for part in Part::ALL.iter().filter(|part| only.is_empty() || only.iter().any(|name| *name == part.name))
+    {
+        let (bar, started) = (progress(0), std::time::Instant::now());
+        bar.set_style(
+            ProgressStyle::with_template("{spinner} {msg}: {pos} runs").expect("the template is well formed"),
+        );
+        bar.set_message(part.name);
+        let result = study::run(part, Path::new("."), super::jobs(options)?, &mut || bar.inc(1));
+        let runs = bar.position();
+        bar.finish_and_clear();
+        result?;
+        print(&format!("{}: {runs} runs in {} s\n", part.name, started.elapsed().as_secs()))?;
     }
+    Ok(0)
+}
 
+/// The value of `--seeds`, unless it is the default.
+fn explicit_seeds(options: &ArgMatches) -> Option<u64> {
+    options
+        .get_one("seeds")
+        .copied()
+        .filter(|_| options.value_source("seeds") != Some(ValueSource::DefaultValue))
+}
+
+impl Figures {
     fn plot(&self) -> Result<String, String> {
         match self {
             Figures::Settings(_) => Err("--plot needs figures of a --deployment".to_owned()),
-            Figures::Deployments(rows) => deployment::plot(rows),
+            Figures::Deployments(comparison) => deployment::plot(&comparison.rows()),
         }
     }
 
     fn to_lines(&self) -> Result<String, String> {
         match self {
-            Figures::Settings(rows) => to_lines(rows),
-            Figures::Deployments(rows) => to_lines(rows),
+            Figures::Settings(rows) => compare::json_lines(rows),
+            Figures::Deployments(comparison) => comparison.to_json(),
         }
     }
 }
 
-fn measure(options: &ArgMatches) -> Result<Vec<Row>, String> {
+fn measure(options: &ArgMatches) -> Result<Vec<Estimated<Row>>, String> {
     let extent = if options.get_flag("quick") { Extent::Quick } else { Extent::Full };
-    let settings = compare::settings(extent);
+    let settings = compare::settings_with_bridges(extent);
     let seeds = options.get_one::<u64>("seeds").copied().unwrap_or(0);
     let bar = progress(settings.len() as u64 * seeds);
-    let rows = compare::compare(&settings, seeds, super::jobs(options)?, || bar.inc(1));
+    let rows = compare::estimate(&settings, None, seeds, super::jobs(options)?, &mut || bar.inc(1));
     bar.finish_and_clear();
-    Ok(rows)
+    rows
 }
 
 /// Simulates the deployments that files describe.
-fn simulate(options: &ArgMatches) -> Result<Vec<deployment::Row>, String> {
+fn simulate(options: &ArgMatches) -> Result<Comparison, String> {
     let files = options.get_many::<PathBuf>("deployment").into_iter().flatten();
     let described: Vec<Deployment> = files.map(|file| Deployment::read(file)).collect::<Result<_, _>>()?;
     let sizes: Vec<u64> = options.get_many("clients").into_iter().flatten().copied().collect();
@@ -85,13 +128,21 @@ fn simulate(options: &ArgMatches) -> Result<Vec<deployment::Row>, String> {
         }
     };
     let names: Vec<&String> = options.get_many("architecture").into_iter().flatten().collect();
-    let architectures = deployment::architectures(names.iter().map(|name| name.as_str()))?;
-    let seed = options.get_one::<u64>("seed").copied().unwrap_or(0);
-    let bar = progress((deployments.len() * architectures.len()) as u64);
-    bar.tick();
-    let rows = deployment::compare(&deployments, &architectures, seed, super::jobs(options)?, || bar.inc(1));
+    let request = Request {
+        deployments,
+        variants: names.into_iter().map(|name| Variant::named(name)).collect::<Result<_, _>>()?,
+        first_seed: options.get_one("seed").copied().unwrap_or(0),
+        seeds: explicit_seeds(options),
+        costs_us: None,
+        jobs: super::jobs(options)?,
+    };
+    let bar = progress(0);
+    let comparison = request.run(&mut |completed, steps| {
+        bar.set_length(steps);
+        bar.set_position(completed);
+    });
     bar.finish_and_clear();
-    rows
+    comparison
 }
 
 fn progress(runs: u64) -> ProgressBar {
@@ -114,17 +165,11 @@ fn command_line(options: &ArgMatches) -> String {
         }
     }
     if options.contains_id("deployment") {
+        command.extend(explicit_seeds(options).map(|seeds| format!(" --seeds {seeds}")));
         return format!("{command} --seed {}", options.get_one::<u64>("seed").copied().unwrap_or(0));
     }
     let quick = if options.get_flag("quick") { " --quick" } else { "" };
     format!("{command}{quick} --seeds {}", options.get_one::<u64>("seeds").copied().unwrap_or(0))
-}
-
-/// Writes one row per line, so that a diff shows which row changed.
-fn to_lines<R: Serialize>(rows: &[R]) -> Result<String, String> {
-    let lines: Result<Vec<String>, _> = rows.iter().map(serde_json::to_string).collect();
-    let lines = lines.map_err(|error| error.to_string())?;
-    Ok(format!("[\n{}\n]\n", lines.join(",\n")))
 }
 
 fn read(file: &str) -> Result<Figures, String> {

@@ -90,6 +90,7 @@ fn dispatch(matches: &ArgMatches) -> Result<u8, String> {
         #[cfg(not(madsim))]
         Some(("torture", options)) => torture::torture(options),
         Some(("compare", options)) => compare::run(options),
+        Some(("study", options)) => compare::study(options),
         Some(("failover", options)) => failover::failover(options),
         Some(("completions", options)) => {
             let shell = *options.get_one::<Shell>("shell").ok_or("a shell is required")?;

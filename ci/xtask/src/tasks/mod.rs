@@ -13,6 +13,7 @@ mod mistakes_runtime;
 mod misuse;
 mod mutants;
 mod regressions;
+mod study;
 mod torture;
 mod upgrade;
 
@@ -41,6 +42,7 @@ pub(crate) const ALL: &[Task] = &[
     misuse::TASK,
     mutants::TASK,
     regressions::TASK,
+    study::TASK,
     torture::TASK,
     upgrade::TASK,
 ];

@@ -71,30 +71,31 @@ pub(super) fn start(
     name: &'static str,
     architecture: ArchitectureOption,
 ) -> Result<Vec<BrokerProcess>, Failure> {
-    let is_cluster = architecture != ArchitectureOption::Centralized;
-    let count = if is_cluster { NODES } else { 1 };
-    let addresses = free_addresses(2 * count)?;
-    let (clients, members) = addresses.split_at(count);
-    let mut nodes = Vec::with_capacity(count);
-    for (index, address) in clients.iter().enumerate() {
-        let options = match is_cluster {
-            true => format!("{}architecture = \"{name}\"", cluster_table(members, index)),
-            false => String::new(),
-        };
-        nodes.push(BrokerProcess::node(name, *address, &options, temp_dir()?)?);
-    }
-    nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
-    Ok(nodes)
+    start_with(name, name, if architecture == ArchitectureOption::Centralized { 1 } else { NODES }, "")
 }
 
 /// Starts a standalone node or a cluster, with default settings except for the TOML `options`.
 pub(super) fn start_nodes(count: usize, options: &str) -> Result<Vec<BrokerProcess>, Failure> {
+    start_with("quorate", "ownership", count, options)
+}
+
+/// Like [`start_nodes`], with the name of the processes and the architecture of the cluster.
+pub(super) fn start_with(
+    name: &'static str,
+    architecture: &str,
+    count: usize,
+    options: &str,
+) -> Result<Vec<BrokerProcess>, Failure> {
     let addresses = free_addresses(2 * count)?;
     let (clients, members) = addresses.split_at(count);
     let mut nodes = Vec::with_capacity(count);
     for (index, address) in clients.iter().enumerate() {
-        let cluster = if count > 1 { cluster_table(members, index) } else { String::new() };
-        nodes.push(BrokerProcess::node("quorate", *address, &format!("{options}{cluster}"), temp_dir()?)?);
+        let cluster = if count > 1 {
+            format!("{}architecture = \"{architecture}\"\n", cluster_table(members, index))
+        } else {
+            String::new()
+        };
+        nodes.push(BrokerProcess::node(name, *address, &format!("{options}{cluster}"), temp_dir()?)?);
     }
     nodes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
     Ok(nodes)

@@ -84,7 +84,7 @@ fn latencies(comparison: &Comparison) -> Chart<'_> {
     );
     let names = ["0 %", "90 %", "99 %", "99.9 %", "99.99 %"];
     let ticks = (0..).zip(names).map(|(nines, name)| (f64::from(nines), name.to_owned())).collect();
-    let x = Axis { label: "percentile", min: 0.0, max: f64::from(NINES), ticks };
+    let x = Axis { label: "percentile".to_owned(), min: 0.0, max: f64::from(NINES), ticks };
     Chart { x, y, lines }
 }
 

@@ -1,5 +1,6 @@
 //! Experiments that run the timed workloads of `quorate bench` against brokers that they start.
 
+pub(super) mod calibration;
 mod cpu_quota;
 pub(super) mod durable;
 mod nats;
@@ -11,6 +12,7 @@ use super::{Options, failed};
 use crate::error::Failure;
 use crate::loadgen::progress::Progress;
 use crate::loadgen::results::RunResults;
+use crate::loadgen::round::Sessions;
 use crate::loadgen::target::Target;
 use crate::loadgen::{Plan, Speed, Workload, round};
 use broker_core::codec::QoS;
@@ -75,23 +77,35 @@ impl Testbed {
     ) -> Result<Vec<Vec<RunResults>>, Failure> {
         let mut results = vec![Vec::new(); self.targets.len()];
         for round in 1..=rounds {
-            for (target, results) in self.targets.iter().zip(&mut results) {
-                let title = format!("{}: {workload}, round {round} of {rounds}", target.name);
-                self.progress.begin(title.clone());
-                let run = round::measure(target, plan, "bench", &mut self.progress).await;
-                self.progress.end();
-                let run = run?.filter(|_| !self.progress.has_stopped()).ok_or_else(interrupted)?;
-                eprintln!(
-                    "{title}: {:.0} a second, {} duplicates, {} reordered, load generator at {:.0} % CPU",
-                    run.per_second, run.duplicates, run.reordered, run.own_cpu_percent
-                );
-                if run.lost > 0 {
-                    return Err(Failure::run(format!("{title}: lost {} of {} messages", run.lost, run.sent)));
-                }
-                results.push(run);
+            for (target, results) in results.iter_mut().enumerate() {
+                let title = format!("{workload}, round {round} of {rounds}");
+                results.push(self.measure_once(target, &title, plan, Sessions::Delete).await?);
             }
         }
         Ok(results)
+    }
+
+    async fn measure_once(
+        &mut self,
+        target: usize,
+        title: &str,
+        plan: &Plan,
+        sessions: Sessions,
+    ) -> Result<RunResults, Failure> {
+        let target = &self.targets[target];
+        let title = format!("{}: {title}", target.name);
+        self.progress.begin(title.clone());
+        let run = round::measure(target, plan, "bench", sessions, &mut self.progress).await;
+        self.progress.end();
+        let run = run?.filter(|_| !self.progress.has_stopped()).ok_or_else(interrupted)?;
+        eprintln!(
+            "{title}: {:.0} a second, {} duplicates, {} reordered, load generator at {:.0} % CPU",
+            run.per_second, run.duplicates, run.reordered, run.own_cpu_percent
+        );
+        if run.lost > 0 {
+            return Err(Failure::run(format!("{title}: lost {} of {} messages", run.lost, run.sent)));
+        }
+        Ok(run)
     }
 }
 

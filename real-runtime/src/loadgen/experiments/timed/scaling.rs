@@ -1,6 +1,6 @@
 //! Throughput against the number of nodes. A CPU quota for each node lets one host run them all.
 
-use super::cpu_quota::{CGROUP_ROOT, CpuQuota};
+use super::cpu_quota::{CGROUP_ROOT, CpuQuota, NODE_OPTIONS};
 use super::{Testbed, durable_pairs};
 use crate::error::Failure;
 use crate::loadgen::experiments::{Options, cluster};
@@ -14,8 +14,6 @@ use std::time::Duration;
 
 const DURABLE: Plan = durable_pairs(300, Speed::Window(1), Duration::from_secs(3));
 const WORKLOADS: [(&str, Plan); 2] = [("clean", Plan { is_durable: false, ..DURABLE }), ("durable", DURABLE)];
-/// The quota is applied after startup, so a node would otherwise count on all cores of the host.
-const NODE_OPTIONS: &str = "[net]\nio_threads_max = 0\n";
 
 /// Returns a Markdown table with a row for each kind of session and cluster size.
 pub(crate) async fn run(options: &Options) -> Result<String, Failure> {

@@ -1,0 +1,119 @@
+//! Compares variants on deployments over several seeds, and adds a verdict for each deployment.
+
+use super::verdict::verdict;
+use super::{Case, Deployment, Row, memory, simulate};
+use crate::experiment::{Estimated, Variant, calibrated_costs, json_lines};
+use serde::{Deserialize, Serialize};
+use sim::measure::Operations;
+
+/// The default number of seeds, for deployments whose runs need at most `SMALL_RUN_BYTES`. Others get one.
+const DEFAULT_SEEDS: u64 = 5;
+const SMALL_RUN_BYTES: f64 = 150e6;
+
+/// The options of a comparison.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The deployments.
+    pub deployments: Vec<Deployment>,
+    /// If empty, all variants that apply.
+    pub variants: Vec<Variant>,
+    /// The seed of the first run.
+    pub first_seed: u64,
+    /// The number of runs of each variant. The default depends on the size of the deployments.
+    pub seeds: Option<u64>,
+    /// Replaces the calibrated CPU costs.
+    pub costs_us: Option<Operations>,
+    /// The maximum number of threads.
+    pub jobs: usize,
+}
+
+/// The results of a comparison.
+#[derive(Clone, Debug, Deserialize)]
+pub struct Comparison(pub(super) Vec<Entry>);
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Entry {
+    #[serde(flatten)]
+    pub(super) estimated: Estimated<Row>,
+    /// Present in the first row of each deployment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    verdict: Option<String>,
+}
+
+impl Request {
+    /// Runs the comparison. `progress` receives the numbers of completed steps and of all steps.
+    ///
+    /// # Errors
+    /// If a deployment does not fit in memory, or a run does not terminate.
+    pub fn run(&self, progress: &mut dyn FnMut(u64, u64)) -> Result<Comparison, String> {
+        let costs_us = self.costs_us.unwrap_or_else(calibrated_costs);
+        let (mut cases, mut first_rows) = (Vec::new(), Vec::new());
+        for deployment in &self.deployments {
+            if self.variants.contains(&Variant::BRIDGED) && !deployment.can_be_bridged() {
+                return Err(format!(
+                    "{}: `bridged` needs 2 to 33 sites; change nodes",
+                    deployment.name.escape_debug()
+                ));
+            }
+            let applies = |variant: &Variant| {
+                *variant != Variant::BRIDGED || deployment.can_be_bridged() && deployment.has_separate_sites()
+            };
+            let defaults = Variant::all().filter(|variant| self.variants.is_empty() && applies(variant));
+            first_rows.push(cases.len());
+            cases.extend(
+                self.variants
+                    .iter()
+                    .copied()
+                    .chain(defaults)
+                    .map(|variant| Case::new(deployment, variant, costs_us)),
+            );
+        }
+        let is_small =
+            |case: &Case<'_>| memory::run_bytes(case.deployment, &case.layout, SMALL_RUN_BYTES).is_ok();
+        let seeds = self.seeds.unwrap_or_else(|| if cases.iter().all(is_small) { DEFAULT_SEEDS } else { 1 });
+        let (mut completed, steps) = (0, cases.len() as u64 * seeds + self.deployments.len() as u64);
+        progress(0, steps);
+        let mut done = || {
+            completed += 1;
+            progress(completed, steps);
+        };
+        let rows = simulate(&cases, self.first_seed, seeds, self.jobs, &mut done)?;
+        let mut entries: Vec<Entry> =
+            rows.into_iter().map(|estimated| Entry { estimated, verdict: None }).collect();
+        for (row, deployment) in first_rows.into_iter().zip(&self.deployments) {
+            // A verdict may need a larger run than the tables, and its failure must not discard them.
+            let verdict = verdict(deployment, costs_us, self.first_seed);
+            entries[row].verdict = Some(verdict.unwrap_or_else(|error| format!("No verdict: {error}.")));
+            done();
+        }
+        Ok(Comparison(entries))
+    }
+}
+
+impl Comparison {
+    /// The figures of the first seed.
+    pub fn rows(&self) -> Vec<Row> {
+        self.0.iter().map(|entry| entry.estimated.row.clone()).collect()
+    }
+
+    /// The number of seeds behind each figure.
+    pub fn seeds(&self) -> usize {
+        self.0.first().map_or(1, |entry| entry.estimated.runs.max(1))
+    }
+
+    /// The heading and the text of each verdict.
+    pub fn verdicts(&self) -> Vec<(String, String)> {
+        let verdict = |entry: &Entry| {
+            Some((format!("Verdict for {}", entry.estimated.row.case()), entry.verdict.clone()?))
+        };
+        self.0.iter().filter_map(verdict).collect()
+    }
+
+    /// The format of `chaos compare --json`.
+    ///
+    /// # Errors
+    /// If a row cannot be serialized.
+    pub fn to_json(&self) -> Result<String, String> {
+        json_lines(&self.0)
+    }
+}

@@ -1,0 +1,99 @@
+//! Estimates the memory of a run before it starts.
+
+use super::file::Deployment;
+use super::topics::Topic;
+use crate::experiment::Layout;
+use broker_core::topic::SubscriptionTrie;
+use broker_core::{TopicFilter, TopicName};
+use rustix::process::{Resource, getrlimit};
+use sim::scenario::Architecture;
+use std::collections::BTreeMap;
+
+/// Approximate upper bounds on the memory of each item, in bytes.
+const NODE_BYTES: f64 = 2e6;
+const CLIENT_BYTES: f64 = 30e3;
+const SUBSCRIPTION_BYTES: f64 = 1_500.0;
+/// A packet stays in the history until the run ends.
+const PACKET_BYTES: f64 = 500.0;
+/// The assumed limit if the host reports none.
+const DEFAULT_LIMIT_BYTES: u64 = 8 << 30;
+
+/// Three quarters of the memory of the host or the cgroup, or of the address space.
+pub(crate) fn limit_bytes() -> f64 {
+    #[cfg(not(madsim))]
+    let physical = real_runtime::internal::commands::serve::memory_monitor::limit_bytes(0)
+        .unwrap_or(DEFAULT_LIMIT_BYTES);
+    #[cfg(madsim)]
+    let physical = DEFAULT_LIMIT_BYTES;
+    getrlimit(Resource::As).current.map_or(physical, |bytes| physical.min(bytes / 4 * 3)) as f64
+}
+
+/// The memory that one run needs.
+///
+/// # Errors
+/// As soon as the estimate exceeds `limit`.
+pub(crate) fn run_bytes(deployment: &Deployment, layout: &Layout, limit: f64) -> Result<f64, String> {
+    let (nodes, seconds) = (f64::from(layout.nodes()), deployment.seconds as f64);
+    // The number of copies of a stored item, and of independent groups for a shared subscription.
+    let (replicas, brokers) = match layout.architecture {
+        Architecture::Ownership { .. } if layout.is_bridged => (nodes, f64::from(layout.sites)),
+        Architecture::Ownership { .. } => (nodes.min(3.0), 1.0),
+        _ => (nodes, nodes),
+    };
+    let mut total = nodes * NODE_BYTES;
+    let mut add = |bytes: f64, cause: &str, remedy: &str| {
+        total += bytes;
+        if total <= limit {
+            return Ok(());
+        }
+        Err(format!(
+            "{}: its {cause} would not fit in the {:.1} GB of memory that are available; {remedy}",
+            deployment.name.escape_debug(),
+            limit / 1e9
+        ))
+    };
+    for kind in &deployment.clients {
+        let count = kind.count as f64;
+        let connections = 1.0 + kind.connected.len() as f64 / 20.0;
+        add(count * (CLIENT_BYTES * connections + 4.0 * kind.name.len() as f64), "clients", "lower count")?;
+        let filters: f64 =
+            kind.subscribe.iter().map(|filter| SUBSCRIPTION_BYTES + 4.0 * filter.len() as f64).sum();
+        add(count * filters * replicas, "subscriptions", "lower count or nodes, or use fewer filters")?;
+        let pings = if kind.keep_alive_s == 0 { 0.0 } else { count * seconds / f64::from(kind.keep_alive_s) };
+        add(2.0 * pings * PACKET_BYTES, "pings", "lower seconds or count, or raise keep_alive_s")?;
+    }
+    let receivers = receivers(deployment, brokers)?;
+    for (kind, number, site) in deployment.each_client() {
+        let Some(template) = &kind.publish else { continue };
+        let topic = TopicName::parse(Topic::parse(template)?.of(number, site).into())
+            .map_err(|_| format!("'{template}' is not a valid topic"))?;
+        let mut fan_out = 0.0;
+        receivers.for_each_match(&topic, |_, count| fan_out += count);
+        let content = f64::from(kind.bytes) + topic.as_str().len() as f64;
+        let exchange = PACKET_BYTES * f64::from(1_u32 << kind.qos.min(2)) + content;
+        let bytes = (1.0 + fan_out) * exchange + 2.0 * replicas * (content + 100.0);
+        add(
+            seconds / kind.every_s * bytes,
+            "deliveries",
+            "lower seconds, count or bytes, raise every_s, or narrow the filters",
+        )?;
+    }
+    Ok(total)
+}
+
+/// The number of clients that receive a message through each filter.
+fn receivers(deployment: &Deployment, brokers: f64) -> Result<SubscriptionTrie<usize, f64>, String> {
+    let mut subscribers: BTreeMap<String, f64> = BTreeMap::new();
+    for (kind, number, site) in deployment.each_client() {
+        for template in &kind.subscribe {
+            *subscribers.entry(Topic::parse(template)?.of(number, site)).or_default() += 1.0;
+        }
+    }
+    let mut receivers = SubscriptionTrie::new();
+    for (index, (text, count)) in subscribers.into_iter().enumerate() {
+        let filter = TopicFilter::parse(&text.as_str().into())
+            .map_err(|_| format!("'{text}' is not a valid filter"))?;
+        receivers.insert(&filter, index, if filter.share().is_some() { count.min(brokers) } else { count });
+    }
+    Ok(receivers)
+}

@@ -1,0 +1,114 @@
+//! The faults under which architectures are compared.
+
+use super::layout::Experiment;
+use broker_core::ids::{NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+use sim::scenario::{Architecture, FaultKind};
+
+/// The extra latency of a slow link.
+const SLOW_MS: u64 = 300;
+/// The length of the liveness phase after a permanent fault, in which clients may retry without end.
+const PERMANENT_LIVENESS_MS: u64 = 20_000;
+
+/// The kind of fault that a comparison injects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FaultClass {
+    /// No fault.
+    None,
+    /// A node loses its power for six seconds.
+    Crash,
+    /// The node that leads the first shard loses its power for six seconds. Where no node leads,
+    /// the first node does.
+    LeaderCrash,
+    /// A node is cut off from the others for six seconds; clients still reach it.
+    Partition,
+    /// Everything that a node sends to other nodes takes 300 ms longer, for six seconds.
+    SlowLink,
+    /// Nodes are stopped cleanly and started again, one after the other.
+    RollingRestart,
+    /// The first node and its disk are lost for good.
+    NodeLost,
+    /// The first two nodes and their disks are lost for good, at the same time. Shards have up to five replicas.
+    TwoNodesLost,
+    /// The last site loses its uplink for six seconds. Its clients reach only its own nodes.
+    SiteCut,
+}
+
+impl FaultClass {
+    /// No fault, and the temporary faults of single nodes.
+    pub const ALL: [FaultClass; 6] = [
+        FaultClass::None,
+        FaultClass::Crash,
+        FaultClass::LeaderCrash,
+        FaultClass::Partition,
+        FaultClass::SlowLink,
+        FaultClass::RollingRestart,
+    ];
+
+    /// A short description.
+    pub fn words(self) -> &'static str {
+        match self {
+            FaultClass::None => "nothing happens",
+            FaultClass::Crash => "a node loses power",
+            FaultClass::LeaderCrash => "a leader loses power",
+            FaultClass::Partition => "a node is cut off",
+            FaultClass::SlowLink => "a slow link",
+            FaultClass::RollingRestart => "all are restarted",
+            FaultClass::NodeLost => "a node is lost",
+            FaultClass::TwoNodesLost => "two nodes are lost",
+            FaultClass::SiteCut => "a site is cut off",
+        }
+    }
+}
+
+impl Experiment {
+    /// Injects `fault` between `from_ms` and `until_ms`. A rolling restart lasts until the workload ends.
+    pub(crate) fn inject(&mut self, fault: FaultClass, from_ms: u64, until_ms: u64) {
+        let (scenario, wan, end_ms) = (&mut self.scenario, &self.environment.wan, self.end_ms);
+        let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|node| node.node).collect();
+        let node = nodes[0];
+        match fault {
+            FaultClass::None => {}
+            FaultClass::NodeLost | FaultClass::TwoNodesLost => {
+                scenario.phases.liveness_ms = PERMANENT_LIVENESS_MS;
+if let Architecture::Ownership { replicas, .. } = &mut scenario.architecture && fault == FaultClass::TwoNodesLost { *replicas = 5; }
+                for node in nodes.into_iter().take(if fault == FaultClass::NodeLost { 1 } else { 2 }) {
+                    scenario.fault(from_ms, until_ms, FaultKind::PermanentFailure { node });
+                }
+            }
+            FaultClass::SiteCut => {
+                let Some(client) = wan.uplinks.last().copied() else { return };
+                scenario.fault(from_ms, until_ms, FaultKind::HalfOpen { client });
+                let is_cut = |node: &NodeId| wan.node_sites[node.0 as usize - 1] == wan.uplinks.len();
+                let (cut, rest): (Vec<NodeId>, _) = nodes.into_iter().partition(is_cut);
+                if !cut.is_empty() {
+                    scenario.fault(from_ms, until_ms, FaultKind::Partition { groups: vec![cut, rest] });
+                }
+            }
+            FaultClass::Crash => {
+                scenario.fault(from_ms, until_ms, FaultKind::PowerLoss { node });
+            }
+            FaultClass::LeaderCrash => {
+                let kind = FaultKind::CrashLeader { shard: ShardId(0), otherwise: node, power: true };
+                scenario.fault(from_ms, until_ms, kind);
+            }
+            FaultClass::Partition => {
+                scenario.fault(from_ms, until_ms, FaultKind::Isolate { node });
+            }
+            FaultClass::SlowLink => {
+                for to in nodes.iter().copied().filter(|to| *to != node) {
+                    let kind = FaultKind::PeerLatency { from: node, to, extra_ms: SLOW_MS };
+                    scenario.fault(from_ms, until_ms, kind);
+                }
+            }
+            FaultClass::RollingRestart => {
+                let each_ms = (end_ms - from_ms) / nodes.len() as u64;
+                for (index, node) in nodes.into_iter().enumerate() {
+                    let from_ms = from_ms + index as u64 * each_ms;
+                    scenario.fault(from_ms, from_ms + each_ms.min(1_000), FaultKind::Stop { node });
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Places nodes and clients at sites, with the settings of a production node.
+
+use crate::architectures::{self, Architecture};
+use broker_core::ids::NodeId;
+use broker_core::time::Instant;
+use sim::history::{ClientNo, Qos, Subscription, Version};
+use sim::measure::{CpuModel, Environment, Operations};
+use sim::scenario::{
+    self, Action, Backoff, ClientSpec, FaultKind, Phases, Scenario, Span, Step, StepId, Weights, When,
+    Workload,
+};
+
+/// By this time a new cluster has balanced its leaders.
+pub(crate) const READY_MS: u64 = 15_000;
+/// The time after the workload in which clients may receive their queues.
+const LIVENESS_MS: u64 = 300_000;
+
+/// The CPU time of each operation in microseconds, as `ci/study` fitted it to real nodes.
+pub(crate) fn calibrated_costs() -> Operations {
+    serde_json::from_str(include_str!("../../cpu-costs.json")).expect("`chaos study` wrote the file")
+}
+
+/// An architecture, or one `ownership` cluster a site with bridges to the first site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Variant(pub(crate) usize);
+
+impl Variant {
+    pub(crate) const BRIDGED: Variant = Variant(architectures::ALL.len());
+
+    /// The architectures in the order of [`architectures::ALL`], and then `bridged`.
+    pub fn all() -> impl Iterator<Item = Variant> + Clone {
+        (0..=Variant::BRIDGED.0).map(Variant)
+    }
+
+    /// The variant with this name.
+    ///
+    /// # Errors
+    /// If the name is unknown.
+    pub fn named(name: &str) -> Result<Self, String> {
+        Variant::all()
+            .find(|variant| variant.name() == name)
+            .ok_or_else(|| format!("there is no architecture '{name}'"))
+    }
+
+    /// The name on the command line and in results.
+    pub fn name(self) -> &'static str {
+        if self == Variant::BRIDGED { "bridged" } else { architectures::ALL[self.0].name }
+    }
+
+    pub(crate) fn architecture(self) -> &'static Architecture {
+        let name = if self == Variant::BRIDGED { "ownership" } else { self.name() };
+        architectures::find(name).expect("the architecture exists")
+    }
+
+    pub(crate) fn colour(self) -> &'static str {
+        match self.name() {
+            "flooding" => "#d97706",
+            "flooding-memory" => "#e8b44c",
+            "routes" => "#2f9e6e",
+            "routes-refusing" => "#86cfae",
+            "ownership" => "#0a6bc4",
+            "single-log" => "#6cb2ff",
+            "tree" => "#9b59c9",
+            "bridged" => "#d6457a",
+            _ => "#7a828c",
+        }
+    }
+}
+
+/// The nodes of a run and their sites.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Layout {
+    pub(crate) architecture: scenario::Architecture,
+    pub(crate) is_bridged: bool,
+    /// The size of each cluster. A single cluster is spread over the sites.
+    pub(crate) cluster_nodes: u32,
+    pub(crate) sites: u32,
+    /// The one-way latency between any two sites.
+    pub(crate) apart_ms: u64,
+    pub(crate) costs_us: Operations,
+}
+
+impl Layout {
+    /// One node a site, or three with bridges.
+    pub(crate) fn new(variant: Variant, sites: u32, apart_ms: u64, costs_us: Operations) -> Self {
+        let is_bridged = variant == Variant::BRIDGED;
+        let cluster_nodes = if is_bridged { 3 } else { sites };
+        Layout {
+            architecture: variant.architecture().kind,
+            is_bridged,
+            cluster_nodes,
+            sites,
+            apart_ms,
+            costs_us,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> u32 {
+        match self.architecture {
+            scenario::Architecture::Centralized => 1,
+            _ if self.is_bridged => self.cluster_nodes * self.sites,
+            _ => self.cluster_nodes,
+        }
+    }
+
+    fn site_of(&self, node_index: u32) -> usize {
+        // Each bridged site takes the last nodes that are left.
+        let site = if self.is_bridged { self.sites - node_index / self.cluster_nodes } else { node_index };
+        (site % self.sites) as usize
+    }
+}
+
+/// The input of a measured run. Each publisher has one topic.
+pub(crate) struct Experiment {
+    pub(crate) scenario: Scenario,
+    pub(crate) environment: Environment,
+    /// The end of the workload.
+    pub(crate) end_ms: u64,
+    is_bridged: bool,
+    /// The number of clients that have been assigned to the nodes of each site.
+    assigned: Vec<usize>,
+}
+
+impl Experiment {
+    /// Nodes with one core each, and no clients yet.
+    pub(crate) fn new(layout: &Layout, seed: u64, end_ms: u64, bridge_keep_alive_s: u16) -> Self {
+        let mut scenario = Scenario::cluster("compare", seed, layout.nodes(), 1, 3);
+        scenario.architecture = layout.architecture;
+        scenario.phases = Phases { safety_ms: end_ms + 1_000, liveness_ms: LIVENESS_MS, until_led: false };
+        for node in &mut scenario.topology.nodes {
+            let limits = &mut node.limits;
+            (limits.connections_max, limits.sessions_max, limits.subscriptions_max) =
+                (1 << 20, 1 << 20, u32::MAX);
+            limits.packet_bytes_max = 16 << 20;
+            // The defaults of a scenario are tiny, to force frequent snapshots.
+            (node.segment_bytes, node.snapshot_log_bytes) = (16 << 20, 64 << 20);
+        }
+        let counted = Instant::from_millis(READY_MS)..Instant::from_millis(end_ms);
+        let cpu = CpuModel { costs_us: layout.costs_us, quota: None, charged_from: counted.start, counted };
+        let mut environment = Environment { cpu: Some(cpu), ..Environment::default() };
+        environment.wan.node_sites = (0..layout.nodes()).map(|index| layout.site_of(index)).collect();
+        let assigned = vec![0; layout.sites as usize];
+        let mut experiment =
+            Experiment { scenario, environment, end_ms, is_bridged: layout.is_bridged, assigned };
+        experiment.add_uplinks(layout, bridge_keep_alive_s);
+        if layout.apart_ms > 0 && !layout.is_bridged {
+            experiment.delay_links(layout);
+        }
+        experiment
+    }
+
+    /// Adds a client at `site`.
+    pub(crate) fn client(&mut self, site: u32, spec: ClientSpec) -> ClientNo {
+        self.environment.wan.client_sites.push(site as usize);
+        self.scenario.client(spec)
+    }
+
+    /// The nodes in the order in which the next client that prefers `site` tries them. Successive clients
+    /// start with different nodes. A client never moves to another cluster.
+    pub(crate) fn assign_nodes(&mut self, site: u32) -> Vec<NodeId> {
+        let (site, sites) = (site as usize, &self.environment.wan.node_sites);
+        let (mut local, mut remote): (Vec<usize>, Vec<usize>) =
+            (0..sites.len()).map(|step| (site + step) % sites.len()).partition(|index| sites[*index] == site);
+        for nodes in [&mut local, &mut remote] {
+            let first = self.assigned[site].checked_rem(nodes.len()).unwrap_or(0);
+            nodes.rotate_left(first);
+        }
+        self.assigned[site] += 1;
+        local.extend(remote.into_iter().filter(|_| !self.is_bridged));
+        local.into_iter().map(|index| NodeId(index as u32 + 1)).collect()
+    }
+
+    /// Like [`Scenario::step`], in constant time.
+    pub(crate) fn step(&mut self, at: Instant, client: ClientNo, action: Action) {
+        let id = StepId(u32::try_from(self.scenario.steps.len()).expect("the number of steps is limited"));
+        self.scenario.steps.push(Step { id, when: When::At(at), client, action });
+    }
+
+    pub(crate) fn subscribe(&mut self, at: Instant, client: ClientNo, filter: String, qos: Qos) {
+        let filters = vec![Subscription::plain(filter, qos)];
+        self.step(at, client, Action::Subscribe { filters, subscription_id: None });
+    }
+
+    fn add_uplinks(&mut self, layout: &Layout, keep_alive_s: u16) {
+        for site in 1..layout.sites {
+            let mut spec =
+                ClientSpec { connect_at: None, keep_alive_s, ..ClientSpec::clean("", Version::V5) };
+            // The defaults of `[[bridge]]`.
+            spec.conduct.backoff = Backoff { first_ms: 500, max_ms: 10_000 };
+            let client = self.client(site, spec);
+            self.environment.wan.uplinks.push(client);
+            self.scenario.fault(
+                0,
+                self.scenario.phases.safety_ms,
+                FaultKind::Latency { client, extra_ms: layout.apart_ms },
+            );
+            if layout.is_bridged {
+                let remote_nodes = u8::try_from(layout.cluster_nodes).expect("a site has few nodes");
+                self.scenario.fault(0, 0, FaultKind::BridgedSites { remote_nodes, client, both_dial: false });
+            }
+        }
+    }
+
+    fn delay_links(&mut self, layout: &Layout) {
+        if layout.nodes() <= layout.sites {
+            let latency_us = &mut self.scenario.topology.peers.latency_us;
+            latency_us.min += layout.apart_ms * 1_000;
+            latency_us.max += layout.apart_ms * 1_000;
+            return;
+        }
+        for from in 0..layout.nodes() {
+            for to in (0..layout.nodes()).filter(|to| layout.site_of(*to) != layout.site_of(from)) {
+                let kind = FaultKind::PeerLatency {
+                    from: NodeId(from + 1),
+                    to: NodeId(to + 1),
+                    extra_ms: layout.apart_ms,
+                };
+                self.scenario.fault(0, self.scenario.phases.safety_ms, kind);
+            }
+        }
+    }
+}
+
+/// The QoS with this number.
+pub(crate) fn qos(number: u8) -> Qos {
+    match number {
+        0 => Qos::AtMostOnce,
+        1 => Qos::AtLeastOnce,
+        _ => Qos::ExactlyOnce,
+    }
+}
+
+/// A workload that publishes to `topic`, if there is one.
+pub(crate) fn periodic(
+    topic: Option<String>,
+    qos: Qos,
+    payload_bytes: u32,
+    pause_ms: Span,
+    time: std::ops::Range<Instant>,
+) -> Workload {
+    let weight = |wanted| u16::from(qos == wanted);
+    Workload {
+        from: time.start,
+        until: time.end,
+        pause_ms,
+        weights: Weights {
+            publish_qos0: weight(Qos::AtMostOnce),
+            publish_qos1: weight(Qos::AtLeastOnce),
+            publish_qos2: weight(Qos::ExactlyOnce),
+            ..Weights::default()
+        },
+        topics: topic.into_iter().collect(),
+        subscriptions: Vec::new(),
+        initial: 0,
+        subscription_ids: false,
+        payload_bytes: Span::exactly(payload_bytes.into()),
+        expiry_percent: 0,
+        expiry_s: Span::default(),
+    }
+}

@@ -1,0 +1,90 @@
+//! The quantities that a run measures.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The values of one run. A metric that does not apply to the run is absent.
+pub(crate) type Sample = BTreeMap<Metric, f64>;
+
+/// A *reading* is a message that an application produced. Latencies count from then, and cover only the
+/// readings that arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Metric {
+    /// Missing deliveries of acknowledged messages, among those owed with QoS 1 or 2.
+    LostPercent,
+    /// Missing deliveries of sent messages, among those owed with QoS 0.
+    LostQos0Percent,
+    /// Readings that were neither acknowledged nor delivered. With QoS 0, readings that were never sent.
+    UnacceptedPercent,
+    /// Surplus copies for a client or for a shared subscription, relative to the first copies.
+    DuplicatedPercent,
+    /// Surplus copies, and deliveries after a later message of the same publisher.
+    DuplicatedOrReorderedPercent,
+    /// Publishes acknowledged during the fault to its clients, relative to the fault-free rate.
+    ServedPercent,
+    /// The same for all other clients.
+    OthersServedPercent,
+    P50Ms,
+    P99Ms,
+    /// With publisher and subscriber at the same site.
+    LocalP50Ms,
+    LocalP99Ms,
+    /// To connected subscribers, in the second half of the run. It grows if the nodes fall behind.
+    SteadyP90Ms,
+    /// The 99th percentile of the time from a disconnection to the next CONNACK.
+    ReconnectMs,
+    /// The 99th percentile of the subscribers' longest gaps between deliveries.
+    SilenceMs,
+    /// The longest time after SUBACK at which a published message was missed.
+    MissedMs,
+    /// The mean CPU usage of the busiest node. 100 is one core.
+    BusiestCpuPercent,
+    /// The client packets of the busiest node, relative to the mean.
+    Imbalance,
+    /// The client packets of one node in its busiest second.
+    PeakPacketsPerS,
+    FramesPerMessage,
+    FrameKbPerS,
+    OfferedPerS,
+    DeliveredPerS,
+}
+
+impl Metric {
+    pub(crate) fn unit(self) -> &'static str {
+        match self {
+            Metric::LostPercent
+            | Metric::LostQos0Percent
+            | Metric::UnacceptedPercent
+            | Metric::DuplicatedPercent
+            | Metric::DuplicatedOrReorderedPercent
+            | Metric::ServedPercent
+            | Metric::OthersServedPercent
+            | Metric::BusiestCpuPercent => " %",
+            Metric::P50Ms
+            | Metric::P99Ms
+            | Metric::LocalP50Ms
+            | Metric::LocalP99Ms
+            | Metric::SteadyP90Ms
+            | Metric::ReconnectMs
+            | Metric::SilenceMs
+            | Metric::MissedMs => " ms",
+            Metric::FrameKbPerS => " kB",
+            Metric::Imbalance
+            | Metric::PeakPacketsPerS
+            | Metric::FramesPerMessage
+            | Metric::OfferedPerS
+            | Metric::DeliveredPerS => "",
+        }
+    }
+
+    /// The entry of a sample, if there is a value.
+    pub(crate) fn with(self, value: impl Into<Option<f64>>) -> Option<(Metric, f64)> {
+        value.into().map(|value| (self, value))
+    }
+}
+
+/// `part` in percent of `whole`, unless that is 0.
+pub(crate) fn percent(part: u64, whole: u64) -> Option<f64> {
+    (whole > 0).then(|| part as f64 * 100.0 / whole as f64)
+}

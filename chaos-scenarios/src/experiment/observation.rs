@@ -1,0 +1,204 @@
+//! Runs an experiment, and indexes its history in time and memory that grow with the number of packets.
+
+use super::layout::Experiment;
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::time::Instant;
+use broker_core::{TopicFilter, TopicName};
+use sim::history::{ClientNo, Closer, Packet, Qos, Tag, What};
+use sim::measure::{Operations, Reading};
+use sim::{RunOptions, Stats};
+use std::collections::BTreeMap;
+
+/// A run with more events than this for each client, node and second is livelocked.
+const EVENTS_MAX: u64 = 100_000;
+
+/// A reading that its client has buffered or sent.
+pub(crate) struct Message {
+    /// The time of the reading. If its client was offline by choice, the time of the first transmission.
+    pub(crate) produced: Option<Instant>,
+    /// The time of the acknowledgement or, with QoS 0, of the transmission.
+    pub(crate) accepted: Option<Instant>,
+    pub(crate) qos: Qos,
+    pub(crate) arrivals: Vec<Arrival>,
+}
+
+/// A PUBLISH that a subscriber received. The arrivals of a message are sorted by client and time.
+#[derive(Clone, Copy)]
+pub(crate) struct Arrival {
+    pub(crate) client: ClientNo,
+    pub(crate) at: Instant,
+    pub(super) is_retained: bool,
+    /// The client discards such a packet if it has the original.
+    pub(super) is_qos2_resend: bool,
+}
+
+/// The history of one client.
+#[derive(Default)]
+pub(crate) struct ClientLog {
+    pub(super) topic: Option<TopicName>,
+    /// Indexed by the number in the tag.
+    pub(crate) messages: Vec<Message>,
+    pub(super) filters: BTreeMap<String, (TopicFilter, Qos)>,
+    /// The time of the first SUBACK.
+    pub(crate) subscribed: Option<Instant>,
+    /// The start and end of each accepted connection.
+    connections: Vec<(Instant, Instant)>,
+    reconnecting_since: Option<Instant>,
+}
+
+/// The indexed history of a run.
+#[derive(Default)]
+pub(crate) struct Observation {
+    pub(crate) clients: Vec<ClientLog>,
+    /// Readings of online clients whose buffers were full.
+    pub(super) overflowed: u64,
+    pub(crate) reconnect_ms: Vec<u64>,
+    /// The client packets of each node in each second.
+    pub(crate) packets: BTreeMap<(NodeId, u64), u64>,
+    /// Each stop of a node, in order.
+    pub(crate) stops: Vec<(Instant, NodeId)>,
+    pub(crate) stats: Stats,
+    pub(crate) operations: Vec<Operations>,
+    nodes: BTreeMap<ConnId, NodeId>,
+    unacknowledged: BTreeMap<(ClientNo, u16), Tag>,
+}
+
+impl ClientLog {
+    /// Whether one connection lasted from `from` to `until`.
+    pub(super) fn was_connected(&self, from: Instant, until: Instant) -> bool {
+        self.connections.iter().any(|(opened, closed)| *opened < from && until < *closed)
+    }
+}
+
+impl Experiment {
+    /// # Errors
+    /// If a node panics or the run does not terminate.
+    pub(crate) fn run(&self) -> Result<Observation, String> {
+        let scenario = &self.scenario;
+        let actors = (scenario.clients.len() + scenario.topology.nodes.len()) as u64;
+        let options =
+            RunOptions { events_max: EVENTS_MAX * actors * self.end_ms / 1_000, ..RunOptions::default() };
+        let (outcome, measurements) = sim::run_measured(scenario, &self.environment, options);
+        if let Some(message) = outcome.crash {
+            return Err(format!("{:?}, seed {}: {message}", scenario.architecture, scenario.seed));
+        }
+        let clients = scenario.clients.iter().map(|_| ClientLog::default()).collect();
+        let mut observation = Observation {
+            clients,
+            stats: outcome.stats,
+            operations: measurements.operations,
+            ..Observation::default()
+        };
+        measurements.readings.into_iter().for_each(|reading| observation.on_reading(reading));
+        let end = Instant::from_millis(self.end_ms);
+        for record in outcome.history.records {
+            observation.on_record(record.at, &record.what, end);
+        }
+        for log in &mut observation.clients {
+            observation.reconnect_ms.extend(log.reconnecting_since.map(|since| millis(since, end)));
+            log.messages
+                .iter_mut()
+                .for_each(|message| message.arrivals.sort_by_key(|arrival| arrival.client));
+        }
+        Ok(observation)
+    }
+}
+
+impl Observation {
+    fn on_reading(&mut self, Reading { client, number, at, qos, is_online }: Reading) {
+        if number.is_none() {
+            self.overflowed += u64::from(is_online);
+            return;
+        }
+        let message =
+            Message { produced: is_online.then_some(at), accepted: None, qos, arrivals: Vec::new() };
+        self.clients[client.index()].messages.push(message);
+    }
+
+    fn on_record(&mut self, at: Instant, what: &What, end: Instant) {
+        if let What::Sent { conn, .. } | What::Received { conn, .. } = what {
+            *self.packets.entry((self.nodes[conn], at.as_millis() / 1_000)).or_default() += 1;
+        }
+        match what {
+            What::Opened { conn, node, .. } => {
+                self.nodes.insert(*conn, *node);
+            }
+            What::Closed { client, by, .. } => {
+                let log = &mut self.clients[client.index()];
+                if let Some((_, closed)) = log.connections.last_mut() {
+                    *closed = at.min(*closed);
+                }
+                if *by != Closer::Client && at < end {
+                    log.reconnecting_since.get_or_insert(at);
+                }
+            }
+            What::Sent { client, packet, .. } => self.on_sent(*client, at, packet),
+            What::Received { client, packet, .. } => self.on_received(*client, at, packet),
+            What::NodeDown { node, .. } => self.stops.push((at, *node)),
+            _ => {}
+        }
+    }
+
+    fn on_sent(&mut self, client: ClientNo, at: Instant, packet: &Packet) {
+        let log = &mut self.clients[client.index()];
+        match packet {
+            Packet::Publish(publish) => {
+                let Some(tag) = publish.tag() else { return };
+                log.topic.get_or_insert_with(|| {
+                    TopicName::parse(publish.topic.clone()).expect("the topic was checked")
+                });
+                let message = self.message(tag);
+                message.produced.get_or_insert(at);
+                if publish.qos == Qos::AtMostOnce {
+                    message.accepted = Some(at);
+                } else {
+                    self.unacknowledged.insert((client, publish.id), tag);
+                }
+            }
+            Packet::Subscribe(subscribe) => {
+                for subscription in &subscribe.filters {
+                    let filter = TopicFilter::parse(&subscription.filter).expect("the filter was checked");
+                    log.filters.insert(subscription.filter.to_string(), (filter, subscription.qos));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_received(&mut self, client: ClientNo, at: Instant, packet: &Packet) {
+        let log = &mut self.clients[client.index()];
+        match packet {
+            Packet::Publish(publish) => {
+                let Some(tag) = publish.tag() else { return };
+                let is_qos2_resend = publish.dup && publish.qos == Qos::ExactlyOnce;
+                self.message(tag).arrivals.push(Arrival {
+                    client,
+                    at,
+                    is_retained: publish.retain,
+                    is_qos2_resend,
+                });
+            }
+            Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason < 0x80 => {
+                if let Some(tag) = self.unacknowledged.remove(&(client, ack.id)) {
+                    self.message(tag).accepted.get_or_insert(at);
+                }
+            }
+            Packet::ConnAck(connack) if connack.reason == 0 => {
+                self.reconnect_ms.extend(log.reconnecting_since.take().map(|since| millis(since, at)));
+                log.connections.push((at, Instant::from_nanos(u64::MAX)));
+            }
+            Packet::SubAck(_) => {
+                log.subscribed.get_or_insert(at);
+            }
+            _ => {}
+        }
+    }
+
+    fn message(&mut self, tag: Tag) -> &mut Message {
+        &mut self.clients[tag.publisher.index()].messages[tag.number as usize]
+    }
+}
+
+fn millis(from: Instant, until: Instant) -> u64 {
+    until.saturating_since(from).as_millis() as u64
+}

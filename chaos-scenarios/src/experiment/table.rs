@@ -1,0 +1,78 @@
+//! One metric for each architecture and case.
+
+use super::estimate::{Estimate, Estimates};
+use super::layout::Variant;
+use super::metric::Metric;
+
+/// One question, with a figure for each architecture and case.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Chart {
+    /// The question.
+    pub question: &'static str,
+    /// What the figures mean.
+    pub about: &'static str,
+    /// The unit that follows each figure.
+    pub unit: &'static str,
+    /// The cases.
+    pub cases: Vec<String>,
+    /// For each architecture, a figure for each case. It is `None` if the case was not measured.
+    pub figures: Vec<(&'static str, Vec<Option<f64>>)>,
+}
+
+/// A [`Chart`] with confidence intervals.
+#[derive(Clone, Debug)]
+pub struct Table {
+    pub(super) question: &'static str,
+    pub(super) about: &'static str,
+    pub(super) unit: &'static str,
+    pub(super) cases: Vec<String>,
+    pub(super) rows: Vec<(&'static str, Vec<Option<Estimate>>)>,
+}
+
+/// A metric, its heading and its explanation.
+pub(crate) type Question = (Metric, &'static str, &'static str);
+
+impl Table {
+    /// Leaves out the variants and cases that have no value. Returns `None` if that leaves nothing.
+    pub(crate) fn new<C>(
+        (metric, question, about): Question,
+        cases: &[(String, C)],
+        estimates: impl Fn(Variant, &C) -> Option<Estimates>,
+    ) -> Option<Self> {
+        let cell = |variant, case| estimates(variant, case)?.remove(&metric);
+        let cases: Vec<_> = cases
+            .iter()
+            .filter(|(_, case)| Variant::all().any(|variant| cell(variant, case).is_some()))
+            .collect();
+        let row = |variant: Variant| {
+            (variant.name(), cases.iter().map(|(_, case)| cell(variant, case)).collect::<Vec<_>>())
+        };
+        let rows: Vec<_> =
+            Variant::all().map(row).filter(|(_, cells)| cells.iter().any(Option::is_some)).collect();
+        let cases = cases.iter().map(|(name, _)| name.clone()).collect();
+        (!rows.is_empty()).then_some(Table { question, about, unit: metric.unit(), cases, rows })
+    }
+
+    pub(crate) fn into_chart(self) -> Chart {
+        let Table { question, about, unit, cases, rows } = self;
+        let means = |cells: Vec<Option<Estimate>>| cells.into_iter().map(|cell| Some(cell?.mean)).collect();
+        Chart {
+            question,
+            about,
+            unit,
+            cases,
+            figures: rows.into_iter().map(|(name, cells)| (name, means(cells))).collect(),
+        }
+    }
+
+    pub(crate) fn from_charts(charts: &[Chart]) -> Vec<Self> {
+        let cells = |means: &[Option<f64>]| {
+            means.iter().map(|mean| mean.map(|mean| Estimate { mean, margin: None })).collect()
+        };
+        let table = |Chart { question, about, unit, cases, figures }: &Chart| {
+            let rows = figures.iter().map(|(name, means)| (*name, cells(means))).collect();
+            Table { question, about, unit, cases: cases.clone(), rows }
+        };
+        charts.iter().map(table).collect()
+    }
+}

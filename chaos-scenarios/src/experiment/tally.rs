@@ -1,0 +1,214 @@
+//! Counts the lost, unaccepted, duplicated and reordered messages of a run, and collects their latencies.
+
+use super::estimate::Percentiles;
+use super::layout::{Experiment, READY_MS};
+use super::metric::{Metric, Sample, percent};
+use super::observation::{Arrival, ClientLog, Message, Observation};
+use broker_core::TopicName;
+use broker_core::time::{Duration, Instant};
+use broker_core::topic::SubscriptionTrie;
+use sim::history::{ClientNo, Qos};
+use std::collections::BTreeMap;
+
+/// A clean session is not owed a message if its connection ends within this time.
+const IN_FLIGHT: Duration = Duration::from_secs(1);
+
+/// The subscribers of one filter.
+struct Group {
+    is_shared: bool,
+    members: BTreeMap<ClientNo, Qos>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Losses {
+    owed: u64,
+    lost: u64,
+}
+
+/// The counts of one run. See [`Metric`] for their definitions.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Tally {
+    readings: u64,
+    unaccepted: u64,
+    pub(crate) accepted: u64,
+    /// Deliveries, without duplicates.
+    pub(crate) delivered: u64,
+    acknowledged: Losses,
+    qos0: Losses,
+    pub(crate) duplicated: u64,
+    pub(crate) reordered: u64,
+    pub(crate) latencies_us: Vec<u64>,
+    local_latencies_us: Vec<u64>,
+    steady_latencies_us: Vec<u64>,
+    busiest_cpu_percent: Option<f64>,
+}
+
+struct Counter<'a> {
+    experiment: &'a Experiment,
+    clients: &'a [ClientLog],
+    tally: Tally,
+}
+
+impl Tally {
+    pub(crate) fn of(experiment: &Experiment, observation: &Observation) -> Self {
+        let (mut groups, mut index) = (BTreeMap::new(), SubscriptionTrie::new());
+        for (client, log) in (0..).map(ClientNo).zip(&observation.clients) {
+            for (text, (filter, qos)) in &log.filters {
+                let new = || Group { is_shared: filter.share().is_some(), members: BTreeMap::new() };
+                groups.entry(text.as_str()).or_insert_with(new).members.insert(client, *qos);
+                index.insert(filter, text.as_str(), ());
+            }
+        }
+        let busiest_cpu_percent = experiment.environment.cpu.as_ref().map(|cpu| {
+            let busiest_us =
+                observation.operations.iter().map(|node| node.cost_us(cpu.costs_us)).fold(0.0, f64::max);
+            busiest_us * 100.0 / cpu.counted.end.saturating_since(cpu.counted.start).as_micros() as f64
+        });
+        let overflowed = observation.overflowed;
+        let tally =
+            Tally { readings: overflowed, unaccepted: overflowed, busiest_cpu_percent, ..Tally::default() };
+        let mut counter = Counter { experiment, clients: &observation.clients, tally };
+        for (publisher, log) in observation.clients.iter().enumerate() {
+            let mut matching = Vec::new();
+            if let Some(topic) = &log.topic {
+                index.for_each_match(topic, |filter, ()| matching.push(&groups[filter]));
+            }
+            counter.count_publisher(publisher, &matching);
+        }
+        counter.tally.steady_latencies_us.sort_unstable();
+        counter.tally
+    }
+
+    /// The missing deliveries of all QoS levels.
+    pub(crate) fn lost(&self) -> u64 {
+        self.acknowledged.lost + self.qos0.lost
+    }
+
+    pub(crate) fn sample(&self) -> Sample {
+        let percentiles = |us: &[u64]| (!us.is_empty()).then(|| Percentiles::of(us.iter().copied(), 1_000.0));
+        let (all, local, steady) = (
+            percentiles(&self.latencies_us),
+            percentiles(&self.local_latencies_us),
+            &self.steady_latencies_us,
+        );
+        let values = [
+            Metric::LostPercent.with(percent(self.acknowledged.lost, self.acknowledged.owed)),
+            Metric::LostQos0Percent.with(percent(self.qos0.lost, self.qos0.owed)),
+            Metric::UnacceptedPercent.with(percent(self.unaccepted, self.readings)),
+            Metric::DuplicatedPercent.with(percent(self.duplicated, self.delivered)),
+            Metric::DuplicatedOrReorderedPercent
+                .with(percent(self.duplicated + self.reordered, self.delivered)),
+            Metric::P50Ms.with(all.map(|all| all.p50)),
+            Metric::P99Ms.with(all.map(|all| all.p99)),
+            Metric::LocalP50Ms.with(local.map(|local| local.p50)),
+            Metric::LocalP99Ms.with(local.map(|local| local.p99)),
+            Metric::SteadyP90Ms.with(steady.get(steady.len() * 9 / 10).map(|us| *us as f64 / 1_000.0)),
+            Metric::BusiestCpuPercent.with(self.busiest_cpu_percent),
+        ];
+        values.into_iter().flatten().collect()
+    }
+}
+
+impl Counter<'_> {
+    fn count_publisher(&mut self, publisher: usize, groups: &[&Group]) {
+        let log = &self.clients[publisher];
+        // For each subscriber, the earliest arrival of a later message.
+        let mut later: BTreeMap<ClientNo, Instant> = BTreeMap::new();
+        for message in log.messages.iter().rev() {
+            let Some(produced) = message.produced else { continue };
+            self.tally.readings += 1;
+            self.tally.accepted += u64::from(message.accepted.is_some());
+            self.tally.unaccepted += u64::from(message.accepted.is_none() && message.arrivals.is_empty());
+            let Some(topic) = &log.topic else { continue };
+            for copies in by_client(message) {
+                self.tally.delivered += 1;
+                let Arrival { client, at, is_retained, .. } = copies[0];
+                // A retained message comes with each new subscription.
+                if is_retained {
+                    continue;
+                }
+                let surplus =
+                    copies[1..].iter().filter(|copy| !copy.is_retained && !copy.is_qos2_resend).count();
+                if surplus > 0 {
+                    self.tally.duplicated +=
+                        (surplus + 1).saturating_sub(self.copies_allowed(client, topic)) as u64;
+                }
+                let earliest = later.entry(client).or_insert(at);
+                self.tally.reordered += u64::from(*earliest < at);
+                *earliest = at.min(*earliest);
+                self.record_latency(publisher, produced, copies[0]);
+            }
+            for group in groups {
+                self.count_group(group, topic, message, produced);
+            }
+        }
+    }
+
+    fn record_latency(&mut self, publisher: usize, produced: Instant, Arrival { client, at, .. }: Arrival) {
+        let (latency_us, sites) =
+            (at.saturating_since(produced).as_micros() as u64, &self.experiment.environment.wan.client_sites);
+        self.tally.latencies_us.push(latency_us);
+        if sites[publisher] == sites[client.index()] {
+            self.tally.local_latencies_us.push(latency_us);
+        }
+        if produced.as_millis() >= READY_MS.midpoint(self.experiment.end_ms)
+            && self.clients[client.index()].was_connected(produced, produced)
+        {
+            self.tally.steady_latencies_us.push(latency_us);
+        }
+    }
+
+    fn count_group(&mut self, group: &Group, topic: &TopicName, message: &Message, produced: Instant) {
+        let mut has_reached_group = false;
+        if group.is_shared {
+            let receivers = by_client(message)
+                .map(|copies| copies[0].client)
+                .filter(|client| group.members.contains_key(client));
+            has_reached_group = receivers.clone().next().is_some();
+            // A receiver with another matching subscription may have its copy from that one.
+            let surplus =
+                receivers.filter(|client| self.copies_allowed(*client, topic) == 1).skip(1).count() as u64;
+            self.tally.duplicated += surplus;
+            self.tally.delivered -= surplus;
+        }
+        if message.accepted.is_none() {
+            return;
+        }
+        for (client, qos) in &group.members {
+            if !self.is_owed(*client, produced) {
+                continue;
+            }
+            let has_arrived = has_reached_group
+                || message.arrivals.binary_search_by_key(client, |arrival| arrival.client).is_ok();
+            let losses = if message.qos.min(*qos) == Qos::AtMostOnce {
+                &mut self.tally.qos0
+            } else {
+                &mut self.tally.acknowledged
+            };
+            losses.owed += 1;
+            losses.lost += u64::from(!has_arrived);
+            if group.is_shared {
+                break;
+            }
+        }
+    }
+
+    /// One copy for each matching shared subscription, and one for all others together.
+    fn copies_allowed(&self, client: ClientNo, topic: &TopicName) -> usize {
+        let mut matching =
+            self.clients[client.index()].filters.values().filter(|(filter, _)| filter.matches(topic));
+        matching.clone().filter(|(filter, _)| filter.share().is_some()).count()
+            + usize::from(matching.any(|(filter, _)| filter.share().is_none()))
+    }
+
+    fn is_owed(&self, client: ClientNo, produced: Instant) -> bool {
+        let log = &self.clients[client.index()];
+        log.subscribed.is_some_and(|subscribed| subscribed < produced)
+            && (self.experiment.scenario.clients[client.index()].keeps_session()
+                || log.was_connected(produced, produced + IN_FLIGHT))
+    }
+}
+
+fn by_client(message: &Message) -> impl Iterator<Item = &[Arrival]> + Clone {
+    message.arrivals.chunk_by(|one, next| one.client == next.client)
+}

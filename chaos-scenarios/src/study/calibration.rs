@@ -1,0 +1,90 @@
+//! Fits the CPU time of each operation to real nodes.
+//!
+//! The simulator counts the operations per message of each workload, and the real nodes give the CPU time per
+//! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
+
+use super::pairs::{Pairs, RealCase, RealNodes};
+use crate::experiment::{run_seeds, significant};
+use serde::Serialize;
+use sim::measure::Operations;
+
+/// The start of the iteration, in microseconds.
+const INITIAL_COSTS: Operations =
+    Operations { turns: 10.0, socket_calls: 10.0, packets: 1.0, frames: 1.0, entries: 1.0, syncs: 50.0 };
+const ITERATIONS: u64 = 8;
+const SOLVER_SWEEPS: usize = 20_000;
+
+/// The measured and the modelled CPU time per message of a workload, on all nodes together.
+#[derive(Serialize)]
+pub(super) struct Residual {
+    #[serde(flatten)]
+    pairs: Pairs,
+    real_us: f64,
+    model_us: f64,
+    operations: Operations,
+}
+
+/// Returns the costs in microseconds, and how well they fit.
+pub(super) fn fit(
+    real: &RealNodes,
+    jobs: usize,
+    done: &mut dyn FnMut(),
+) -> Result<(Operations, Vec<Residual>), String> {
+    let cases: Vec<&RealCase> = real.cases.iter().filter(|case| !case.is_validation).collect();
+    let mut residuals = |costs_us, seed| {
+        let run = |case: &&RealCase, seed| {
+            let (_, operations) = case.pairs.simulate(&real.host, costs_us, seed)?;
+            let real_us = case.cpu_percent.iter().sum::<f64>() * 1e4 / case.per_second.iter().sum::<f64>();
+            let [real_us, model_us] = [real_us, operations.cost_us(costs_us)].map(|us| significant(us, 3));
+            Ok(Residual {
+                pairs: case.pairs.clone(),
+                real_us,
+                model_us,
+                operations: rounded(operations.to_array()),
+            })
+        };
+        run_seeds(&cases, seed..seed + 1, jobs, run, done)
+            .map(|runs| Vec::from_iter(runs.into_iter().flatten()))
+    };
+    let mut costs_us = INITIAL_COSTS;
+    for seed in 0..ITERATIONS {
+        // Dividing each equation by its measurement minimizes relative errors.
+        let relative = |one: &Residual| one.operations.to_array().map(|count| count / one.real_us);
+        let fitted =
+            non_negative_least_squares(&residuals(costs_us, seed)?.iter().map(relative).collect::<Vec<_>>());
+        // Half steps damp the feedback between costs and counts.
+        costs_us = rounded(std::array::from_fn(|kind| fitted[kind].midpoint(costs_us.to_array()[kind])));
+    }
+    Ok((costs_us, residuals(costs_us, ITERATIONS)?))
+}
+
+fn rounded(values: [f64; Operations::KINDS]) -> Operations {
+    Operations::from_array(values.map(|value| significant(value, 3)))
+}
+
+/// Minimizes the sum of `(row · x - 1)²` for `x ≥ 0`, by coordinate descent.
+fn non_negative_least_squares<const N: usize>(rows: &[[f64; N]]) -> [f64; N] {
+    let mut x = [0.0; N];
+    for column in (0..N).cycle().take(N * SOLVER_SWEEPS) {
+        let residual = |row: &[f64; N]| 1.0 - row.iter().zip(x).map(|(a, x)| a * x).sum::<f64>();
+        let gradient: f64 = rows.iter().map(|row| row[column] * residual(row)).sum();
+        let norm: f64 = rows.iter().map(|row| row[column] * row[column]).sum();
+        if norm > 0.0 {
+            x[column] = (x[column] + gradient / norm).max(0.0);
+        }
+    }
+    x
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{non_negative_least_squares, significant};
+
+    #[test]
+    fn the_solver_finds_exact_costs_and_no_negative_ones() {
+        let solve = |rows: &[[f64; 2]]| non_negative_least_squares(rows).map(|x| significant(x, 6));
+        assert_eq!(solve(&[[0.5, 0.0], [0.25, 0.1], [0.1, 0.16]]), [2.0, 5.0]);
+        // The unconstrained solution is (1, -1).
+        assert_eq!(solve(&[[1.0, 0.0], [2.0, 1.0]]), [0.6, 0.0]);
+    }
+}

@@ -1,0 +1,151 @@
+//! `chaos study`: regenerates the data in `docs/report`, and the charts, tables and numbers that show it.
+//!
+//! Its only input from real machines is `real-nodes.json`, which `bench --calibrate` prints.
+
+mod calibration;
+mod capacity;
+mod data;
+mod figure;
+mod pages;
+mod pairs;
+mod svg;
+
+pub use pages::render;
+
+use crate::compare;
+use crate::deployment::{self, Case, Deployment, Request};
+use crate::experiment::{Variant, json_lines};
+use data::{REPORT, read_json, write};
+use sim::measure::Operations;
+use std::path::Path;
+
+const COSTS: &str = "chaos-scenarios/cpu-costs.json";
+const DEPLOYMENTS: &str = "chaos-scenarios/deployments";
+/// Six pairs vary much with the placement of their shards.
+const COMPARISON_SEEDS: u64 = 30;
+/// A run with thousands of clients averages over placements by itself.
+const LARGE_RUN_SEEDS: u64 = 5;
+const EXAMPLES: [&str; 5] = ["smart-building", "vehicle-fleet", "factory", "alarms", "firmware"];
+const EXAMPLE_CLIENTS_MAX: u64 = 1_000;
+/// The candidates for 100,000 devices, as architecture and size.
+const CAMPUS: [(&str, u32); 5] =
+    [("centralized", 1), ("routes", 5), ("single-log", 5), ("ownership", 3), ("ownership", 5)];
+
+/// A step of the study. It reads the files of earlier steps.
+#[derive(Debug)]
+pub struct Part {
+    /// The name for `--only`.
+    pub name: &'static str,
+    run: fn(&mut Study<'_>) -> Result<(), String>,
+}
+
+impl Part {
+    /// All parts, in order.
+    pub const ALL: [Part; 6] = [
+        Part { name: "calibration", run: |study| study.calibration() },
+        Part { name: "capacity", run: |study| study.capacity() },
+        Part { name: "comparison", run: |study| study.comparison() },
+        Part { name: "deployments", run: |study| study.deployments() },
+        Part { name: "campus", run: |study| study.campus() },
+        Part { name: "pages", run: |study| study.pages() },
+    ];
+}
+
+/// Runs `part` in the repository at `root`, on `jobs` threads. Calls `done` after each simulation.
+///
+/// # Errors
+/// If a file cannot be read or written, a simulation fails, or the data contradicts a claim of the report.
+pub fn run(part: &Part, root: &Path, jobs: usize, done: &mut dyn FnMut()) -> Result<(), String> {
+    if !root.join(REPORT).is_dir() {
+        return Err(format!(
+            "there is no directory {REPORT}; run this command in the root of the repository"
+        ));
+    }
+    (part.run)(&mut Study { root, jobs, done })
+}
+
+struct Study<'a> {
+    root: &'a Path,
+    jobs: usize,
+    done: &'a mut dyn FnMut(),
+}
+
+impl Study<'_> {
+    fn calibration(&mut self) -> Result<(), String> {
+        let (costs_us, residuals) = calibration::fit(&self.real_nodes()?, self.jobs, self.done)?;
+        let costs = serde_json::to_string_pretty(&costs_us).map_err(|error| error.to_string())?;
+        write(&self.root.join(COSTS), &(costs + "\n"))?;
+        self.store("calibration", &json_lines(&residuals)?)
+    }
+
+    fn capacity(&mut self) -> Result<(), String> {
+        let points =
+            capacity::measure(&self.real_nodes()?, self.costs_us()?, LARGE_RUN_SEEDS, self.jobs, self.done)?;
+        self.store("capacity", &json_lines(&points)?)
+    }
+
+    fn comparison(&mut self) -> Result<(), String> {
+        let (large, small): (Vec<_>, Vec<_>) =
+            compare::tabulated_settings().into_iter().partition(|setting| setting.nodes > 5);
+        let mut rows = Vec::new();
+        // Larger clusters appear only in the count of frames, which varies little.
+        for (settings, seeds) in [(small, COMPARISON_SEEDS), (large, LARGE_RUN_SEEDS)] {
+            rows.extend(compare::estimate(&settings, Some(self.costs_us()?), seeds, self.jobs, self.done)?);
+        }
+        self.store("comparison", &json_lines(&rows)?)
+    }
+
+    fn deployments(&mut self) -> Result<(), String> {
+        let scaled = |name| {
+            let deployment = self.deployment(name)?;
+            deployment.with_clients(deployment.size().min(EXAMPLE_CLIENTS_MAX))
+        };
+        let request = Request {
+            deployments: EXAMPLES.into_iter().map(scaled).collect::<Result<_, _>>()?,
+            seeds: Some(LARGE_RUN_SEEDS),
+            costs_us: Some(self.costs_us()?),
+            jobs: self.jobs,
+            ..Request::default()
+        };
+        let comparison = request.run(&mut |_, _| (self.done)())?;
+        self.store("deployments", &comparison.to_json()?)
+    }
+
+    fn campus(&mut self) -> Result<(), String> {
+        let (campus, costs_us) = (self.deployment("campus")?, self.costs_us()?);
+        let sized =
+            CAMPUS.map(|(_, nodes)| Deployment { name: format!("campus-{nodes}"), nodes, ..campus.clone() });
+        let case = |(deployment, (name, _))| Ok(Case::new(deployment, Variant::named(name)?, costs_us));
+        let cases: Vec<_> = sized.iter().zip(CAMPUS).map(case).collect::<Result<_, String>>()?;
+        let rows = deployment::simulate(&cases, 0, LARGE_RUN_SEEDS, self.jobs, self.done)?;
+        self.store("campus", &json_lines(&rows)?)
+    }
+
+    fn pages(&self) -> Result<(), String> {
+        let (files, refuted) = render(self.root)?;
+        files.iter().try_for_each(|(path, text)| write(path, text))?;
+        match refuted.is_empty() {
+            true => Ok(()),
+            false => Err(format!(
+                "the data does not support these claims; revise the report:\n{}",
+                refuted.join("\n")
+            )),
+        }
+    }
+
+    fn real_nodes(&self) -> Result<pairs::RealNodes, String> {
+        read_json::<pairs::RealNodes>(&data::path(self.root, "real-nodes"))?.validated()
+    }
+
+    fn costs_us(&self) -> Result<Operations, String> {
+        read_json(&self.root.join(COSTS))
+    }
+
+    fn deployment(&self, name: &str) -> Result<Deployment, String> {
+        Deployment::read(&self.root.join(DEPLOYMENTS).join(format!("{name}.toml")))
+    }
+
+    fn store(&self, name: &str, json: &str) -> Result<(), String> {
+        write(&data::path(self.root, name), json)
+    }
+}

@@ -1,0 +1,82 @@
+//! Fills the pages of the report from its data.
+//!
+//! Text between `<!-- NAME: begin -->` and `<!-- NAME: end -->` is a figure or a set of tables. A number in
+//! running text is followed by a query, and by a metric or the path of a field:
+//!
+//! ```text
+//! loses 8.8<!-- comparison flooding trouble=crash: lost_percent --> %
+//! ```
+
+use super::data::{self, Data, REPORT, format_number, read, read_json};
+use super::figure::Figure;
+use crate::compare;
+use crate::deployment::Comparison;
+use crate::experiment::Table;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+const PAGES: [&str; 5] = ["README.md", "method.md", "architectures.md", "example-sites.md", "slides.html"];
+/// The page of example sites shows the tables of loss and latency, which come first.
+const EXAMPLE_TABLES: usize = 6;
+
+/// Returns the contents of each generated or filled file, and the claims that the data does not support.
+///
+/// # Errors
+/// If a file is missing or malformed, or a query has no result.
+pub fn render(root: &Path) -> Result<(BTreeMap<PathBuf, String>, Vec<String>), String> {
+    let (dir, data) = (root.join(REPORT), Data::read(root)?);
+    let figures: BTreeMap<String, Figure> = toml::from_str(&read(&dir.join("figures.toml"))?)
+        .map_err(|error| format!("figures.toml: {error}"))?;
+    let (mut files, mut refuted, mut sections) = (BTreeMap::new(), Vec::new(), tables(root)?);
+    for (name, figure) in figures {
+        let svg = figure.render(&data, &mut refuted).map_err(|error| format!("figure {name}: {error}"))?;
+        files.insert(dir.join(format!("figures/{name}.svg")), svg.clone());
+        sections.push((format!("figure-{name}"), svg));
+    }
+    for page in PAGES {
+        let path = dir.join(page);
+        let mut text = fill_numbers(&read(&path)?, &data).map_err(|error| format!("{page}: {error}"))?;
+        for (name, contents) in &sections {
+            let (begin, end) = (format!("<!-- {name}: begin -->\n"), format!("<!-- {name}: end -->"));
+            let Some(from) = text.find(&begin).map(|index| index + begin.len()) else { continue };
+            let length = text[from..].find(&end).ok_or_else(|| format!("{page} lacks {end}"))?;
+            text.replace_range(from..from + length, contents);
+        }
+        files.insert(path, text);
+    }
+    Ok((files, refuted))
+}
+
+fn tables(root: &Path) -> Result<Vec<(String, String)>, String> {
+    let comparison = compare::tables(&read_json::<Vec<_>>(&data::path(root, "comparison"))?);
+    let examples: Comparison = read_json(&data::path(root, "deployments"))?;
+    let verdicts =
+        examples.verdicts().into_iter().map(|(heading, text)| format!("**{heading}.**\n{text}\n\n"));
+    let examples: Vec<Table> = examples.tables().into_iter().take(EXAMPLE_TABLES).collect();
+    let sections = [
+        ("comparison", Table::markdown(&comparison)),
+        ("deployments", Table::markdown(&examples)),
+        ("verdicts", verdicts.collect()),
+    ];
+    Ok(sections.map(|(name, text)| (name.to_owned(), text)).into())
+}
+
+fn fill_numbers(text: &str, data: &Data) -> Result<String, String> {
+    let mut pieces = text.split("<!-- ");
+    let mut filled = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        let (comment, _) = piece.split_once(" -->").ok_or("a comment does not end")?;
+        if let Some((query, field)) = comment.split_once(": ").filter(|(query, _)| Data::is_query(query)) {
+            let row = data.row(query)?;
+            let value = row["estimates"][field]["mean"]
+                .as_f64()
+                .or_else(|| row.pointer(&format!("/{field}"))?.as_f64());
+            filled.truncate(
+                filled.trim_end_matches(|last: char| last.is_ascii_digit() || ".,-".contains(last)).len(),
+            );
+            filled += &format_number(value.ok_or_else(|| format!("'{query}' has no {field}"))?);
+        }
+        filled += &format!("<!-- {piece}");
+    }
+    Ok(filled)
+}

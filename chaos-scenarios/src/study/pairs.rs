@@ -1,0 +1,202 @@
+//! Simulates the workloads that `bench --calibrate` runs on real nodes: pairs of a publisher and a
+//! subscriber, with QoS 1, on nodes under CPU quotas.
+
+use crate::experiment::{Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Variant};
+use broker_core::time::{Duration, Instant};
+use sans_io_sim::Rng;
+use serde::{Deserialize, Serialize};
+use sim::history::{Qos, Version};
+use sim::measure::{CpuModel, Operations};
+use sim::scenario::{Action, ClientSpec, Phases, PublishSpec, Span};
+
+/// Publishers start, the measurement starts, and the measurement ends.
+const BEGIN_MS: u64 = READY_MS + 500;
+const FROM_MS: u64 = BEGIN_MS + 500;
+const END_MS: u64 = FROM_MS + 2_000;
+const PAYLOAD_BYTES: u32 = 64;
+const LOOPBACK_LATENCY_US: u64 = 30;
+
+/// The output of `bench --calibrate`.
+#[derive(Deserialize)]
+pub(super) struct RealNodes {
+    pub(super) host: Host,
+    pub(super) cases: Vec<RealCase>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Host {
+    /// The quartiles of the duration of a sync.
+    sync_us: [u64; 2],
+    /// The CPU quota of a node, and its period.
+    quota_us: [u64; 2],
+}
+
+/// A workload, and its results in each round.
+#[derive(Deserialize)]
+pub(super) struct RealCase {
+    #[serde(flatten)]
+    pub(super) pairs: Pairs,
+    pub(super) is_validation: bool,
+    pub(super) per_second: Vec<f64>,
+    /// Of all nodes together.
+    pub(super) cpu_percent: Vec<f64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pairs {
+    pub(super) architecture: String,
+    pub(super) nodes: u32,
+    pub(super) pairs_per_node: u32,
+    pub(super) is_durable: bool,
+    pub(super) speed: Speed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Speed {
+    /// Closed loop: each pair has this many undelivered messages.
+    Window(u16),
+    /// Open loop: this many evenly spaced readings a second. A publisher sends one at a time.
+    Rate(u32),
+}
+
+impl RealNodes {
+    pub(super) fn validated(self) -> Result<Self, String> {
+        let is_valid = |case: &RealCase| {
+            case.pairs.nodes > 0
+                && case.pairs.pairs_per_node > 0
+                && [&case.per_second, &case.cpu_percent].iter().all(|rounds| rounds.iter().sum::<f64>() > 0.0)
+        };
+        let calibrated = self.cases.iter().filter(|case| !case.is_validation).count();
+        let is_complete = (Operations::KINDS..self.cases.len()).contains(&calibrated)
+            && self.cases.iter().all(is_valid)
+            && !self.host.quota_us.contains(&0);
+        is_complete.then_some(self).ok_or_else(|| "real-nodes.json is incomplete; run ci/study".to_owned())
+    }
+}
+
+impl Pairs {
+    /// Returns the rates and the latency, and the operations of all nodes per delivery.
+    pub(super) fn simulate(
+        &self,
+        host: &Host,
+        costs_us: Operations,
+        seed: u64,
+    ) -> Result<(Sample, Operations), String> {
+        let observation = self.build(host, costs_us, seed)?.run()?;
+        let window = Instant::from_millis(FROM_MS)..Instant::from_millis(END_MS);
+        let (mut offered, mut latencies_us) = (0, Vec::new());
+        for message in observation.clients.iter().flat_map(|client| &client.messages) {
+            let Some(produced) = message.produced else { continue };
+            offered += usize::from(window.contains(&produced));
+            let arrival = message.arrivals.first().filter(|arrival| window.contains(&arrival.at));
+            latencies_us
+                .extend(arrival.map(|arrival| arrival.at.saturating_since(produced).as_micros() as u64));
+        }
+        let delivered = latencies_us.len();
+        let per_second = |count: usize| count as f64 * 1_000.0 / (END_MS - FROM_MS) as f64;
+        let mut sample = Sample::from([
+            (Metric::OfferedPerS, per_second(offered)),
+            (Metric::DeliveredPerS, per_second(delivered)),
+        ]);
+        if delivered > 0 {
+            let latency = Percentiles::of(latencies_us.into_iter(), 1_000.0);
+            sample.extend([(Metric::P50Ms, latency.p50), (Metric::P99Ms, latency.p99)]);
+        }
+        let total = observation.operations.into_iter().fold(Operations::default(), |sum, node| sum + node);
+        Ok((sample, Operations::from_array(total.to_array().map(|count| count / delivered.max(1) as f64))))
+    }
+
+    fn build(&self, host: &Host, costs_us: Operations, seed: u64) -> Result<Experiment, String> {
+        let at = Instant::from_millis;
+        let layout = Layout::new(Variant::named(&self.architecture)?, self.nodes, 0, costs_us);
+        let mut experiment = Experiment::new(&layout, seed, END_MS, 0);
+        let quota = Some(host.quota_us.map(Duration::from_micros).into());
+        experiment.environment.cpu =
+            Some(CpuModel { costs_us, quota, charged_from: at(BEGIN_MS), counted: at(FROM_MS)..at(END_MS) });
+        experiment.scenario.phases = Phases { safety_ms: END_MS, liveness_ms: 0, until_led: false };
+        let topology = &mut experiment.scenario.topology;
+        topology.latency_us = Span::exactly(LOOPBACK_LATENCY_US);
+        (topology.peers.latency_us, topology.peers.bytes_per_ms) = (topology.latency_us, 1 << 30);
+        for node in &mut topology.nodes {
+            node.sync_us = Span { min: host.sync_us[0], max: host.sync_us[1] };
+        }
+        let (count, mut rng) = (self.nodes * self.pairs_per_node, Rng::from_seed(seed));
+        let name = rng.next_u64();
+        for pair in 0..count {
+            let mut client = |role: &str, site: u32, is_durable: bool| {
+                let spec = if is_durable { ClientSpec::durable } else { ClientSpec::clean };
+                let mut spec = spec(&format!("{name:x}{role}{pair}"), Version::V311);
+                (spec.nodes, spec.connect_at) =
+                    (experiment.assign_nodes(site % self.nodes), Some(at(READY_MS)));
+                spec.conduct.inflight_max = if let Speed::Rate(_) = self.speed { 1 } else { u16::MAX };
+                experiment.client(site % self.nodes, spec)
+            };
+            // As in the load generator, all combinations of two nodes occur equally often.
+            let (publisher, subscriber) =
+                (client("p", pair, false), client("s", pair + pair / self.nodes + 1, self.is_durable));
+            let topic = format!("bench/{pair}/{name:x}");
+            let publish = PublishSpec {
+                payload_bytes: Some(PAYLOAD_BYTES),
+                ..PublishSpec::new(&topic, Qos::AtLeastOnce)
+            };
+            experiment.subscribe(at(READY_MS), subscriber, topic, Qos::AtLeastOnce);
+            let offsets_ns: Vec<u64> = match self.speed {
+                Speed::Window(window) => {
+                    experiment.environment.closed_loop.insert(subscriber, (publisher, publish.clone()));
+                    vec![0; window.into()]
+                }
+                Speed::Rate(rate) => {
+                    let messages = (u64::from(pair)..u64::from(rate) * (END_MS - BEGIN_MS) / 1_000)
+                        .step_by(count as usize);
+                    messages.map(|message| message * 1_000_000_000 / u64::from(rate)).collect()
+                }
+            };
+            for offset in offsets_ns {
+                experiment.step(
+                    at(BEGIN_MS) + Duration::from_nanos(offset),
+                    publisher,
+                    Action::Publish(publish.clone()),
+                );
+            }
+        }
+        Ok(experiment)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Host, Metric, Operations, Pairs, Sample, Speed};
+
+    /// Only packets cost time. A QoS 1 message takes four, so the quota allows 500 messages a second.
+    fn one_node(speed: Speed) -> Sample {
+        let pairs = Pairs {
+            architecture: "centralized".to_owned(),
+            nodes: 1,
+            pairs_per_node: 20,
+            is_durable: true,
+            speed,
+        };
+        let host = Host { sync_us: [200, 400], quota_us: [2_000, 20_000] };
+        pairs
+            .simulate(&host, Operations { packets: 50.0, ..Operations::default() }, 0)
+            .expect("the run ends")
+            .0
+    }
+
+    #[test]
+    fn capacity_is_the_quota_divided_by_the_cost_of_a_message() {
+        let sample = one_node(Speed::Window(1));
+        assert!((485.0..515.0).contains(&sample[&Metric::DeliveredPerS]), "{sample:?}");
+    }
+
+    #[test]
+    fn latency_grows_beyond_capacity() {
+        let (light, overloaded) = (one_node(Speed::Rate(200)), one_node(Speed::Rate(1_000)));
+        assert_eq!(light[&Metric::DeliveredPerS], 200.0);
+        assert!(
+            light[&Metric::P99Ms] < 2.0 && overloaded[&Metric::P50Ms] > 500.0,
+            "{light:?} {overloaded:?}"
+        );
+    }
+}

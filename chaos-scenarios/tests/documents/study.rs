@@ -1,0 +1,39 @@
+//! Ties the text of the report to its data, and the data to the product.
+
+use chaos_scenarios::compare::{self, FaultClass, Row};
+use chaos_scenarios::study;
+use std::path::Path;
+
+#[test]
+fn pages_show_the_data_and_the_data_supports_each_claim() {
+    let (files, refuted) =
+        study::render(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).expect("the data is complete");
+    assert_eq!(refuted, [""; 0]);
+    for (path, expected) in files {
+        if std::env::var_os("UPDATE_DOCS").is_some() {
+            std::fs::write(&path, &expected).expect("the page is writable");
+        }
+        let text = std::fs::read_to_string(&path).expect("the page exists");
+        assert!(text == expected, "{} is out of date; run this test with UPDATE_DOCS=1", path.display());
+    }
+}
+
+/// Any change to the broker changes the run of a seed, so the comparison has a tolerance.
+#[test]
+fn the_stored_results_of_the_deciding_faults_still_describe_the_product() {
+    let stored: Vec<Row> =
+        serde_json::from_str(include_str!("../../../docs/report/comparison.json")).expect("valid rows");
+    let deciding: Vec<&Row> = stored
+        .iter()
+        .filter(|row| matches!(row.setting.trouble, FaultClass::NodeLost | FaultClass::SiteCut))
+        .collect();
+    assert_eq!(deciding.len(), 18);
+    let lost = |row: &Row| row.figures.lost as f64 / row.figures.published as f64;
+    for stored in deciding {
+        let fresh = compare::compare(&[stored.setting], 4, 1, || {}).remove(0);
+        assert!(
+            (lost(&fresh) - lost(stored)).abs() <= lost(stored) / 3.0,
+            "run ci/study: {fresh:?} is not {stored:?}"
+        );
+    }
+}
