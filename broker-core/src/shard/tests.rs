@@ -94,6 +94,19 @@ fn adopt(moved: MigrationChunk) -> Op {
 }
 
 #[test]
+fn a_migration_extends_the_expiry_of_a_leftover_session() {
+    let mut state = ShardState::standalone();
+    for (seconds, op) in
+        [(0, Op::Level(FeatureLevel::THIRD)), (0, adopt(migration_chunk())), (200, adopt(migration_chunk()))]
+    {
+        state.apply(&Entry { at: WallTime::from_millis(seconds * 1_000), stamp: None, op }, &mut Vec::new());
+    }
+    state.check();
+    let session = state.session_of("sensor 1").expect("the import creates the session");
+    assert_eq!(session.expires_at, Some(WallTime::from_millis(510_000)));
+}
+
+#[test]
 fn migrated_queue_keeps_its_positions() {
     let mut state = ShardState::standalone();
     let mut apply = |op| state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new());

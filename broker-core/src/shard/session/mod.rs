@@ -96,6 +96,16 @@ impl SessionRecord {
         deadlines.schedule(self.expires_at, || Timeout::Session(self.incarnation));
     }
 
+    /// Keeps a disconnected session for at least `expiry_s` after `from`.
+    pub(super) fn extend_expiry(&mut self, from: WallTime, expiry_s: u32, deadlines: &mut Deadlines) {
+        let Some(current) = self.expires_at else { return };
+        deadlines.cancel(Some(current), || Timeout::Session(self.incarnation));
+        self.expiry_s = self.expiry_s.max(expiry_s);
+        self.expires_at =
+            (expiry_s != NEVER_S).then(|| current.max(from + Duration::from_secs(expiry_s.into())));
+        deadlines.schedule(self.expires_at, || Timeout::Session(self.incarnation));
+    }
+
     /// Stops the will delay and the expiry.
     pub(super) fn cancel_timeouts(&mut self, deadlines: &mut Deadlines) {
         deadlines.cancel(self.will_due.take(), || Timeout::Will(self.incarnation));

@@ -231,6 +231,11 @@ impl SessionLifecycle<'_> {
         let existing = self.sessions.find(client_id);
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
         let Some(record) = self.sessions.get_mut(session) else { return Verdict::Fenced };
+        // An interrupted migration leaves a copy behind, whose expiry predates the client's last connection.
+        if level >= FeatureLevel::THIRD {
+            let context = &mut *self.router.context;
+            record.extend_expiry(context.time + CONNECT_GRACE, expiry_s, &mut context.deadlines);
+        }
         let shard = self.router.context.shard;
         if record.consuming.insert(shard) {
             self.router.send(shard, record.bind());
