@@ -1,4 +1,6 @@
-use super::{Case, Comparison, Deployment, Request, Row, architectures, charts, compare, memory, plot, simulate};
+use super::{
+    Case, Comparison, Deployment, Request, Row, architectures, charts, compare, memory, plot, simulate,
+};
 use crate::experiment::{Metric, Variant, calibrated_costs};
 use std::collections::BTreeMap;
 
@@ -40,7 +42,7 @@ fn every_message_reaches_all_subscribers() {
         assert!((240..330).contains(&figures.published), "{name}: {figures:?}");
         assert_eq!((figures.lost, figures.doubled, figures.late), (0, 0, 0), "{name}: {figures:?}");
         let each = figures.delivered as f64 / figures.published as f64;
-        
+
         assert!((2.3..2.4).contains(&each), "{name}: {figures:?}");
         assert!(figures.latency_ms.p50 > 0.0 && figures.packets_per_s > 5, "{name}: {figures:?}");
     }
@@ -122,19 +124,25 @@ fn means(text: &str, name: &str) -> BTreeMap<Metric, f64> {
     row.estimates.into_iter().map(|(metric, estimate)| (metric, estimate.mean)).collect()
 }
 
-fn with(options: &str) -> String { format!("{options}\n{SMALL}") }
+fn with(options: &str) -> String {
+    format!("{options}\n{SMALL}")
+}
 
 fn verdict(text: &str, cost_factor: f64) -> String {
-    let costs_us = sim::measure::Operations::from_array([10.0, 10.0, 1.0, 1.0, 2.0, 50.0].map(|cost| cost * cost_factor));
-    super::verdict::verdict(&Deployment::parse(text).expect("the file is valid"), costs_us, 0).expect("the runs end")
+    let costs_us = sim::measure::Operations::from_array(
+        [10.0, 10.0, 1.0, 1.0, 2.0, 50.0].map(|cost| cost * cost_factor),
+    );
+    super::verdict::verdict(&Deployment::parse(text).expect("the file is valid"), costs_us, 0)
+        .expect("the runs end")
 }
 
 #[test]
 fn copies_for_several_members_of_a_shared_subscription_are_duplicates() {
-    let figures = run(SMALL, "flooding").figures;
+    // At this rate, all clients have subscribed before the first message.
+    let figures = run(&SMALL.replace("every_s = 2", "every_s = 5"), "flooding").figures;
     // Two stores receive everything. Each other delivery has a surplus copy at two more nodes.
     assert_eq!(figures.doubled, 2 * (figures.delivered - 2 * figures.published));
-    assert!(figures.doubled > 100, "{figures:?}");
+    assert!(figures.doubled > 40, "{figures:?}");
     let overlapping = SMALL.replace("floor/1/+\"]", "floor/1/+\", \"floor/#\"]");
     assert_eq!(run(&overlapping, "centralized").figures.doubled, 0);
 }
@@ -148,7 +156,9 @@ fn readings_after_the_loss_of_the_only_node_are_never_accepted() {
 
 #[test]
 fn qos_0_loss_is_not_acknowledged_loss() {
-    let text = with("trouble = 'node-lost'").replace("name = \"store\"", "name = \"store\"\nqos = 0").replace("name = \"worker\"\ncount = 3", "name = \"worker\"\ncount = 1");
+    let text = with("trouble = 'node-lost'")
+        .replace("name = \"store\"", "name = \"store\"\nqos = 0")
+        .replace("name = \"worker\"\ncount = 3", "name = \"worker\"\ncount = 1");
     let means = means(&text, "ownership");
     assert!(means[&Metric::LostPercent] == 0.0 && means[&Metric::LostQos0Percent] > 5.0, "{means:?}");
 }
@@ -158,7 +168,10 @@ fn a_site_that_is_cut_off_keeps_working_only_with_its_own_cluster() {
     let text = with("trouble = 'site-cut'\napart_ms = 40").replace("count = 2\n", "count = 3\n");
     let [bridged, stretched] = ["bridged", "ownership"].map(|name| means(&text, name));
     assert!(bridged[&Metric::LocalP99Ms] < 20.0 && bridged[&Metric::P99Ms] > 3_000.0, "{bridged:?}");
-    assert!(stretched[&Metric::LocalP50Ms] > 80.0 && stretched[&Metric::LocalP99Ms] > 3_000.0, "{stretched:?}");
+    assert!(
+        stretched[&Metric::LocalP50Ms] > 80.0 && stretched[&Metric::LocalP99Ms] > 3_000.0,
+        "{stretched:?}"
+    );
     assert_eq!([bridged[&Metric::LostPercent], stretched[&Metric::LostPercent]], [0.0; 2]);
 }
 
@@ -183,7 +196,10 @@ fn the_verdict_adds_nodes_until_they_keep_up() {
     let pairs = "about = ''\nnodes = 3\nseconds = 10\n[[clients]]\nname = 'device'\ncount = 300\nqos = 0\n\
                  session = 'clean'\npublish = 'a/{n}'\nsubscribe = ['a/{n}']\nevery_s = 1";
     let [light, heavy, hopeless] = [1.0, 130.0, 3_000.0].map(|cost_factor| verdict(pairs, cost_factor));
-    assert!(light.contains("Run 2 nodes") && heavy.contains("Run ") && !heavy.contains("Run 2"), "{light}\n{heavy}");
+    assert!(
+        light.contains("Run 2 nodes") && heavy.contains("Run ") && !heavy.contains("Run 2"),
+        "{light}\n{heavy}"
+    );
     assert!(hopeless.contains("No size from 2 to 15"), "{hopeless}");
 }
 
@@ -199,7 +215,12 @@ fn a_deployment_that_exceeds_the_memory_is_refused_with_its_cause() {
     let refused = [
         (large.clone(), "deliveries"),
         (SMALL.replace("every_s = 2", "every_s = 1\nbytes = 1000000"), "deliveries"),
-        (large.replace("seconds = 20", "seconds = 3600").replace("every_s = 2", "every_s = 999\nkeep_alive_s = 1"), "pings"),
+        (
+            large
+                .replace("seconds = 20", "seconds = 3600")
+                .replace("every_s = 2", "every_s = 999\nkeep_alive_s = 1"),
+            "pings",
+        ),
         (SMALL.replace("count = 30", "count = 190000"), "clients"),
     ];
     for (text, cause) in refused {
@@ -215,7 +236,8 @@ fn result_files_are_compatible_with_the_released_rows() {
     let json = request.run(&mut |_, _| {}).and_then(|comparison| comparison.to_json()).expect("the runs end");
     let rows: Vec<Row> = serde_json::from_str(&json).expect("released programs read the file");
     assert_eq!(rows, [run(SMALL, "centralized")]);
-    let [new, old] = [json, serde_json::to_string(&rows).expect("rows serialize")].map(|json| serde_json::from_str::<Comparison>(&json).expect("the file is valid"));
+    let [new, old] = [json, serde_json::to_string(&rows).expect("rows serialize")]
+        .map(|json| serde_json::from_str::<Comparison>(&json).expect("the file is valid"));
     assert_eq!((new.seeds(), new.verdicts().len()), (5, 1));
     assert_eq!((old.seeds(), old.verdicts().len(), old.tables().len()), (1, 0, 8));
 }

@@ -15,6 +15,8 @@ const SIZES: [u32; 5] = [2, 3, 5, 9, 15];
 const HEADROOM: f64 = 1.5;
 /// A cluster keeps up if nine of ten deliveries take less than this, plus four round trips between sites.
 const LATENCY_MAX_MS: f64 = 500.0;
+/// The time after the workload in which deliveries still count.
+const DRAIN_MS: u64 = 20_000;
 
 struct Advisor<'a> {
     deployment: &'a Deployment,
@@ -70,20 +72,19 @@ impl Advisor<'_> {
         };
         let nodes = if variant == Variant::BRIDGED { "nodes a site" } else { "nodes" };
         let costs_us = Operations::from_array(self.costs_us.to_array().map(|cost| cost * HEADROOM));
+        // An overloaded cluster may deliver nothing, and then has no latency. Free computation gives the baseline.
+        let (expected, unloaded_ms) =
+            self.run_degraded(&Layout { costs_us: Operations::default(), ..self.layout(variant, min) })?;
         let mut tried = min;
         for size in std::iter::once(min).chain(SIZES.into_iter().filter(|size| *size > min)) {
             let layout = self.layout(variant, size);
             if layout.nodes() > super::file::NODES_MAX {
                 break;
             }
-            let mut experiment = self.build(&Layout { costs_us, ..layout })?;
-            experiment.scenario.fault(
-                READY_MS - 3_000,
-                experiment.scenario.phases.safety_ms,
-                FaultKind::Kill { node: NodeId(1) },
-            );
-            let latency_ms = measure(&experiment)?.remove(&Metric::SteadyP90Ms);
-            if latency_ms.is_none_or(|ms| ms < LATENCY_MAX_MS + 8.0 * apart_ms as f64) {
+            let (delivered, latency_ms) = self.run_degraded(&Layout { costs_us, ..layout })?;
+            let is_prompt =
+                latency_ms.map_or(unloaded_ms.is_none(), |ms| ms < LATENCY_MAX_MS + 8.0 * apart_ms as f64);
+            if is_prompt && delivered >= expected * 9 / 10 {
                 let evidence = match latency_ms {
                     Some(ms) => format!(
                         "with one down, nine of ten deliveries take at most {} ms",
@@ -94,8 +95,9 @@ impl Advisor<'_> {
                     }
                 };
                 // `quorate prepare` would choose five replicas.
-let replicas = if size >= 5 && variant.name() != "routes" { " and `--replicas 3`" } else { "" };
-return Ok((layout, format!("Run {size} {nodes} with one core each{replicas}: {evidence}.")));
+                let replicas =
+                    if size >= 5 && variant.name() != "routes" { " and `--replicas 3`" } else { "" };
+                return Ok((layout, format!("Run {size} {nodes} with one core each{replicas}: {evidence}.")));
             }
             tried = size;
         }
@@ -104,6 +106,16 @@ return Ok((layout, format!("Run {size} {nodes} with one core each{replicas}: {ev
              the busiest topic or subscriber, or measure faster machines."
         );
         Ok((self.layout(variant, min), advice))
+    }
+
+    /// The number of deliveries with one node down, and their steady latency.
+    fn run_degraded(&self, layout: &Layout) -> Result<(u64, Option<f64>), String> {
+        let mut experiment = self.build(layout)?;
+        let scenario = &mut experiment.scenario;
+        scenario.phases.liveness_ms = DRAIN_MS;
+        scenario.fault(READY_MS - 3_000, scenario.phases.safety_ms, FaultKind::Kill { node: NodeId(1) });
+        let (figures, mut sample) = super::measure(&experiment)?;
+        Ok((figures.delivered, sample.remove(&Metric::SteadyP90Ms)))
     }
 
     fn price(&self, layout: &Layout) -> Result<String, String> {

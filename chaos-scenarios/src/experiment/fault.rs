@@ -72,7 +72,11 @@ impl Experiment {
             FaultClass::None => {}
             FaultClass::NodeLost | FaultClass::TwoNodesLost => {
                 scenario.phases.liveness_ms = PERMANENT_LIVENESS_MS;
-if let Architecture::Ownership { replicas, .. } = &mut scenario.architecture && fault == FaultClass::TwoNodesLost { *replicas = 5; }
+                if let Architecture::Ownership { replicas, .. } = &mut scenario.architecture
+                    && fault == FaultClass::TwoNodesLost
+                {
+                    *replicas = 5;
+                }
                 for node in nodes.into_iter().take(if fault == FaultClass::NodeLost { 1 } else { 2 }) {
                     scenario.fault(from_ms, until_ms, FaultKind::PermanentFailure { node });
                 }

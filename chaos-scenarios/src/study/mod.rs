@@ -22,7 +22,7 @@ use std::path::Path;
 const COSTS: &str = "chaos-scenarios/cpu-costs.json";
 const DEPLOYMENTS: &str = "chaos-scenarios/deployments";
 /// Six pairs vary much with the placement of their shards.
-const COMPARISON_SEEDS: u64 = 30;
+const COMPARISON_SEEDS: u64 = 20;
 /// A run with thousands of clients averages over placements by itself.
 const LARGE_RUN_SEEDS: u64 = 5;
 const EXAMPLES: [&str; 5] = ["smart-building", "vehicle-fleet", "factory", "alarms", "firmware"];
