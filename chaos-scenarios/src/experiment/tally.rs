@@ -5,8 +5,8 @@ use super::layout::{Experiment, READY_MS};
 use super::metric::{Metric, Sample, percent};
 use super::observation::{Arrival, ClientLog, Message, Observation};
 use broker_core::TopicName;
+use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::time::{Duration, Instant};
-use broker_core::topic::SubscriptionTrie;
 use sim::history::{ClientNo, Qos};
 use std::collections::BTreeMap;
 

@@ -23,8 +23,16 @@ fn run(args: &[String]) -> Result<()> {
     let chaos = cargo::release_binaries().run()?;
     if args.is_empty() {
         let bench = || Command::new(chaos.with_file_name("bench"));
-        files::write("docs/report/real-nodes.json", bench().arg("--calibrate").read()?.trim_end().to_owned() + "\n")?;
-        bench().args("--architectures --rounds 3 --deliveries 50000 --write docs/report/architectures.md".split(' ')).run()?;
+        files::write(
+            "docs/report/real-nodes.json",
+            bench().arg("--calibrate").read()?.trim_end().to_owned() + "\n",
+        )?;
+        bench()
+            .args(
+                "--architectures --rounds 3 --deliveries 50000 --write docs/report/architectures.md"
+                    .split(' '),
+            )
+            .run()?;
     }
     Command::new(chaos).arg("study").run()
 }
