@@ -1,5 +1,6 @@
 //! A simulated file: its contents in the page cache and on the medium, sector by sector.
 
+use super::sparse::{SparseBytes, is_zero};
 use crate::rng::Rng;
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub(super) struct SectorOutcomes {
 #[derive(Clone, Debug, Default)]
 pub(super) struct SimFile {
     /// The page cache, which serves all reads.
-    cache: Vec<u8>,
+    cache: SparseBytes,
     /// The length on the medium.
     synced_len: usize,
     /// The sectors that differ from the medium. All others are the same on both.
@@ -55,7 +56,9 @@ enum Medium {
 
 impl SimFile {
     pub(super) fn zeros(len: usize) -> SimFile {
-        SimFile { cache: vec![0; len], ..SimFile::default() }
+        let mut file = SimFile::default();
+        file.cache.resize(len);
+        file
     }
 
     pub(super) fn len(&self) -> usize {
@@ -68,9 +71,7 @@ impl SimFile {
     }
 
     pub(super) fn read(&self, offset: usize, len: usize) -> Vec<u8> {
-        let begin = offset.min(self.cache.len());
-        let end = offset.saturating_add(len).min(self.cache.len());
-        self.cache[begin..end].to_vec()
+        self.cache.read(offset..offset.saturating_add(len))
     }
 
     pub(super) fn write(&mut self, offset: usize, data: &[u8]) {
@@ -99,7 +100,7 @@ impl SimFile {
         if let Some(removed) = self.cache.len().checked_sub(len) {
             self.write(len, &vec![0; removed]);
         }
-        self.cache.resize(len, 0);
+        self.cache.resize(len);
     }
 
     pub(super) fn begin_sync(&self) -> Writeback {
@@ -152,7 +153,7 @@ impl SimFile {
         let len_before = self.cache.len();
         if len_before < self.synced_len && rng.chance(1, 2) {
             // The truncation had not reached the medium.
-            self.cache.resize(self.synced_len, 0);
+            self.cache.resize(self.synced_len);
         }
         let survival_percent = *rng.pick(&[0, 10, 50, 90, 100]);
         let unsynced = std::mem::take(&mut self.unsynced);
@@ -175,10 +176,10 @@ impl SimFile {
             let begin = (sector * SECTOR + tear).min(self.cache.len());
             let end = ((sector + 1) * SECTOR).min(self.cache.len());
             match medium {
-                Medium::Zeros => self.cache[begin..end].fill(0),
+                Medium::Zeros => self.cache.slice_mut(begin..end).fill(0),
                 Medium::Saved(at) => {
                     let from = at + (begin - sector * SECTOR);
-                    self.cache[begin..end].copy_from_slice(&self.old[from..from + (end - begin)]);
+                    self.cache.slice_mut(begin..end).copy_from_slice(&self.old[from..from + (end - begin)]);
                 }
             }
         }
@@ -186,7 +187,7 @@ impl SimFile {
         if self.cache.len() > self.synced_len {
             let len = rng.between(self.synced_len as u64, self.cache.len() as u64);
             let kept = *rng.pick(&[self.synced_len as u64, len, self.cache.len() as u64]);
-            self.cache.truncate(usize::try_from(kept).expect("at most the old length"));
+            self.cache.resize(usize::try_from(kept).expect("at most the old length"));
         }
         self.synced_len = self.cache.len();
         outcomes.len = (len_before, self.cache.len());
@@ -198,7 +199,7 @@ impl SimFile {
     /// # Panics
     /// If the file ends before `offset`.
     pub(super) fn rot(&mut self, offset: usize, mask: u8) {
-        self.cache[offset] ^= mask;
+        self.cache.slice_mut(offset..offset + 1)[0] ^= mask;
         if let Some(Unsynced { medium: Medium::Saved(at), .. }) = self.unsynced.get(&(offset / SECTOR)) {
             self.old[at + offset % SECTOR] ^= mask;
         }
@@ -209,8 +210,9 @@ impl SimFile {
     pub(super) fn random_written(&self, rng: &mut Rng) -> Option<usize> {
         let len = self.cache.len().min(self.synced_len);
         let from = usize::try_from(rng.below(len.max(1) as u64)).expect("below a length");
-        let synced = |at: &usize| self.cache[*at] != 0 && !self.unsynced.contains_key(&(*at / SECTOR));
-        (from..len).chain(0..from).find(synced)
+        let stored = self.cache.stored(0..len);
+        let synced = |at: &usize| stored[*at] != 0 && !self.unsynced.contains_key(&(*at / SECTOR));
+        (from..stored.len()).chain(0..from.min(stored.len())).find(synced)
     }
 
     fn write_in_sector(&mut self, sector: usize, at: usize, data: &[u8]) {
@@ -219,26 +221,25 @@ impl SimFile {
         if let Some(known) = known {
             known.dirty = true;
         } else {
-            if end <= self.cache.len() && self.cache[at..end] == *data {
+            if self.cache.matches(at, data) {
                 return;
             }
             let medium = self.save(sector);
             self.unsynced.insert(sector, Unsynced { medium, dirty: true });
         }
         if end > self.cache.len() {
-            self.cache.resize(end, 0);
+            self.cache.resize(end);
         }
-        self.cache[at..end].copy_from_slice(data);
+        self.cache.slice_mut(at..end).copy_from_slice(data);
     }
 
     fn save(&mut self, sector: usize) -> Medium {
-        let begin = sector * SECTOR;
-        let end = (begin + SECTOR).min(self.cache.len());
-        if begin >= end || self.cache[begin..end] == [0; SECTOR][..end - begin] {
+        let stored = self.cache.stored(sector * SECTOR..(sector + 1) * SECTOR);
+        if is_zero(stored) {
             return Medium::Zeros;
         }
         let at = self.old.len();
-        self.old.extend_from_slice(&self.cache[begin..end]);
+        self.old.extend_from_slice(stored);
         self.old.resize(at + SECTOR, 0);
         Medium::Saved(at)
     }

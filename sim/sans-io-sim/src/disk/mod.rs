@@ -14,6 +14,7 @@ mod directory;
 mod error;
 mod file;
 mod loss;
+mod sparse;
 mod state;
 
 use crate::rng::Rng;
