@@ -71,13 +71,15 @@ impl Experiment {
         match fault {
             FaultClass::None => {}
             FaultClass::NodeLost | FaultClass::TwoNodesLost => {
-                scenario.phases.liveness_ms = PERMANENT_LIVENESS_MS;
+                let lost = if fault == FaultClass::NodeLost { 1 } else { 2 };
+                // Without a surviving node, nothing more can be delivered.
+                scenario.phases.liveness_ms = if lost < nodes.len() { PERMANENT_LIVENESS_MS } else { 0 };
                 if let Architecture::Ownership { replicas, .. } = &mut scenario.architecture
                     && fault == FaultClass::TwoNodesLost
                 {
                     *replicas = 5;
                 }
-                for node in nodes.into_iter().take(if fault == FaultClass::NodeLost { 1 } else { 2 }) {
+                for node in nodes.into_iter().take(lost) {
                     scenario.fault(from_ms, until_ms, FaultKind::PermanentFailure { node });
                 }
             }
