@@ -5,6 +5,7 @@ mod backup;
 mod bridge;
 mod fan_out;
 mod federated_groups;
+mod federated_links;
 mod federated_timeouts;
 mod leadership_transfer;
 mod nodes;

@@ -111,6 +111,23 @@ impl Framer {
         self.chunk = joined.freeze();
     }
 
+    /// Removes the start of a frame that has not arrived completely. Afterwards the stream ends at a
+    /// frame boundary.
+    pub(crate) fn take_incomplete(&mut self) -> Bytes {
+        if !self.partial.is_empty() {
+            let mut joined = self.partial.take();
+            joined.extend_from_slice(&self.chunk);
+            self.chunk = joined.into();
+        }
+        let mut boundary = 0;
+        while let Ok(Some(header)) = self.header(&self.chunk[boundary..])
+            && boundary + header.frame_bytes() <= self.chunk.len()
+        {
+            boundary += header.frame_bytes();
+        }
+        self.chunk.split_off(boundary)
+    }
+
     /// Returns the next frame, or `None` if more bytes are needed.
     ///
     /// # Errors
@@ -253,6 +270,26 @@ mod tests {
         assert_eq!(types, [PacketType::Publish, PacketType::PingReq, PacketType::Publish]);
         assert_eq!(frames[2].body.as_ptr(), chunk[11..].as_ptr());
         assert_eq!(framer.held_bytes(), 0);
+    }
+
+    #[test]
+    fn a_frame_can_be_inserted_wherever_the_stream_is_cut() {
+        let stream = Bytes::from(PUBLISH.repeat(3));
+        for (parsed, arrived) in
+            (0..=stream.len()).flat_map(|arrived| (0..=arrived).map(move |parsed| (parsed, arrived)))
+        {
+            let mut framer = Framer::new(100);
+            framer.push(stream.slice(..parsed));
+            let mut all = frames(&mut framer);
+            framer.push(stream.slice(parsed..arrived));
+            for chunk in [Bytes::from_static(b"\xC0\x00"), framer.take_incomplete(), stream.slice(arrived..)]
+            {
+                framer.push(chunk);
+            }
+            all.append(&mut frames(&mut framer));
+            assert_eq!(all.remove(arrived / PUBLISH.len()).packet_type(), PacketType::PingReq);
+            assert_eq!(all, vec![Frame::whole(&PUBLISH.into()).expect("well formed"); 3]);
+        }
     }
 
     #[test]

@@ -229,11 +229,6 @@ impl Gateway {
         self.conns.is_peer(id)
     }
 
-    /// Whether a connection has received bytes that are not decoded yet.
-    pub(crate) fn has_partial_packet(&self, id: ConnId) -> bool {
-        self.conns.get(id).is_some_and(|conn| conn.framer.held_bytes() > 0)
-    }
-
     /// Lets a peer's connection send and receive the [audience](crate::message::audience) of messages.
     pub(crate) fn enable_audience(&mut self, id: ConnId) {
         if let Some(conn) = self.conns.get_mut(id) {

@@ -58,6 +58,8 @@ pub(crate) struct Testbed {
     pub(crate) permissions: Permissions,
     /// The frames from the first node to the second stay in flight.
     pub(crate) delayed: Option<(u32, u32)>,
+    /// The delay starts with the first frame of at least this size.
+    pub(crate) delayed_from_bytes: usize,
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
@@ -97,6 +99,7 @@ impl Testbed {
             federation: None,
             permissions: Permissions::all(),
             delayed: None,
+            delayed_from_bytes: 0,
             rewrite: |frame| frame,
             frame_count: 0,
             groups: GroupLimits::default(),
@@ -196,7 +199,9 @@ impl Testbed {
     fn settle(&mut self) {
         let mut delayed = VecDeque::new();
         while let Some((from, to, frame)) = self.frames.pop_front() {
-            if self.delayed == Some((from.0, to.0)) {
+            if self.delayed == Some((from.0, to.0))
+                && (frame.len() >= self.delayed_from_bytes || !delayed.is_empty())
+            {
                 delayed.push_back((from, to, frame));
             } else if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
                 self.frame_count += 1;

@@ -76,7 +76,7 @@ impl Federated {
         groups: &[(ByteString, Option<Presence>)],
         gateway: &mut Gateway,
     ) {
-        let Some(conn) = self.conn_for_injection(peer, gateway) else { return };
+        let Some(conn) = self.link(peer).conn() else { return };
         let is_group = |text| TopicFilter::parse(text).is_ok_and(|filter| filter.share().is_some());
         if !groups.iter().all(|(text, _)| is_group(text)) {
             return gateway.event(Event::PeerFrameRefused { peer });

@@ -301,21 +301,6 @@ impl Federated {
         }
     }
 
-    /// Returns a peer's connection, ready for an injected packet. If reading was paused within one of
-    /// the peer's packets, the rest of that packet is read first.
-    fn conn_for_injection(&mut self, peer: NodeId, gateway: &mut Gateway) -> Option<ConnId> {
-        let link = self.link(peer);
-        let conn = link.conn()?;
-        while gateway.is_open(conn)
-            && gateway.has_partial_packet(conn)
-            && let Some(packets) = link.unread.pop_front()
-        {
-            link.taken += packets.len() as u64;
-            gateway.on_bytes(conn, packets);
-        }
-        Some(conn)
-    }
-
     /// Closes each temporary connection that was opened at startup to create a peer's session, once
     /// that session's subscription is committed.
     fn close_bootstrap_connections(&mut self, gateway: &mut Gateway) {
@@ -471,5 +456,5 @@ fn unsubscribe(conn: ConnId, filters: &[ByteString], gateway: &mut Gateway) {
 fn inject_packet(conn: ConnId, packet: &Packet, gateway: &mut Gateway) {
     let mut bytes = BytesMut::new();
     codec::encode(Version::V5, packet, &mut bytes);
-    gateway.on_bytes(conn, bytes.freeze());
+    gateway.inject_packet(conn, bytes.freeze());
 }

@@ -105,7 +105,7 @@ impl Federated {
         mut ended: Vec<ByteString>,
         gateway: &mut Gateway,
     ) {
-        let Some(conn) = self.conn_for_injection(peer, gateway) else { return };
+        let Some(conn) = self.link(peer).conn() else { return };
         let are_filters = begun.iter().chain(&ended).all(|text| TopicFilter::parse(text).is_ok());
         if !are_filters {
             return gateway.event(Event::PeerFrameRefused { peer });

@@ -82,6 +82,16 @@ impl Gateway {
         self.apply_rate_limit(id);
     }
 
+    /// Handles an encoded packet as if it had arrived right after the connection's last complete packet.
+    pub(crate) fn inject_packet(&mut self, id: ConnId, packet: Bytes) {
+        let Some(conn) = self.conns.get_mut(id) else { return };
+        let incomplete = conn.framer.take_incomplete();
+        self.on_bytes(id, packet);
+        if let Some(conn) = self.conns.get_mut(id) {
+            conn.framer.push(incomplete);
+        }
+    }
+
     /// Handles complete packets that have arrived, as far as the state of the connection allows.
     pub(crate) fn process(&mut self, id: ConnId) {
         let Some(mut client) = self.client(id) else { return };
