@@ -1,5 +1,7 @@
 //! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
 
+mod retained;
+
 use crate::testbed::memory_disk::MemoryDisk;
 use crate::testbed::remote::Remote;
 use crate::testbed::{SINGLE, Shape, THREE, Testbed, ack, durable, id, message, payload};

@@ -101,6 +101,8 @@ impl Protocol {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rule {
     filter: TopicFilter,
+    /// Matches the mapped topics.
+    target_filter: TopicFilter,
     pub(super) qos: QoS,
     source_prefix: String,
     target_prefix: String,
@@ -115,13 +117,14 @@ impl Rule {
         for prefix in [source_prefix, target_prefix].into_iter().filter(|prefix| !prefix.is_empty()) {
             TopicName::parse(prefix.into())?;
         }
-        TopicFilter::parse(&format!("{target_prefix}{filter}").into())?;
+        let target_filter = TopicFilter::parse(&format!("{target_prefix}{filter}").into())?;
         let whole = format!("{source_prefix}{filter}");
         let filter = TopicFilter::parse(&whole.as_str().into())?;
         // Topics do not contain the `$share/NAME/` of their filter.
         let source_prefix = source_prefix.get(whole.len() - filter.as_str().len()..).unwrap_or_default();
         Ok(Rule {
             filter,
+            target_filter,
             qos,
             source_prefix: source_prefix.to_owned(),
             target_prefix: target_prefix.to_owned(),
@@ -131,6 +134,11 @@ impl Rule {
     /// The filter of the subscription at the source.
     pub fn filter(&self) -> &TopicFilter {
         &self.filter
+    }
+
+    /// Whether a rule of the opposite direction selects some of the topics that this rule writes.
+    pub(super) fn is_two_way(&self, opposite: &[Rule]) -> bool {
+        opposite.iter().any(|rule| may_overlap(&self.target_filter, &rule.filter))
     }
 
     /// The subscription at the source. Repeating it does not send the retained messages again.
@@ -161,6 +169,18 @@ impl Rule {
     }
 }
 
+/// Whether a topic can match both filters, if wildcards also matched a leading `$`.
+fn may_overlap(one: &TopicFilter, other: &TopicFilter) -> bool {
+    let (mut one, mut other) = (one.levels(), other.levels());
+    loop {
+        match (one.next(), other.next()) {
+            (Some("#"), _) | (_, Some("#")) | (None, None) => return true,
+            (Some(left), Some(right)) if left == right || left == "+" || right == "+" => {}
+            _ => return false,
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{QoS, Rule, TopicName};
@@ -182,6 +202,21 @@ mod tests {
             let rule = Rule::new(filter, QoS::AtLeastOnce, source, target).expect("a valid rule");
             let mapped = rule.map(&TopicName::parse(topic.into()).expect("a valid topic"));
             assert_eq!(mapped.as_ref().map(TopicName::as_str), expected, "{rule:?} on {topic}");
+        }
+    }
+
+    #[test]
+    fn two_way_rules_share_a_local_topic() {
+        let rule = |filter, target| Rule::new(filter, QoS::AtLeastOnce, "", target).expect("a valid rule");
+        for (outgoing, expected) in [
+            ("#", true),
+            ("+/a/b", true),
+            ("x/a/+/#", true),
+            ("a/+", false),
+            ("x/a", false),
+            ("x/b/#", false),
+        ] {
+            assert_eq!(rule("a/+", "x/").is_two_way(&[rule(outgoing, "")]), expected, "{outgoing}");
         }
     }
 

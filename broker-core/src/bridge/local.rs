@@ -3,12 +3,14 @@
 use super::config::Rule;
 use super::context::Context;
 use super::election::home_shard;
-use crate::codec::packet::{Subscribe, SubscribeProperties, Unsubscribe};
+use crate::codec::packet::{RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
 use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
-use crate::ids::{ConnId, PacketId};
-use crate::shard::SessionRecord;
+use crate::ids::{ConnId, PacketId, Position, ShardId};
+use crate::shard::{SessionRecord, ShardState};
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 #[derive(Debug)]
 pub(super) struct LocalConnection {
@@ -83,6 +85,29 @@ impl LocalConnection {
             }
         }
         Ok(None)
+    }
+
+    /// Makes the session queue the retained messages of `rules` again.
+    pub(super) fn requeue_retained(&mut self, rules: &[Rule]) {
+        for (id, rule) in (1..).filter_map(PacketId::new).zip(rules) {
+            let mut filter = rule.subscription();
+            filter.options.retain_handling = RetainHandling::Always;
+            self.send(&Packet::Subscribe(Subscribe {
+                id,
+                properties: SubscribeProperties::default(),
+                filters: vec![filter],
+            }));
+        }
+    }
+
+    /// The positions of the session's unacknowledged messages in each of this node's replicas.
+    pub(super) fn queued(&self, cx: &Context<'_>) -> BTreeMap<ShardId, Range<Position>> {
+        let session = cx.gateway.attachment(self.conn);
+        let positions = |state: &ShardState| {
+            let queue = &state.participant(session?.incarnation)?.queue;
+            Some((state.shard(), queue.base()..queue.tail()))
+        };
+        cx.routing.machines().into_iter().filter_map(positions).collect()
     }
 
     pub(super) fn send(&mut self, packet: &Packet) {

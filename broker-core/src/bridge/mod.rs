@@ -12,6 +12,7 @@ pub(crate) mod port;
 mod relay;
 mod remote;
 mod retained_buffer;
+mod retained_repair;
 mod runner;
 mod stage;
 pub(crate) mod status;

@@ -5,7 +5,7 @@
 
 use super::config::{BridgeConfig, Rule};
 use super::local::LocalConnection;
-use super::remote::{RemoteConnection, describe};
+use super::remote::{RemoteConnection, describe, quote};
 use super::status::BridgeCounters;
 use crate::auth::Permissions;
 use crate::codec::packet::{Ack, ConnAck, Publish, UserProperties};
@@ -30,7 +30,8 @@ pub(super) struct Relay {
     receive_max: u16,
     qos_max: QoS,
     packet_bytes_max: u32,
-    retain: bool,
+    /// Whether outgoing messages keep their RETAIN flag.
+    pub(super) retain: bool,
     /// The local topic and QoS of each outgoing message that awaits PUBACK or PUBREC.
     unacknowledged: BTreeMap<PacketId, (ByteString, QoS)>,
     /// The temporary refusal that has stopped outgoing messages. Only a new connection makes their source
@@ -92,6 +93,22 @@ impl Relay {
     /// Whether both ends belong to the same node or cluster.
     pub(super) fn is_loopback(&self) -> bool {
         self.remote_site.as_ref() == Some(&self.local_site)
+    }
+
+    pub(super) fn is_remote_quorate(&self) -> bool {
+        self.remote_site.is_some()
+    }
+
+    /// Adds the likely causes to the reason why the remote broker has closed the connection.
+    pub(super) fn explain_close(&self, reason: String, version: Version) -> String {
+        match self.unacknowledged.values().next() {
+            Some((topic, _)) if version == Version::V3 => format!(
+                "{reason}; a message on {} is unacknowledged. If this repeats, check the remote broker's \
+             limits and access rules, and the bridge's `qos`, `retain` and `packet_bytes_max`",
+                quote(topic)
+            ),
+            _ => reason,
+        }
     }
 
     /// The number of outgoing messages that may be in flight, and whether retransmissions must precede the
@@ -218,7 +235,9 @@ impl Relay {
         if ack.reason.is_error() {
             let reason = describe(ack.reason, ack.properties.reason_string);
             if !is_permanent(ack.reason) {
-                self.outgoing_refusal = Some(format!("the remote broker refuses messages: {reason}"));
+                self.outgoing_refusal.get_or_insert_with(|| {
+                    format!("the remote broker refuses a message on {}: {reason}", quote(&topic))
+                });
                 return;
             }
             ends.record_drop(topic, format!("the remote broker refused it: {reason}"));

@@ -17,7 +17,7 @@ use std::num::{NonZeroU16, NonZeroU32};
 /// The number of unwritten bytes above which the gateway gets no credit for further messages.
 const CONGESTION_BYTES: usize = 256 << 10;
 
-/// Maximum number of characters that an error quotes from the remote broker.
+/// Maximum number of characters that an error quotes.
 const QUOTED_CHARACTERS_MAX: usize = 200;
 
 /// A packet from the remote broker.
@@ -209,8 +209,7 @@ pub(super) fn sets_bridge_flag(config: &BridgeConfig) -> bool {
 /// Describes a reason code of the remote broker, with the option that usually corrects it.
 pub(super) fn describe(reason: ReasonCode, text: Option<ByteString>) -> String {
     let text = text.filter(|text| text != reason.name());
-    let quoted =
-        text.map(|text| format!(" ({:?})", text.chars().take(QUOTED_CHARACTERS_MAX).collect::<String>()));
+    let quoted = text.map(|text| format!(" ({})", quote(&text)));
     let remedy = match reason {
         ReasonCode::UnsupportedProtocolVersion => {
             "; set the bridge's `protocol` to a version that it supports"
@@ -229,6 +228,11 @@ pub(super) fn describe(reason: ReasonCode, text: Option<ByteString>) -> String {
         _ => "",
     };
     format!("{}{}{remedy}", reason.name(), quoted.unwrap_or_default())
+}
+
+/// Shortens and escapes foreign text for an error message.
+pub(super) fn quote(text: &str) -> String {
+    format!("{:?}", text.chars().take(QUOTED_CHARACTERS_MAX).collect::<String>())
 }
 
 fn describe_invalid(error: &DecodeError) -> String {

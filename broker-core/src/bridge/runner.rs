@@ -11,7 +11,7 @@
 //! Otherwise a suspended runner could take the remote session back, and repeat a completed QoS 2 message.
 
 use super::backoff::Backoff;
-use super::config::BridgeConfig;
+use super::config::{BridgeConfig, Protocol};
 use super::context::Context;
 use super::election::{Decision, Election};
 use super::local::LocalConnection;
@@ -19,6 +19,7 @@ use super::port::{SocketCommand, SocketEvent, SocketId};
 use super::relay::Endpoints;
 use super::remote::{Received, RemoteConnection, describe, sets_bridge_flag};
 use super::retained_buffer::RetainedBuffer;
+use super::retained_repair::RetainedRepair;
 use super::stage::{Failure, Relaying, Stage, Verification};
 use super::status::{BridgeCounters, BridgeState, BridgeStatus};
 use crate::admin::AdminError;
@@ -57,8 +58,11 @@ pub(super) struct Runner {
     /// Exists only while `local` is ready.
     remote: Option<(RemoteConnection, Stage)>,
     retained: RetainedBuffer,
+    repair: RetainedRepair,
     /// The address whose session certainly has all subscriptions.
     subscribed_at: Option<usize>,
+    /// Whether a backlog has drained since the retained messages were last queued.
+    has_sent_retained: bool,
     counters: BridgeCounters,
     error: Option<String>,
 }
@@ -75,7 +79,9 @@ impl Runner {
             local: None,
             remote: None,
             retained: RetainedBuffer::default(),
+            repair: RetainedRepair::default(),
             subscribed_at: None,
+            has_sent_retained: false,
             counters: BridgeCounters::default(),
             error: None,
         }
@@ -127,7 +133,10 @@ impl Runner {
                 let remedy = "it may need other settings for `tls`, `protocol` or `try_private`";
                 Err(Failure::Remote(format!("no CONNACK: {reason}; {remedy}")))
             }
-            SocketEvent::Closed(reason) => Err(Failure::Remote(reason)),
+            SocketEvent::Closed(reason) => Err(Failure::Remote(match stage {
+                Stage::Relaying(relaying) => relaying.relay.explain_close(reason, remote.version),
+                _ => reason,
+            })),
         };
         result.unwrap_or_else(|failure| self.fail(failure, cx));
     }
@@ -167,12 +176,15 @@ impl Runner {
             (Some(local), None) => local.is_ready.then_some(self.backoff.retry_at),
             (_, Some((_, Stage::Dialling { until } | Stage::AwaitingConnAck { until })))
             | (_, Some((_, Stage::Verifying { until, .. }))) => Some(*until),
-            (_, Some((remote, Stage::Relaying(relaying)))) => {
-                [Some(remote.deadline()), relaying.restart_at, relaying.subscriptions.retry_at]
-                    .into_iter()
-                    .flatten()
-                    .min()
-            }
+            (_, Some((remote, Stage::Relaying(relaying)))) => [
+                Some(remote.deadline()),
+                relaying.restart_at,
+                relaying.subscriptions.retry_at,
+                self.repair.deadline(),
+            ]
+            .into_iter()
+            .flatten()
+            .min(),
         }
     }
 
@@ -208,7 +220,9 @@ impl Runner {
             Decision::TakeOver => {
                 self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx));
             }
-            Decision::RunsElsewhere => (self.error, self.retained, self.subscribed_at) = Default::default(),
+            Decision::RunsElsewhere => {
+                (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
+            }
         }
     }
 
@@ -222,6 +236,7 @@ impl Runner {
                 *stage = Stage::Relaying(Box::new(Relaying::start(
                     &self.config,
                     verification,
+                    self.subscribed_at.is_some(),
                     local,
                     remote,
                     cx,
@@ -241,7 +256,7 @@ impl Runner {
     }
 
     fn read_connack(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
-        let (Some(local), Some((remote, stage))) = (&self.local, &mut self.remote) else { return Ok(()) };
+        let (Some(local), Some((remote, stage))) = (&mut self.local, &mut self.remote) else { return Ok(()) };
         let connack = match remote.next_packet().map_err(Failure::Remote)? {
             None => return Ok(()),
             Some(Received::Packet(Packet::ConnAck(connack))) => connack,
@@ -262,6 +277,16 @@ impl Runner {
         if let Some(seconds @ 1..) = connack.properties.server_keep_alive_s {
             remote.keep_alive = remote.keep_alive.min(Duration::from_secs(seconds.into()));
         }
+        // A broker that has lost the session has probably lost its retained messages too. MQTT 3.1 has no
+        // Session Present.
+        let expects_session = !self.config.clean_start && self.config.protocol != Protocol::V31;
+        if expects_session
+            && !connack.session_present
+            && self.config.retain
+            && std::mem::take(&mut self.has_sent_retained)
+        {
+            local.requeue_retained(&self.config.outgoing);
+        }
         self.subscribed_at
             .take_if(|address| !connack.session_present || *address != self.backoff.address(&self.config));
         let verification =
@@ -277,6 +302,7 @@ impl Runner {
             // The window is closed, so only QoS 0 messages arrive.
             while let Some(packet) = local.next_packet().map_err(Failure::Local)? {
                 if let Packet::Publish(publish @ Publish { retain: true, .. }) = packet {
+                    self.repair.record(&publish, cx.now);
                     self.retained.insert(publish, cx.gateway.wall());
                 }
             }
@@ -291,11 +317,8 @@ impl Runner {
             counters,
             last_drop: &mut last_drop,
         };
-        let result = relaying.forward(&mut ends, &mut self.retained, cx);
-        // Subscribing earlier could fetch retained messages that the buffered ones replace.
-        if self.retained.is_empty() {
-            relaying.subscriptions.request_all(&config.incoming, self.subscribed_at.is_some(), remote);
-        }
+        let result = relaying.forward(&mut ends, &mut self.retained, &mut self.repair, cx);
+        self.has_sent_retained |= relaying.backlog.is_empty();
         if let Some((topic, reason)) = last_drop {
             cx.dirty_gateway().record(Event::BridgeDropped {
                 bridge: self.config.name.clone(),

@@ -6,16 +6,18 @@ use super::local::LocalConnection;
 use super::relay::{Endpoints, Relay};
 use super::remote::{Received, RemoteConnection};
 use super::retained_buffer::RetainedBuffer;
-use super::subscriptions::Subscriptions;
+use super::retained_repair::RetainedRepair;
+use super::subscriptions::{RemoteSession, Subscriptions};
 use crate::admin::AdminError;
 use crate::architecture::admin::{Request, Response};
 use crate::base::time::Instant;
 use crate::codec::packet::{ConnAck, Publish};
 use crate::codec::{Packet, QoS};
-use crate::ids::PacketId;
+use crate::ids::{PacketId, Position, ShardId};
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 #[derive(Debug)]
 pub(super) enum Stage {
@@ -107,6 +109,10 @@ pub(super) struct Relaying {
     pub(super) relay: Relay,
     pub(super) subscriptions: Subscriptions,
     pub(super) since: Instant,
+    /// The messages that were queued when the connection began, in the shards that still have some of them.
+    pub(super) backlog: BTreeMap<ShardId, Range<Position>>,
+    /// The last time at which `backlog` was not empty.
+    backlog_seen_at: Instant,
     /// Whether all subscriptions have been granted.
     pub(super) is_established: bool,
     /// When to reconnect because of a temporary refusal.
@@ -117,6 +123,7 @@ impl Relaying {
     pub(super) fn start(
         config: &BridgeConfig,
         verification: &Verification,
+        is_subscribed: bool,
         local: &LocalConnection,
         remote: &mut RemoteConnection,
         cx: &mut Context<'_>,
@@ -127,7 +134,12 @@ impl Relaying {
             let reason = "the address leads to this site, or to a copy of its data directory; correct the bridge's `address`";
             return Err(Failure::Remote(reason.to_owned()));
         }
-        let subscriptions = Subscriptions::default();
+        let session = match (verification.connack.session_present, is_subscribed) {
+            (false, _) => RemoteSession::New,
+            (true, false) => RemoteSession::Present,
+            (true, true) => RemoteSession::Subscribed,
+        };
+        let subscriptions = Subscriptions::start(config, session, relay.is_remote_quorate(), remote);
         if let Some(topic) = &config.status_topic {
             remote
                 .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
@@ -135,23 +147,38 @@ impl Relaying {
         let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
         let (window, retransmits_first) = relay.window(config, shards);
         cx.dirty_gateway().open_bridge_window(local.conn, window, retransmits_first);
-        Ok(Relaying { relay, subscriptions, since: cx.now, is_established: false, restart_at: None })
+        Ok(Relaying {
+            relay,
+            subscriptions,
+            since: cx.now,
+            backlog_seen_at: cx.now,
+            backlog: local.queued(cx),
+            is_established: false,
+            restart_at: None,
+        })
     }
 
     pub(super) fn forward(
         &mut self,
         ends: &mut Endpoints<'_>,
         retained: &mut RetainedBuffer,
+        repair: &mut RetainedRepair,
         cx: &Context<'_>,
     ) -> Result<(), Failure> {
+        while let Some(publish) = repair.next_correction(cx) {
+            if self.relay.retain {
+                retained.insert(publish, cx.gateway.wall());
+            }
+        }
         while !ends.remote.is_congested()
             && let Some(publish) = retained.pop(cx.gateway.wall())
         {
             self.relay.on_local_packet(Packet::Publish(publish), ends);
         }
         while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
-            if let Packet::Publish(Publish { retain: true, topic, .. }) = &packet {
-                retained.remove(topic);
+            if let Packet::Publish(publish @ Publish { retain: true, .. }) = &packet {
+                retained.remove(&publish.topic);
+                repair.record(publish, cx.now);
             }
             self.relay.on_local_packet(packet, ends);
         }
@@ -165,6 +192,18 @@ impl Relaying {
                     self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?;
                 }
             }
+        }
+        if !self.backlog.is_empty() {
+            self.backlog_seen_at = cx.now;
+            let queued = ends.local.queued(cx);
+            self.backlog
+                .retain(|shard, backlog| queued.get(shard).is_some_and(|queued| queued.start < backlog.end));
+        }
+        let is_backlog_sent =
+            self.backlog.is_empty() && retained.is_empty() && !repair.has_check_from(self.backlog_seen_at);
+        // After a refusal, the backlog cannot drain on this connection.
+        if is_backlog_sent || self.relay.refusal().is_some() {
+            self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The subscriptions of a bridge at the remote broker.
 
-use super::config::Rule;
+use super::config::{BridgeConfig, Protocol, Rule};
 use super::remote::{RemoteConnection, describe};
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{RetainHandling, SubAck, Subscribe, SubscribeProperties};
@@ -8,31 +8,70 @@ use crate::codec::{Packet, QoS, Version};
 use crate::ids::PacketId;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The bridge's knowledge of its session at the remote broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RemoteSession {
+    New,
+    /// An earlier connection may have ended before its SUBSCRIBE, or have had other rules.
+    Present,
+    /// The session certainly has all subscriptions.
+    Subscribed,
+}
+
 /// The subscriptions of one connection that are not granted yet, by the numbers of their rules.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    are_requested: bool,
+    /// Two-way rules wait for the backlog, or they would fetch retained messages that the backlog replaces.
+    after_backlog: BTreeSet<u16>,
+    /// The rules that fetch the retained messages even if their subscriptions exist.
+    refetching: BTreeSet<u16>,
     unanswered: BTreeSet<u16>,
     refused: BTreeMap<u16, String>,
     pub(super) retry_at: Option<Instant>,
 }
 
 impl Subscriptions {
-    /// Subscribes once per connection. Unless the subscriptions `are_known_to_exist`, Session Present proves
-    /// nothing: an earlier connection may have ended before its SUBSCRIBE, or have had other rules.
-    pub(super) fn request_all(
-        &mut self,
-        rules: &[Rule],
-        are_known_to_exist: bool,
+    /// Sends the subscriptions that need not wait for the backlog.
+    pub(super) fn start(
+        config: &BridgeConfig,
+        session: RemoteSession,
+        is_quorate: bool,
         remote: &mut RemoteConnection,
-    ) {
-        if std::mem::replace(&mut self.are_requested, true) {
-            return;
+    ) -> Self {
+        let mut subscriptions = Subscriptions::default();
+        let is_v3 = config.protocol.version() == Version::V3;
+        for (number, rule) in (1..).zip(&config.incoming) {
+            let is_two_way = rule.is_two_way(&config.outgoing);
+            // The remote broker queues no retained QoS 0 messages. Fetching them repeats the others, which QoS 2
+            // and bridges between sites must avoid, and echoes the messages of a two-way rule.
+            let refetches = match rule.qos {
+                QoS::AtMostOnce => true,
+                QoS::AtLeastOnce => !is_two_way && !is_quorate,
+                QoS::ExactlyOnce => false,
+            };
+            // In MQTT 3, each SUBSCRIBE fetches the retained messages.
+            if refetches {
+                subscriptions.refetching.insert(number);
+            } else if is_v3 && session == RemoteSession::Subscribed {
+                continue;
+            }
+            // A first subscription goes ahead of the backlog, because it would fetch the backlog's retained messages back.
+            let is_repeated =
+                session != RemoteSession::New || config.clean_start || config.protocol == Protocol::V31;
+            if is_two_way && is_repeated && (refetches || is_v3 || config.clean_start) {
+                subscriptions.after_backlog.insert(number);
+            } else {
+                subscriptions.request(number, rule, remote);
+            }
         }
-        // In MQTT 3, each SUBSCRIBE fetches the retained messages again.
-        let may_skip = are_known_to_exist && remote.version == Version::V3;
-        let needed = (1..).zip(rules).filter(|(_, rule)| !may_skip || rule.qos == QoS::AtMostOnce);
-        needed.for_each(|(number, rule)| self.request(number, rule, remote));
+        subscriptions
+    }
+
+    /// Sends the subscriptions that have waited for the backlog.
+    pub(super) fn request_deferred(&mut self, rules: &[Rule], remote: &mut RemoteConnection) {
+        while let Some(number) = self.after_backlog.pop_first() {
+            self.request(number, &rules[usize::from(number) - 1], remote);
+        }
     }
 
     /// Repeats the refused subscriptions, if that is due.
@@ -60,7 +99,7 @@ impl Subscriptions {
     }
 
     pub(super) fn are_answered(&self) -> bool {
-        self.are_requested && self.unanswered.is_empty()
+        self.after_backlog.is_empty() && self.unanswered.is_empty()
     }
 
     pub(super) fn refusal(&self) -> Option<&String> {
@@ -70,8 +109,7 @@ impl Subscriptions {
     /// Each filter gets a packet of its own, because some brokers limit the filters of a SUBSCRIBE.
     fn request(&mut self, number: u16, rule: &Rule, remote: &mut RemoteConnection) {
         let mut filter = rule.subscription();
-        if rule.qos == QoS::AtMostOnce {
-            // The remote broker queues nothing for this rule, so retained messages may have been missed.
+        if self.refetching.contains(&number) {
             filter.options.retain_handling = RetainHandling::Always;
         }
         let id = PacketId::new(number).expect("rules are numbered from 1");

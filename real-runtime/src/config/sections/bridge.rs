@@ -33,7 +33,7 @@ section! {
         /// The addresses to try in turn if `address` fails, such as the other members of a remote cluster.
         pub(crate) fallback_addresses: Vec<Address> = Vec::new(),
         /// The topic filters of the messages to send. An entry may be a table with `filter` and its own `qos`,
-        /// `local_prefix` and `remote_prefix`. The first matching entry applies.
+        /// `local_prefix` and `remote_prefix`. The first matching entry maps the topic.
         #[example = "[\"lab/#\"]"]
         pub(crate) out: Vec<RuleOption> = Vec::new(),
         /// Like `out`, for the messages to receive.
