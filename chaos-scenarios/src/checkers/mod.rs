@@ -193,11 +193,12 @@ pub const ALL: &[Checker] = &[
     backup::RESTORE_COMPLETES,
     backup::RESTORE_LOSES_NOTHING,
     backup::RESTORE_ADDS_NOTHING,
+    messages::UNALTERED,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others
 /// assume a single cluster, or would object to the QoS 1 duplicates and the delays that a bridge may cause.
-const ACROSS_BRIDGES: [u8; 13] = [
+const ACROSS_BRIDGES: [u8; 14] = [
     delivery::ACK_OWNED.number,
     delivery::NO_SILENT_DROP.number,
     qos2::QOS2_NO_DUPLICATE.number,
@@ -211,6 +212,7 @@ const ACROSS_BRIDGES: [u8; 13] = [
     CONVERGES,
     acknowledgements::WELL_FORMED.number,
     causes::NODE_FAILURE_JUSTIFIED.number,
+    messages::UNALTERED.number,
 ];
 
 /// Judges a run by all checkers that apply to it, in the order of their numbers.

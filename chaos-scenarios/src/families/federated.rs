@@ -6,11 +6,11 @@ use super::builder::ScenarioBuilder;
 use crate::architectures;
 use broker_core::ids::NodeId;
 use sim::history::Qos;
-use sim::scenario::{FaultKind, NodeSpec, Scenario, Span};
+use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, Scenario, Span};
 
 /// Each family, with the name of its architecture.
-pub(super) const ALL: [(&str, ScenarioFamily); 3] =
-    [("flooding", ONE_MESSAGE), ("routes", TWO_SESSIONS), ("routes", RESTART)];
+pub(super) const ALL: [(&str, ScenarioFamily); 4] =
+    [("flooding", ONE_MESSAGE), ("routes", TWO_SESSIONS), ("routes", RESTART), ("tree", LARGE_PAYLOADS)];
 
 const ONE_MESSAGE: ScenarioFamily = ScenarioFamily::new(
     "flooding/one-message",
@@ -31,6 +31,13 @@ const RESTART: ScenarioFamily = ScenarioFamily::new(
     "a restarted node does not advertise its sessions' subscriptions again",
     "ours",
     restart,
+);
+
+const LARGE_PAYLOADS: ScenarioFamily = ScenarioFamily::new(
+    "tree/large-payloads",
+    "the tree changes while a message is half transmitted on a slow link",
+    "ours",
+    large_payloads,
 );
 
 fn one_message(seed: u64) -> Scenario {
@@ -85,6 +92,23 @@ fn restart(seed: u64) -> Scenario {
     builder.prefer_node(publisher, NodeId(2));
     builder.publish(18_000, publisher, "t/a", Qos::AtLeastOnce);
     builder.ends(19_000)
+}
+
+fn large_payloads(seed: u64) -> Scenario {
+    let mut builder = three_nodes(LARGE_PAYLOADS.name, "tree", seed);
+    builder.scenario.topology.peers.bytes_per_ms = 100;
+    let (publisher, subscriber) = (builder.clean("publisher"), builder.clean("subscriber"));
+    builder.prefer_node(publisher, NodeId(2));
+    builder.prefer_node(subscriber, NodeId(3));
+    builder.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
+    // The edge between the clients' nodes exists only while the root is down.
+    let back_ms = builder.ms(3_000, 3_500);
+    builder.fault(1_000, back_ms, FaultKind::Kill { node: NodeId(1) });
+    for at_ms in (2_900..5_000).step_by(100) {
+        let publish = PublishSpec { payload_bytes: Some(8_000), ..PublishSpec::new("t/a", Qos::AtLeastOnce) };
+        builder.at(at_ms, publisher, Action::Publish(publish));
+    }
+    builder.ends(6_000)
 }
 
 /// Three nodes with some milliseconds of latency between them.

@@ -32,6 +32,7 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
         }
     }
     if federation.policy != RoutingPolicy::Routes {
+        scenario.steps.iter_mut().for_each(|step| forward_large_payloads(&mut step.action));
         scenario.steps.retain(|step| !subscribes_to_local_topics(&step.action));
         let mut homes = BTreeMap::new();
         for client in &mut scenario.clients {
@@ -49,6 +50,23 @@ pub(crate) fn in_architecture(mut scenario: Scenario, kind: Architecture) -> Sce
     }
     shift(&mut scenario);
     scenario
+}
+
+/// Moves large payloads to topics that flooding nodes forward. `#` matches those, so the payloads shrink, to a
+/// size that still takes a frame of its own.
+fn forward_large_payloads(action: &mut Action) {
+    match action {
+        Action::Publish(publish) if publish.topic.starts_with("$large/") => {
+            publish.topic.remove(0);
+            publish.payload_bytes = publish.payload_bytes.map(|bytes| bytes.min(3_000));
+        }
+        Action::Subscribe { filters, .. } => {
+            for subscription in filters.iter_mut().filter(|subscription| subscription.filter == "$large/+") {
+                subscription.filter = "large/+".into();
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Whether `action` subscribes to client topics that begin with `$`. Flooding nodes do not forward them.

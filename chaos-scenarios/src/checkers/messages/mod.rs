@@ -1,17 +1,19 @@
-//! Exact delivery: a session receives each publisher's messages without gaps and without extras.
+//! Exact delivery: a session receives each publisher's messages unaltered, without gaps or extras.
 //!
 //! These checkers need neither a session that is at rest nor a calm run, because a later delivery
-//! proves that the earlier ones were due. They rely on guarantees of this broker that go beyond MQTT.
+//! proves that the earlier ones were due. Most rely on guarantees of this broker that go beyond MQTT.
 
 mod context;
 mod extras;
 mod gaps;
+mod integrity;
 mod observed_writes;
 mod stability;
 
 pub(crate) use context::add_context;
 pub(super) use extras::NO_EXTRA_DELIVERY;
 pub(super) use gaps::NO_GAP;
+pub(super) use integrity::UNALTERED;
 pub(super) use observed_writes::observed_writes;
 
 use crate::model::{Conn, Model};
