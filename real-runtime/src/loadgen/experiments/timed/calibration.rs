@@ -16,10 +16,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// The clusters, as architecture and size.
-const CLUSTERS: [(&str, u32); 7] = [
+const CLUSTERS: [(&str, u32); 8] = [
     ("centralized", 1),
     ("ownership", 3),
     ("ownership", 9),
+    ("single-log", 3),
     ("single-log", 9),
     ("routes", 3),
     ("routes", 9),
