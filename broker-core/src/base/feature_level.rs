@@ -3,6 +3,8 @@
 //! During a rolling upgrade, the members of a cluster run different versions. Each new format or
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
+//!
+//! Levels 1 to 3 are released, and must not change. The next new format starts level 4.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,7 +21,8 @@ impl FeatureLevel {
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
     /// The replica count can change, shards know the read rules of shared subscribers, and members
-    /// exchange their cluster identity, disk space and status.
+    /// exchange their cluster identity, disk space and status. Also adds message segments, replicated
+    /// settings, the shard key and bridges.
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::THIRD;

@@ -7,8 +7,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
-/// Golden files with the encodings introduced at each feature level. Existing lines must never
-/// change.
+/// Golden files with the encodings introduced at each feature level. The files of released levels
+/// must never change.
 const GOLDEN_FILES: [&str; 3] = [
     include_str!("../../../tests/formats/9b8caab.txt"),
     include_str!("../../../tests/formats/level-2.txt"),
@@ -54,7 +54,8 @@ pub(crate) fn hold<T: Debug>(
     let missing: Vec<String> = new.iter().map(line).filter(|line| !is_stored(line)).collect();
     assert!(
         missing.is_empty(),
-        "broker-core/tests/formats/level-3.txt lacks these lines. If it has others of the same name, {CHANGED}:\n{}",
+        "broker-core/tests/formats lacks these lines. Level 3 is released, so they belong in level-4.txt. \
+         If there are others of the same name, {CHANGED}:\n{}",
         missing.join("\n")
     );
 }
@@ -141,6 +142,14 @@ fn bytes_of(hex: &str) -> Bytes {
 fn hex_of(chunks: &[Bytes]) -> String {
     let hex = |chunk: &Bytes| chunk.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     chunks.iter().map(hex).collect::<Vec<_>>().join(",")
+}
+
+#[test]
+fn released_levels_get_no_new_formats() {
+    let is_value = |line: &&str| !line.is_empty() && !line.starts_with('#');
+    let counts = GOLDEN_FILES.map(|file| file.lines().filter(is_value).count());
+    assert_eq!(counts[..3], [301, 34, 71], "a new format needs a new feature level");
+    assert_eq!(counts.len(), usize::from(FeatureLevel::NEWEST.number()), "each level has a golden file");
 }
 
 const VERSIONS: Versions = Versions(&[(3, FeatureLevel::FIRST), (7, FeatureLevel::new(3))]);

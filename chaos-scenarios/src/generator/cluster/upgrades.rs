@@ -7,7 +7,8 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
-/// The newest level of each released program.
+/// The newest level of each released program that is below [`FeatureLevel::NEWEST`]. An upgrade
+/// within one level is only a restart here, so level 3 joins this list when level 4 begins.
 const RELEASED: [FeatureLevel; 2] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS];
 
 /// Lets half of the scenarios for several nodes start with older programs. Everything else in these
@@ -62,6 +63,11 @@ pub(crate) fn upgrade(seed: u64, node: NodeId, orderly: bool) -> FaultKind {
 mod tests {
     use super::{FeatureLevel, NodeId, RELEASED, upgrade};
     use std::collections::BTreeSet;
+
+    #[test]
+    fn every_older_level_is_upgraded_from() {
+        assert!(RELEASED.map(FeatureLevel::number).into_iter().eq(1..FeatureLevel::NEWEST.number()));
+    }
 
     #[test]
     fn clusters_start_from_each_released_level_and_from_both_at_once() {

@@ -25,7 +25,7 @@ impl FoundingKey {
     /// The key of new clusters.
     pub const DEFAULT: FoundingKey = FoundingKey { levels: 2, is_explicit: false };
 
-    /// The key of the released versions.
+    /// The key of clusters that were founded below feature level 3.
     pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
 
     /// Applies the key to a founder's directory. The caller records the directory of a first start.
