@@ -1,7 +1,7 @@
 //! What scripts and programs rely on since a release still works: commands and flags, options, lines
 //! of output, exit codes, names under `$SYS`, and recipes. The lists are data in
 //! `tests/fixtures/COMMIT/programs`, and nothing is taken out of them. `docs/compatibility.md`
-//! says what is promised. What `chaos` is told is in `chaos-scenarios/tests/support/promised.rs`.
+//! says what is promised. What `chaos` is told is in `chaos-scenarios/tests/documents/promised.rs`.
 
 use crate::fixtures::releases::RELEASES;
 use broker_core::codec::packet::{
@@ -75,8 +75,11 @@ fn every_released_option_is_still_in_its_section() {
             options.insert(format!("{section} {name}").trim_start().to_owned());
         }
     }
-    let released = include_str!("../fixtures/0726505/programs/options.txt").lines();
-    let missing: Vec<&str> = released.filter(|option| !options.contains(*option)).collect();
+    let released = concat!(
+        include_str!("../fixtures/0726505/programs/options.txt"),
+        include_str!("../fixtures/8076adcb/programs/options.txt")
+    );
+    let missing: Vec<&str> = released.lines().filter(|option| !options.contains(*option)).collect();
     assert!(missing.is_empty(), "`quorate config --markdown` lacks {missing:?}");
 }
 

@@ -78,8 +78,8 @@ struct Done {
     published: Duration,
     /// The longest time in which a subscriber received nothing.
     received: Duration,
-    /// From the last node's being ready until all knew of the new level.
-    rose_in: Duration,
+    /// From the last node's being ready until all knew of the new level, if the level rose.
+    rose_in: Option<Duration>,
 }
 
 impl std::fmt::Display for Done {
@@ -87,11 +87,14 @@ impl std::fmt::Display for Done {
         let Done { steps, messages, lost, doubled, .. } = self;
         write!(
             f,
-            "{steps}; {messages} messages, {lost} lost, {doubled} doubled, longest pause {} ms (publishers), {} ms (subscribers), at the new level after {} ms",
+            "{steps}; {messages} messages, {lost} lost, {doubled} doubled, longest pause {} ms (publishers), {} ms (subscribers)",
             self.published.as_millis(),
             self.received.as_millis(),
-            self.rose_in.as_millis()
-        )
+        )?;
+        match self.rose_in {
+            Some(delay) => write!(f, ", at the new level after {} ms", delay.as_millis()),
+            None => write!(f, ", at the same level"),
+        }
     }
 }
 
@@ -131,7 +134,7 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
         let mut roll =
             Roll { cluster: &mut cluster, binaries, stage, news: &news, rng, steps: String::new() };
         let order = ORDERS[usize::try_from(seed).expect("a small number") % ORDERS.len()];
-        done.rose_in = roll.through(order);
+        done.rose_in = roll.through(order, level);
         done.steps = roll.steps;
         stage.finish();
         let publishers = publishing.map(|thread| thread.join().expect("a publisher comes to its end"));
@@ -160,9 +163,9 @@ struct Roll<'a> {
 }
 
 impl Roll<'_> {
-    /// Replaces the program of each node; gives how long it took then until the cluster used all
-    /// that it can.
-    fn through(&mut self, order: [u8; 3]) -> Duration {
+    /// Replaces the program of each node. Returns how long the cluster then took to rise from
+    /// `old_level`, or `None` if that is still the newest level.
+    fn through(&mut self, order: [u8; 3], old_level: FeatureLevel) -> Option<Duration> {
         self.await_all();
         for node in order {
             if self.rng.chance(1, 2) {
@@ -174,12 +177,14 @@ impl Roll<'_> {
             self.restart(node, killed, "replaced");
         }
         // A node says it when it sees the cluster rise: nobody was started after that.
-        let begun = Instant::now();
-        await_level(self.cluster, FeatureLevel::NEWEST);
-        let rose_in = begun.elapsed();
+        let rose_in = (old_level < FeatureLevel::NEWEST).then(|| {
+            let begun = Instant::now();
+            await_level(self.cluster, FeatureLevel::NEWEST);
+            begun.elapsed()
+        });
         self.await_all();
         let last = self.any();
-        self.restart(last, true, "at the new level");
+        self.restart(last, true, "after the upgrade");
         rose_in
     }
 

@@ -1,5 +1,5 @@
 //! Checks the commands that scripts may use and the files that `chaos` must still read. Their lists
-//! are in `tests/fixtures/9b8caab/programs`. Nothing may be removed from these lists.
+//! are in `tests/fixtures/COMMIT/programs`. Nothing may be removed from these lists.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +17,9 @@ fn chaos(arguments: &[&str]) -> (Option<i32>, Vec<String>) {
 
 #[test]
 fn every_command_takes_its_flags() {
-    let commands = std::fs::read_to_string(data("commands.txt")).expect("it is in the repository");
+    let commands = ["commands.txt", "../../8076adcb/programs/commands.txt"]
+        .map(|list| std::fs::read_to_string(data(list)).expect("it is in the repository"))
+        .concat();
     for command in commands.lines().filter_map(|line| line.strip_prefix("chaos ")) {
         // With `--help`, `chaos` reads the arguments before it and does nothing else.
         let arguments: Vec<&str> = command.split(' ').chain(["--help"]).collect();

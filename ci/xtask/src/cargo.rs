@@ -132,6 +132,17 @@ pub(crate) fn release_quorate() -> Build {
     build("--release -p real-runtime --bin quorate", "release/quorate")
 }
 
+/// A released `quorate` on the dependencies of `cargo test`. Naming a test target gives the dependencies the same
+/// features, and `odd_machines` needs only one small crate.
+pub(crate) fn released_quorate_on_test_dependencies() -> Build {
+    let mut build = build("--profile test --bin quorate --test odd_machines", "debug/quorate");
+    // These depend on the workspace member `protobuf-build`, so they are compiled again in any case.
+    for package in ["raft", "raft-proto"] {
+        build.command.arg("--config").arg(format!("profile.test.package.{package}.opt-level=0"));
+    }
+    build
+}
+
 /// `chaos`, with `quorate` and `bench` next to it.
 pub(crate) fn release_binaries() -> Build {
     build("--release", "release/chaos")
@@ -179,6 +190,23 @@ pub(crate) fn rustdoc_json(crates: &[&str]) -> Command {
     command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
     command.env("RUSTC_BOOTSTRAP", "1");
     command.env("RUSTDOCFLAGS", "-Z unstable-options --output-format json --cap-lints allow");
+    command
+}
+
+/// Like [`rustdoc_json`], with hidden items. Otherwise rustdoc omits the items that are re-exported from a hidden module.
+pub(crate) fn rustdoc_json_with_hidden_items(crates: &[&str]) -> Command {
+    let mut command = rustdoc_json(crates);
+    command.env(
+        "RUSTDOCFLAGS",
+        "-Z unstable-options --output-format json --cap-lints allow --document-hidden-items",
+    );
+    command
+}
+
+/// Lists the libraries `crates` and their dependencies. The line of a local package ends with its path in parentheses.
+pub(crate) fn dependencies(crates: &[&str]) -> Command {
+    let mut command = cargo("tree --quiet --locked --edges normal --prefix none");
+    command.args(crates.iter().map(|name| format!("--package={}", name.replace('_', "-"))));
     command
 }
 

@@ -19,6 +19,6 @@ of building it. Needs tar, openssl, faketime and mosquitto's clients.";
 
 fn run(args: &[String]) -> Result<()> {
     let [commit] = args::positional(args)?;
-    let commit = commit.unwrap_or(released::COMMITS[released::COMMITS.len() - 1]);
-    cargo::make_fixtures_test().envs(released::test_environment(commit)?).run()
+    let commit = commit.unwrap_or(released::LAST);
+    cargo::make_fixtures_test().envs(released::test_environment(commit, released::build_optimised)?).run()
 }

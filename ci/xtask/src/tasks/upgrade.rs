@@ -11,14 +11,24 @@ const HELP: &str = "\
 Upgrades clusters of released commits to this tree under load.
 
 Usage: ci/upgrade [UPGRADES [COMMIT...]]
+       ci/upgrade --short
 
 Runs UPGRADES (default: 10) rolling upgrades from each COMMIT (default: every release). Three
 real nodes are replaced one by one, after a clean shutdown or `kill -9`, with more kills in
 between. Prints the lost and duplicated messages and the longest pause of each upgrade, and
 fails if a message was lost or duplicated. RELEASED=DIR uses the quorate in DIR instead of
-building it.";
+building it.
+
+--short runs one upgrade from the last release to the quorate of `cargo test`. It builds the
+release without optimisation, on the dependencies that `cargo test` has compiled.";
 
 fn run(args: &[String]) -> Result<()> {
+    if let [option, rest @ ..] = args
+        && option == "--short"
+    {
+        args::positional::<0>(rest)?;
+        return run_short();
+    }
     let upgrades: u64 = args.first().map_or(Ok(10), |text| args::number("UPGRADES", text))?;
     let named: Vec<&str> = args.iter().skip(1).map(String::as_str).collect();
     let commits = if named.is_empty() { released::COMMITS } else { &named };
@@ -32,7 +42,7 @@ fn run(args: &[String]) -> Result<()> {
 
     let current = cargo::release_quorate().run()?;
     for commit in commits {
-        let released = released::test_environment(commit)?;
+        let released = released::test_environment(commit, released::build_optimised)?;
         println!("upgrading from {commit}");
         cargo::rolling_upgrade_test()
             .envs(released)
@@ -41,4 +51,14 @@ fn run(args: &[String]) -> Result<()> {
             .run()?;
     }
     Ok(())
+}
+
+fn run_short() -> Result<()> {
+    let released = released::test_environment(released::LAST, released::build_unoptimised)?;
+    println!("upgrading from {}", released::LAST);
+    cargo::rolling_upgrade_test()
+        .envs(released)
+        .env_remove("BROKER_UNDER_TEST")
+        .env("QUORATE_UPGRADES", "1")
+        .run()
 }
