@@ -2,9 +2,12 @@
 //!
 //! `cargo check -p released-api` fails if a change would break a program written for a release.
 //! Restore the item in the `compat` module of its crate; do not edit the checks. Each module below
-//! is generated once, by `cargo xtask api COMMIT`. See `docs/compatibility.md`.
+//! is generated once, by `cargo xtask api COMMIT`, and omits the checks of earlier releases. See
+//! `docs/compatibility.md`.
 
 #![allow(warnings, clippy::all, reason = "generated code that never runs")]
 
 #[rustfmt::skip]
 mod release_0726505;
+#[rustfmt::skip]
+mod release_8076adcb;

@@ -36,30 +36,56 @@ pub(crate) struct Program {
     pub(crate) paths: usize,
     pub(crate) checks: usize,
     /// Items whose signature mentions a type without a public path. Fields and functions among them
-    /// are still checked by name.
+    /// are still checked by name, except generic methods.
     pub(crate) unchecked: Vec<String>,
+    /// The checks of the current path in earlier releases, without their serial numbers.
+    earlier: String,
 }
 
-/// Generates the checks for all public paths that start with `crate_name`.
-pub(crate) fn generate(api: &Api, crate_name: &str) -> Program {
+/// Generates the checks for all public paths that start with `crate_name`. Omits the checks
+/// that `earlier`, the generated source of earlier releases, has for the same path.
+pub(crate) fn generate(api: &Api, crate_name: &str, earlier: &str) -> Program {
     let imports = Imports::default();
     let mut program = Program::default();
+    let earlier = without_serial_numbers(earlier);
+    let paragraphs: Vec<&str> = earlier.split_inclusive("\n\n").collect();
     for export in api.exports.iter().filter(|export| export.path.split("::").next() == Some(crate_name)) {
         program.paths += 1;
-        program.source.push_str(&format!("\nuse {} as _;\n", export.path));
+        let import = format!("use {} as _;\n", export.path);
+        program.earlier =
+            paragraphs.iter().copied().filter(|paragraph| paragraph.starts_with(&import)).collect();
+        let (length, checks) = (program.source.len(), program.checks);
+        program.source.push_str(&format!("\n{import}"));
         if let Some(item) = export.item {
             let printer = Printer { api, imports: &imports, scope: item, self_type: "Self", elided: None };
             if program.item(printer, &export.path, item).is_none() {
                 program.unchecked.push(export.path.clone());
             }
         }
+        if program.checks == checks && !program.earlier.is_empty() {
+            program.source.truncate(length);
+        }
     }
     program.source.insert_str(0, &imports.into_source());
     program
 }
 
+/// Removes the numbers from the generated names `f12` and `Stub12`.
+fn without_serial_numbers(source: &str) -> String {
+    let mut result = String::new();
+    for character in source.chars() {
+        if !(character.is_ascii_digit() && (result.ends_with("fn f") || result.ends_with(" Stub"))) {
+            result.push(character);
+        }
+    }
+    result
+}
+
 impl Program {
     fn push(&mut self, line: &str) {
+        if self.earlier.contains(&format!("\n{}\n", without_serial_numbers(line))) {
+            return;
+        }
         self.checks += 1;
         self.source.push_str(line);
         self.source.push('\n');
@@ -264,7 +290,11 @@ impl Program {
                 .map(|result| self.push_function("", generics, &format!("(){result}"), &path)),
         };
         if checked.is_none() {
-            self.push_function("", generics, "()", &format!("let _ = {path};"));
+            // Without a call, the compiler cannot infer a method's own type parameters.
+            let own = list(&member.inner().1["generics"]["params"]);
+            if own.iter().all(|parameter| tagged(&parameter["kind"]).0 == "lifetime") {
+                self.push_function("", generics, "()", &format!("let _ = {path};"));
+            }
             self.unchecked.push(path);
         }
     }

@@ -31,14 +31,19 @@ impl<'a> Item<'a> {
         list(&self.json["attrs"]).iter().any(|attribute| attribute == "non_exhaustive")
     }
 
+    fn is_hidden(self) -> bool {
+        list(&self.json["attrs"]).iter().any(|attribute| attribute["other"] == "#[doc(hidden)]")
+    }
+
     /// Looks up an item of the same crate. Private items are absent.
     pub(crate) fn get(self, id: &Value) -> Option<Item<'a>> {
         let json = self.document["index"].get(id.to_string())?;
         Some(Item { document: self.document, json })
     }
 
+    /// The items with `ids`, except private and hidden ones.
     pub(crate) fn children(self, ids: &'a Value) -> impl Iterator<Item = Item<'a>> {
-        list(ids).iter().filter_map(move |id| self.get(id))
+        list(ids).iter().filter_map(move |id| self.get(id)).filter(|item| !item.is_hidden())
     }
 
     /// Identifies the item with `id`, which may belong to another crate.
@@ -76,10 +81,11 @@ pub(crate) struct Api<'a> {
 }
 
 impl<'a> Api<'a> {
-    /// Collects all public paths, except those at or below the `excluded` modules. `documents` lists
-    /// each crate after its dependencies.
-    pub(crate) fn new(documents: &'a [Value], excluded: &[&str]) -> Result<Self, String> {
-        let mut definitions = BTreeMap::new();
+    /// Collects all public paths of the `promised` crates, except those at or below the `excluded`
+    /// modules. `promised` lists each crate after its dependencies. `documents` also has the internal
+    /// crates whose items they re-export.
+    pub(crate) fn new(documents: &'a [Value], promised: &[&str], excluded: &[&str]) -> Result<Self, String> {
+        let (mut definitions, mut roots) = (BTreeMap::new(), BTreeMap::new());
         let mut api = Api { crate_names: Vec::new(), exports: Vec::new(), primary_paths: BTreeMap::new() };
         for document in documents {
             if document["format_version"] != FORMAT_VERSION {
@@ -93,9 +99,12 @@ impl<'a> Api<'a> {
                 definitions.extend(item.definition().map(|definition| (definition, item)));
             }
             let root = Item { document, json: &document["index"][document["root"].to_string()] };
-            let first = api.exports.len();
             api.crate_names.push(root.name());
-            api.walk(root, root.name(), &definitions, excluded)?;
+            roots.insert(root.name(), root);
+        }
+        for name in promised {
+            let first = api.exports.len();
+            api.walk(roots[name], name, &definitions, excluded)?;
 
             let mut exports: Vec<&Export> = api.exports[first..].iter().collect();
             exports.sort_by_key(|export| export.path.matches("::").count());
@@ -122,8 +131,15 @@ impl<'a> Api<'a> {
                     return Err(format!("{prefix} has a glob re-export, which this tool cannot follow"));
                 }
                 ("use", import) => {
-                    let foreign = || definitions.get(&child.definition_of(&import["id"])?).copied();
-                    (text(&import["name"]), child.get(&import["id"]).or_else(foreign))
+                    let (name, definition) = (text(&import["name"]), child.definition_of(&import["id"]));
+                    let item =
+                        child.get(&import["id"]).or_else(|| definitions.get(definition.as_ref()?).copied());
+                    if item.is_none() && definition.is_none_or(|definition| self.is_ours(&definition)) {
+                        return Err(format!(
+                            "rustdoc's output lacks the item that {prefix}::{name} re-exports"
+                        ));
+                    }
+                    (name, item)
                 }
                 _ => (child.name(), Some(child)),
             };
@@ -139,10 +155,13 @@ impl<'a> Api<'a> {
         Ok(())
     }
 
+    fn is_ours(&self, definition: &Definition) -> bool {
+        definition.path.split("::").next().is_some_and(|name| self.crate_names.contains(&name))
+    }
+
     /// The path by which a program can name an item; `None` if one of our items has no public path.
     pub(crate) fn public_path(&self, definition: &Definition) -> Option<String> {
-        let crate_name = definition.path.split("::").next()?;
-        if self.crate_names.contains(&crate_name) {
+        if self.is_ours(definition) {
             self.primary_paths.get(definition).cloned()
         } else {
             Some(third_party_path(&definition.path))
