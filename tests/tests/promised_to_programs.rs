@@ -180,6 +180,17 @@ fn mistakes_have_a_status_and_one_sentence() {
 }
 
 #[test]
+fn the_version_is_the_second_word_and_the_commit_follows() {
+    let line = run(&["--version"]).lines.concat();
+    let rest = line.strip_prefix(concat!("quorate ", env!("CARGO_PKG_VERSION"))).expect(&line);
+    let git_dir = concat!("--git-dir=", env!("CARGO_MANIFEST_DIR"), "/../.git");
+    let is_commit = |name: &str| tests::installed::runs("git", &[git_dir, "cat-file", "commit", name]);
+    // `HEAD` may have moved since the build.
+    let commit = rest.strip_prefix(" (").and_then(|rest| rest.strip_suffix(')'));
+    assert_eq!(commit.is_some_and(is_commit), is_commit("HEAD"), "{line}");
+}
+
+#[test]
 fn a_recipe_takes_its_keys() {
     let recipe = Recipe::load(&data("recipe.toml")).expect("it could be read before");
     assert_eq!((recipe.name.as_str(), recipe.nodes, recipe.settles_ms), ("ours", 2, 100));

@@ -46,7 +46,16 @@ const HELP_WIDTH: usize = 100;
 /// # Errors
 /// If the subcommand fails.
 pub fn run() -> Result<(), Failure> {
-    match command().try_get_matches() {
+    run_with_version(env!("CARGO_PKG_VERSION"))
+}
+
+/// Like [`run`], with the text for `--version`. The binary supplies the commit, so that a new commit
+/// does not recompile this library.
+///
+/// # Errors
+/// If the subcommand fails.
+pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
+    match command().version(version).try_get_matches() {
         Ok(matches) => dispatch(&matches),
         Err(error) => Err(import_mosquitto::advice_for(&error).unwrap_or_else(|| error.exit())),
     }

@@ -181,7 +181,8 @@ fn the_program_can_be_installed_by_its_name() {
     let main = read(&root().join("real-runtime/src/main.rs"));
     let is_path = |word: &&str| word.contains("::");
     let paths: Vec<&str> = main.split([' ', '(', '\n']).filter(is_path).collect();
-    let is_available = |path: &&str| path.starts_with("std::") || path.starts_with("real_runtime::");
+    let crates = ["std::", "quorate_version::", "real_runtime::"];
+    let is_available = |path: &&str| crates.iter().any(|name| path.starts_with(name));
     assert!(
         !paths.is_empty() && paths.iter().all(is_available),
         "add the dependencies of main.rs to real-runtime/quorate/Cargo.toml: {paths:?}"
@@ -310,7 +311,9 @@ fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
         // the folder.
         let package = package.trim_end_matches(" (proc-macro)");
         let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(self::package(folder)));
-        let ours = ours || package.contains("broker-core/protobuf-build");
+        let ours = ours
+            || package.contains("broker-core/protobuf-build")
+            || package.contains("real-runtime/version");
         assert!(ours || !package.contains('('), "{package} does not come from crates.io");
         assert!(is_allowed(licence, &allowed), "{package}: `{licence}` is not in the list of deny.toml");
     }

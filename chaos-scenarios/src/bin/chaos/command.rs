@@ -16,7 +16,7 @@ const HELP_WIDTH: usize = 100;
 pub(crate) fn command() -> Command {
     Command::new("chaos")
         .max_term_width(HELP_WIDTH)
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(quorate_version::version!())
         .about("Injects faults into the broker and checks its invariants. The same seed gives the same run")
         .after_help(
             "Examples:\n  chaos run --seeds 2000                run 2,000 single-node seeds\n  \
