@@ -143,6 +143,14 @@ pub(crate) fn released_quorate_on_test_dependencies() -> Build {
     build
 }
 
+/// Builds [`release_quorate`] for the target `triple`, and returns its path.
+pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBuf> {
+    let Build { mut command, program, .. } = release_quorate();
+    command.args(["--target", triple, "--config", &format!("target.{triple}.linker='{linker}'")]);
+    command.env("CARGO_TARGET_DIR", crate::files::absolute(target_dir())?).run()?;
+    Ok(target_dir().join(triple).join(program))
+}
+
 /// `chaos`, with `quorate` and `bench` next to it.
 pub(crate) fn release_binaries() -> Build {
     build("--release", "release/chaos")

@@ -4,6 +4,7 @@ mod api;
 mod count;
 mod coverage;
 mod determinism;
+mod dist;
 mod fixtures;
 mod fuzz;
 mod gallery;
@@ -33,6 +34,7 @@ pub(crate) const ALL: &[Task] = &[
     count::TASK,
     coverage::TASK,
     determinism::TASK,
+    dist::TASK,
     fixtures::TASK,
     fuzz::TASK,
     gallery::TASK,
