@@ -234,13 +234,14 @@ fn links_between_documents_lead_somewhere() {
 }
 
 #[test]
-fn the_readme_names_every_page() {
-    let readme = read(&root().join("README.md"));
-    let (_, contents) = readme.split_once("\n## Documentation\n").expect("it has a table of contents");
+fn the_index_names_every_page() {
+    assert!(read(&root().join("README.md")).contains("](docs/README.md)"), "the README links to the index");
+    let index = read(&root().join("docs/README.md"));
     let folders = ["docs", "docs/guide", "docs/reference", "docs/internals", "docs/report"];
     for page in folders.iter().flat_map(|folder| files_in(&root().join(folder), "md")) {
-        let page = relative(&page);
-        assert!(contents.contains(&format!("]({page})")), "the README's contents do not link to {page}");
+        let page = relative(&page).replacen("docs/", "", 1);
+        let is_listed = page == "README.md" || index.contains(&format!("]({page})"));
+        assert!(is_listed, "docs/README.md does not link to {page}");
     }
 }
 

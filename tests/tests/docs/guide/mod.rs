@@ -19,8 +19,9 @@ use tests::installed::skip;
 use tests::sources::{files_in, read, relative, root, rust_files};
 
 /// Words in commands, each with the external program that it needs.
-const EXTERNAL_PROGRAMS: [(&str, &str); 13] = [
+const EXTERNAL_PROGRAMS: [(&str, &str); 14] = [
     ("curl", "curl"),
+    ("dist", "dpkg-deb"),
     ("haproxy", "haproxy"),
     ("mosquitto", "mosquitto"),
     ("mosquitto_pub", "mosquitto_pub"),
@@ -56,6 +57,7 @@ pages! {
     chaos: "chaos.md",
     database: "database.md",
     deployment: "deployment.md",
+    install: "install.md",
     listeners: "listeners.md",
     monitoring: "monitoring.md",
     mosquitto: "mosquitto.md",

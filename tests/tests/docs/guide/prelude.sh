@@ -78,6 +78,9 @@ cargo() {
     'build --release' | 'build --release -p real-runtime --bin quorate')
         mkdir -p target/release && ln -sf "$QUORATE" target/release/quorate ;;
     'run --release --bin chaos -- '*) chaos "${@:6}" ;;
+    'xtask dist')
+        GZIP=-1 real-runtime/deploy/archive "$(real-runtime/deploy/debian/build "$QUORATE" target/dist)" &&
+            (cd target/dist && sha256sum quorate* >SHA256SUMS) ;;
     *) return 127 ;;
     esac
 }
