@@ -24,6 +24,7 @@ use crate::architecture::federated::Federated;
 use crate::architecture::ownership::FoundingKey;
 use crate::architecture::ownership::{MemberSetup, Ownership};
 use crate::auth::{AuthAnswer, AuthRequest, ClientIds, Permissions};
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::rng::Rng;
 use crate::base::time::{Duration, Instant, WallTime};
@@ -452,7 +453,7 @@ impl Broker for Node {
 
     fn states(&self) -> BTreeMap<ShardId, String> {
         let states = self.shard_states().into_iter();
-        states.map(|state| (state.shard(), format!("{state:#?}"))).collect()
+        states.map(|state| (state.shard(), format!("{state:#?}"))).collect_btree()
     }
 
     fn directory(&self) -> Option<&Directory> {

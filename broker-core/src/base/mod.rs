@@ -3,6 +3,7 @@
 
 pub mod backlog_policy;
 pub mod boxed_map;
+pub mod collect;
 pub mod feature_level;
 pub mod format;
 pub mod ids;

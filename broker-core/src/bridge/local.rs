@@ -3,6 +3,7 @@
 use super::config::Rule;
 use super::context::Context;
 use super::election::home_shard;
+use crate::base::collect::CollectBTree as _;
 use crate::codec::packet::{RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
 use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
 use crate::ids::{ConnId, PacketId, Position, ShardId};
@@ -107,7 +108,7 @@ impl LocalConnection {
             let queue = &state.participant(session?.incarnation)?.queue;
             Some((state.shard(), queue.base()..queue.tail()))
         };
-        cx.routing.machines().into_iter().filter_map(positions).collect()
+        cx.routing.machines().into_iter().filter_map(positions).collect_btree()
     }
 
     pub(super) fn send(&mut self, packet: &Packet) {

@@ -22,6 +22,7 @@ use crate::admin::AdminError;
 use crate::api::{Output, TimerKind};
 use crate::architecture::Architecture;
 use crate::architecture::admin::{Response, Responses};
+use crate::base::collect::CollectBTree as _;
 use crate::base::rng::Rng;
 use crate::event::Event;
 use crate::gateway::Gateway;
@@ -119,7 +120,7 @@ impl Bridges {
     /// The configured bridges, and those that have only a session or a queue in the shards that this node leads.
     pub(crate) fn statuses(&self, routing: &dyn Architecture) -> Vec<BridgeStatus> {
         let mut all: BTreeMap<&str, BridgeStatus> =
-            self.runners.iter().map(|runner| (runner.config.name.as_str(), runner.status())).collect();
+            self.runners.iter().map(|runner| (runner.config.name.as_str(), runner.status())).collect_btree();
         let unconfigured = |name: &&str| BridgeStatus { name: (*name).to_owned(), ..BridgeStatus::default() };
         for shard in routing.led_machines() {
             let detached = shard.sessions().filter(|session| session.gateway.is_none());

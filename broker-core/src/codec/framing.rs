@@ -232,7 +232,7 @@ impl FixedHeader {
 
     /// Builds the frame from `bytes`, which must be exactly this header and its body.
     fn frame(&self, mut bytes: Bytes) -> Frame {
-        debug_assert_eq!(bytes.len(), self.frame_bytes());
+        assert_eq!(bytes.len(), self.frame_bytes());
         bytes.advance(self.header_bytes);
         Frame { packet_type: self.packet_type, flags: self.flags, body: bytes }
     }

@@ -7,6 +7,7 @@
 
 use super::directory::{Directory, MemberState, MetaOp};
 use super::layout;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use std::collections::BTreeMap;
 
@@ -69,13 +70,17 @@ impl<'a> Plan<'a> {
     fn new(directory: &'a Directory) -> Self {
         let ring = directory.ring();
         let groups = directory.assignments();
-        let mut load: BTreeMap<NodeId, usize> = directory.serving().map(|(node, _)| (node, 0)).collect();
+        let mut load: BTreeMap<NodeId, usize> =
+            directory.serving().map(|(node, _)| (node, 0)).collect_btree();
         for node in groups.values().flat_map(|assignment| &assignment.replicas) {
             *load.entry(*node).or_default() += 1;
         }
         Plan {
             directory,
-            preference: groups.keys().map(|group| (*group, layout::preference(&ring, *group))).collect(),
+            preference: groups
+                .keys()
+                .map(|group| (*group, layout::preference(&ring, *group)))
+                .collect_btree(),
             replicas: load.values().sum(),
             weight: directory.serving().map(|(_, member)| usize::from(member.weight.0)).sum(),
             load,

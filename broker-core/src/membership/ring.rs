@@ -5,6 +5,7 @@
 //! no keys move between the others.
 
 use super::xxh64::{HashDomain, hash};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +53,7 @@ impl Ring {
     /// Builds the ring of these members. Their order does not matter, except that the last entry
     /// wins if a node is listed twice.
     pub fn new(members: impl IntoIterator<Item = (NodeId, RingParams)>) -> Self {
-        let params: BTreeMap<NodeId, RingParams> = members.into_iter().collect();
+        let params: BTreeMap<NodeId, RingParams> = members.into_iter().collect_btree();
         let mut points: Vec<(u64, NodeId)> =
             params.iter().flat_map(|(node, node_params)| points_of(*node, node_params)).collect();
         // Ties between virtual nodes are broken by node ID, so every host builds the same ring.

@@ -2,6 +2,7 @@
 
 use super::convert::{change_to_raft, members_of, node_of, raft_id};
 use super::group::RaftGroup;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, Term};
 use crate::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use raft::INVALID_ID;
@@ -23,7 +24,7 @@ impl RaftGroup {
         let progress = self.raw.raft.prs().iter();
         let behind = progress
             .filter_map(|(id, progress)| Some((node_of(*id)?, last.saturating_sub(progress.matched))));
-        behind.collect()
+        behind.collect_btree()
     }
 
     /// Proposes a configuration change. The proposal is silently dropped if this replica is not the

@@ -1,5 +1,6 @@
 //! Raft group membership and configuration changes.
 
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::{FormatError, UNMARKED, Versions};
@@ -38,7 +39,7 @@ impl Configuration {
     /// Whether the configuration is valid: no node is listed twice in a role, no learner is also a
     /// voter, and there is a voter unless the configuration is empty, as on a joining replica.
     pub(crate) fn is_valid(&self) -> bool {
-        let is_distinct = |nodes: &[NodeId]| nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len();
+        let is_distinct = |nodes: &[NodeId]| nodes.iter().collect_btree::<BTreeSet<_>>().len() == nodes.len();
         [&self.voters, &self.outgoing, &self.learners].into_iter().all(|nodes| is_distinct(nodes))
             && self.voting().all(|voter| !self.learners.contains(&voter))
             && (!self.voters.is_empty() || (self.outgoing.is_empty() && self.learners.is_empty()))

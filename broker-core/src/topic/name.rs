@@ -30,11 +30,13 @@ impl TopicName {
     }
 
     /// Wraps text that is already validated, such as the topic of a decoded PUBLISH.
-    ///
-    /// # Panics
-    /// In debug builds, if `text` is not a valid topic name.
+    /// Simulations check the name again.
     pub(crate) fn of_parsed(text: ByteString) -> Self {
-        debug_assert!(TopicName::parse(text.clone()).is_ok(), "the topic name must already be validated");
+        audit!(
+            TopicName::parse(text.clone())
+                .map(drop)
+                .map_err(|error| format!("uses an unvalidated topic name; {error}"))
+        );
         TopicName(text)
     }
 

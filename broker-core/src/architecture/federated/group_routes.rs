@@ -7,6 +7,7 @@
 use super::frame::{Frame, send_frame};
 use super::local_subscriptions::Changes;
 use super::{FILTERS_PER_PACKET_MAX, Federated, subscribe_with_id, unsubscribe};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::codec::packet::RetainHandling;
 use crate::event::Event;
@@ -51,7 +52,7 @@ impl Federated {
 
     /// The filters of the local groups, without their share names.
     pub(super) fn group_filters(&self) -> BTreeSet<ByteString> {
-        self.local_groups.advertised().keys().map(|group| group.as_str().into()).collect()
+        self.local_groups.advertised().keys().map(|group| group.as_str().into()).collect_btree()
     }
 
     /// Merges the changes of filters and groups into one advertisement for older peers.
@@ -93,7 +94,7 @@ impl Federated {
         }
         let mut ended = with(None);
         if all && let Some(session) = self.local.shard_state().session_of(&self.name_of(peer)) {
-            let listed: BTreeSet<&ByteString> = groups.iter().map(|(text, _)| text).collect();
+            let listed: BTreeSet<&ByteString> = groups.iter().map(|(text, _)| text).collect_btree();
             let known = session.subscriptions.keys().filter(|filter| filter.share().is_some());
             ended.extend(known.map(text_of).filter(|text| !listed.contains(text)));
         }

@@ -1,5 +1,6 @@
 //! Tracks the shared subscriptions of local clients, which are advertised to peers.
 
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::Incarnation;
 use crate::codec::packet::QoS;
 use crate::message::is_node;
@@ -24,7 +25,7 @@ impl LocalGroups {
         // Shared filters sort last.
         let current = state.participant(session).into_iter().flat_map(|it| it.routes.keys().rev());
         let current = current.take_while(|filter| filter.share().is_some());
-        for group in known.chain(current).cloned().collect::<BTreeSet<_>>() {
+        for group in known.chain(current).cloned().collect_btree::<BTreeSet<_>>() {
             self.update(session, group, state);
         }
     }

@@ -8,6 +8,7 @@ use super::migration_state::{
     SessionChunk,
 };
 use crate::api::Output;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::base::time::Duration;
 use crate::codec::ReasonCode;
@@ -227,7 +228,7 @@ impl Federated {
                         connect.waits_for.remove(&peer);
                         if !session_chunk.moved.subscriptions.is_empty() {
                             let established = self.links.iter().filter(|(_, link)| link.conn().is_some());
-                            connect.unconfirmed_peers = established.map(|(peer, _)| *peer).collect();
+                            connect.unconfirmed_peers = established.map(|(peer, _)| *peer).collect_btree();
                             connect.confirmation_deadline = gateway.now() + ROUTE_TIMEOUT;
                         }
                     }

@@ -29,6 +29,7 @@ mod tree_forwarding;
 
 use super::centralized::Centralized;
 use crate::api::{Federation, Forward, Output, RoutingPolicy, TimerKind};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, NodeId, PacketId};
 use crate::base::limits::Limits;
 use crate::base::time::{Duration, Instant};
@@ -121,7 +122,7 @@ impl Federated {
             boot_epoch,
             local,
             federation,
-            links: peers.into_iter().map(|peer| (peer, PeerLink::new())).collect(),
+            links: peers.into_iter().map(|peer| (peer, PeerLink::new())).collect_btree(),
             last_conn: ConnId(FIRST_CONN),
             receive_max: limits.receive_max,
             packet_bytes_max: limits.peer_packet_bytes_max(),
@@ -156,7 +157,7 @@ impl Federated {
     /// Ends the sessions of nodes that are no longer members, because their queues would never
     /// drain.
     fn remove_former_members(&mut self, gateway: &mut Gateway) {
-        let names: BTreeSet<ByteString> = self.links.keys().map(|peer| self.name_of(*peer)).collect();
+        let names: BTreeSet<ByteString> = self.links.keys().map(|peer| self.name_of(*peer)).collect_btree();
         let client_ids = self.local.shard_state().sessions().map(|session| session.client_id.clone());
         let former: Vec<ByteString> =
             client_ids.filter(|client_id| is_node(client_id) && !names.contains(client_id)).collect();

@@ -5,6 +5,7 @@
 //! shortest paths from the node with the lowest identifier. An edge carries messages only while
 //! both ends agree on the topology, which prevents loops.
 
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::base::rng::mix;
 use serde::{Deserialize, Serialize};
@@ -72,7 +73,7 @@ impl Tree {
                 (*parent == self.own).then_some(*node)
             }
         };
-        (reached.iter().filter_map(is_edge).collect(), topology_hash)
+        (reached.iter().filter_map(is_edge).collect_btree(), topology_hash)
     }
 
     /// Returns all reachable nodes, each with its parent in the tree rooted at the lowest

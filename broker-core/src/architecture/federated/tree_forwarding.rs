@@ -6,6 +6,7 @@ use super::retained_replication::retain_handling_for;
 use super::tree::{Tree, View};
 use super::{ALL_TOPICS, Federated, REQUEST_ID, inject_packet, subscribe};
 use crate::api::Output;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, NodeId};
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{Packet, Unsubscribe, UserProperties};
@@ -94,7 +95,7 @@ impl TreeForwarding {
             return;
         }
         self.due = None;
-        if self.tree.set_links(self.conns.keys().copied().collect()) {
+        if self.tree.set_links(self.conns.keys().copied().collect_btree()) {
             self.changed.insert(own);
         }
         let (edges, topology_hash) = self.tree.edges();
@@ -122,7 +123,7 @@ impl TreeForwarding {
     /// same tree.
     fn agreeing(&self) -> BTreeMap<NodeId, ConnId> {
         let agrees = |peer: &NodeId| self.topology_hashes.get(peer) == Some(&self.topology_hash);
-        self.conns.iter().filter(|(peer, _)| agrees(peer)).map(|(peer, conn)| (*peer, *conn)).collect()
+        self.conns.iter().filter(|(peer, _)| agrees(peer)).map(|(peer, conn)| (*peer, *conn)).collect_btree()
     }
 }
 
@@ -132,7 +133,7 @@ impl Federated {
         let Some(spanning_tree) = &mut self.spanning_tree else { return };
         let now = gateway.now();
         let conns = self.links.iter().filter_map(|(peer, link)| Some((*peer, link.conn()?)));
-        spanning_tree.on_conns(conns.collect(), now);
+        spanning_tree.on_conns(conns.collect_btree(), now);
         spanning_tree.advertise_changes(self.own, now, |peer, frame| {
             gateway.output(Output::SendPeer { peer, frame: frame.encode(&[]) });
         });
@@ -149,7 +150,7 @@ impl Federated {
         let Some(spanning_tree) = &mut self.spanning_tree else { return };
         let agreeing = spanning_tree.agreeing();
         let edges = agreeing.iter().filter(|(peer, _)| spanning_tree.edges.contains(peer));
-        let forwarding: BTreeMap<NodeId, ConnId> = edges.map(|(peer, conn)| (*peer, *conn)).collect();
+        let forwarding: BTreeMap<NodeId, ConnId> = edges.map(|(peer, conn)| (*peer, *conn)).collect_btree();
         let before = std::mem::replace(&mut spanning_tree.forwarding, forwarding.clone());
         let ended = before.iter().filter(|(peer, conn)| spanning_tree.conns.get(peer) == Some(conn));
         let ended: Vec<ConnId> =

@@ -2,6 +2,7 @@
 //! offset from the node's wall clock.
 
 use super::Ownership;
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{ClockOffset, Instant, WallTime};
 use crate::gateway::outbound::queue_cache::Pushed;
@@ -29,7 +30,7 @@ impl Ownership {
         let clocks: Vec<_> = clocks.collect();
         // Feature level 1 has no offset records, and a member must remain able to downgrade.
         if stepped && self.directory.level() >= FeatureLevel::OWNED_SESSIONS {
-            self.log.set_clocks(clocks.into_iter().collect());
+            self.log.set_clocks(clocks.into_iter().collect_btree());
         }
     }
 }

@@ -8,6 +8,7 @@
 use super::Ownership;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::status::Status;
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::membership::{Assignment, Directory, META, MemberState};
@@ -56,7 +57,7 @@ impl Ownership {
         }
         let led =
             self.all_groups().filter_map(|group| Some((group, self.led_group(group)?.members().clone())));
-        let status = Status { linked: self.linked.clone(), led: led.collect() };
+        let status = Status { linked: self.linked.clone(), led: led.collect_btree() };
         let terms =
             self.all_groups().fold(0_u64, |sum, group| sum.wrapping_add(self.announced_leader(group).1));
         let current = (status, terms);
@@ -100,8 +101,8 @@ impl Ownership {
         let is_reachable = |node: &NodeId| *node == self.node || members.contains_key(node);
         Health {
             node: self.node,
-            members: members.keys().copied().collect(),
-            reachable: self.linked.iter().copied().filter(is_reachable).collect(),
+            members: members.keys().copied().collect_btree(),
+            reachable: self.linked.iter().copied().filter(is_reachable).collect_btree(),
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
             closed: closed.map(str::to_owned),
             ..Health::default()

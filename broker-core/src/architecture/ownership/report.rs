@@ -2,6 +2,7 @@
 //! messages, each through the shard that owns its topic.
 
 use super::Ownership;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use crate::gateway::{Gateway, LeaderTotals};
 use crate::message::Message;
@@ -33,7 +34,7 @@ impl Ownership {
             let connected = |node: &NodeId| *node == self.node || self.up.contains(node);
             let behind = replica.group().replication_lag().into_iter();
             let behind = behind.map(|(node, entries)| (node, connected(&node).then_some(entries)));
-            ShardStats { behind: behind.collect(), ..summarize(&replica.state) }
+            ShardStats { behind: behind.collect_btree(), ..summarize(&replica.state) }
         });
         let GroupHealth { leader, term, .. } = self.group_health(shard);
         ShardView { shard, leader: if held.is_some() { Some(self.node) } else { leader }, term, held }

@@ -3,6 +3,7 @@
 use super::database::{Database, MessageId, QueueEntry, Session, Stage, StoredMessage};
 use crate::backup::file::Writer;
 use crate::backup::summary::{Header, Summary};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
@@ -113,7 +114,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
         database.retained.iter().for_each(|id| self.add_retained(*id));
         self.route_inbound();
         let entries = database.sessions.values().flat_map(|session| &session.entries);
-        let used: BTreeSet<_> = entries.map(|entry| &entry.message).chain(&database.retained).collect();
+        let used: BTreeSet<_> = entries.map(|entry| &entry.message).chain(&database.retained).collect_btree();
         for (id, StoredMessage { message, .. }) in &database.messages {
             if !used.contains(id) && !is_statistic(message) {
                 let cause =

@@ -8,6 +8,7 @@ use super::error::BackupError;
 use super::file::Writer;
 use super::summary::{Header, SettingsEntries, Summary};
 use crate::admin::Settings;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::time::{ClockOffset, WallTime};
 use crate::membership::Placement;
@@ -179,5 +180,5 @@ fn rebuild_sessions(shards: &Shards) -> BTreeMap<ByteString, SessionBackup> {
         session.subscriptions.dedup_by(|one, other| one.0 == other.0);
         (session.client_id.clone(), session)
     });
-    sessions.collect()
+    sessions.collect_btree()
 }

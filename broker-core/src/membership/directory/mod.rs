@@ -16,6 +16,7 @@ use super::Placement;
 use super::layout;
 use super::ring::{Ring, RingParams, Weight};
 use super::settings::{ChangeId, Settings, SettingsChange};
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -192,7 +193,7 @@ impl Directory {
             nodes.sort_unstable();
             (group, Assignment { replicas: nodes, epoch: 0, settled: true })
         });
-        directory.assignments = assignments.collect();
+        directory.assignments = assignments.collect_btree();
         // With few Raft groups, consistent hashing spreads replicas unevenly, so rebalance them.
         while let Some(op) = directory.next_op() {
             directory.apply(&op).expect("planned operations are never refused");

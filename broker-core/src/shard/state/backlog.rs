@@ -2,6 +2,7 @@
 
 use super::ShardState;
 use super::topics::Topics;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, Offset, Position};
 use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
@@ -65,7 +66,7 @@ impl Topics {
         match op {
             BacklogOp::SetPolicy(policy) => {
                 if !self.messages.seals() {
-                    self.messages.unpin_except(&self.pinned_offsets().collect());
+                    self.messages.unpin_except(&self.pinned_offsets().collect_btree());
                 }
                 self.messages.segments.policy = Some(*policy);
             }

@@ -1,5 +1,6 @@
 //! The health of one Raft group.
 
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -52,7 +53,8 @@ impl GroupHealth {
         outgoing: &[NodeId],
         is_reachable: impl Fn(NodeId) -> bool,
     ) -> Self {
-        let reachable = voters.iter().chain(outgoing).copied().filter(|voter| is_reachable(*voter)).collect();
+        let reachable =
+            voters.iter().chain(outgoing).copied().filter(|voter| is_reachable(*voter)).collect_btree();
         let (voters, outgoing) = (voters.to_vec(), outgoing.to_vec());
         let mut health = GroupHealth { group, voters, outgoing, reachable, ..GroupHealth::default() };
         health.set_leader(None);

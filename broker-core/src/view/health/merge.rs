@@ -1,6 +1,7 @@
 //! Merges the observations of several nodes into the health of the cluster.
 
 use super::{GroupHealth, GroupState, Health, Problem};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 
 impl Health {
@@ -22,12 +23,12 @@ impl Health {
             let mut others = trusted.iter().filter(|other| other.node != *member).peekable();
             others.peek().is_none() || others.any(|other| other.reachable.contains(member))
         };
-        merged.reachable = merged.members.iter().copied().filter(is_reachable).collect();
+        merged.reachable = merged.members.iter().copied().filter(is_reachable).collect_btree();
         let is_healthy = |node: &NodeId| merged.reachable.contains(node) && !merged.is_broken(*node);
         let missing = trusted.iter().filter(|one| is_healthy(&one.node)).flat_map(|one| {
             one.unreachable().filter(is_healthy).map(|peer| (one.node.min(peer), one.node.max(peer)))
         });
-        merged.missing_links = missing.collect();
+        merged.missing_links = missing.collect_btree();
         for group in &mut merged.groups {
             if let Some(best) = most_reliable(group, &trusted) {
                 group.clone_from(best);

@@ -3,6 +3,7 @@
 //! To add a kind of problem, add an arm to [`HealthLog::note`]. Every consumer of the health model
 //! handles all kinds alike.
 
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::NodeId;
 use crate::event::{DropReason, Event};
 use bytestring::ByteString;
@@ -167,7 +168,7 @@ impl HealthLog {
             Subject::Own | Subject::RefusedBy(_) => ((own, *kind), text),
             Subject::Peer(peer) => ((*peer, *kind), text),
         });
-        let distinct: BTreeMap<_, _> = by_node.collect();
+        let distinct: BTreeMap<_, _> = by_node.collect_btree();
         distinct.into_iter().map(|((node, kind), text)| Problem {
             node,
             kind: kind.to_owned(),

@@ -5,6 +5,7 @@
 use crate::architecture::ownership::Ownership;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
 use crate::raft::Role;
@@ -208,8 +209,10 @@ impl Ownership {
         // The whole list is checked again before an installation, because files may have been lost since.
         if std::mem::replace(snapshot, index) != index || wanted.is_empty() || (is_sweep && index.is_none()) {
             *wanted = match deferred {
-                Some((_, segments)) => segments.iter().copied().filter(|id| !files.has(*id)).collect(),
-                None => files.damaged().filter(|id| replica.state.segments().get(*id).is_some()).collect(),
+                Some((_, segments)) => segments.iter().copied().filter(|id| !files.has(*id)).collect_btree(),
+                None => {
+                    files.damaged().filter(|id| replica.state.segments().get(*id).is_some()).collect_btree()
+                }
             };
             wanted.retain(|id| !obsolete.contains(id));
         }

@@ -7,6 +7,7 @@ use crate::api::{ClusterSetup, Output};
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::architecture::ownership::replica::ShardReplica;
 use crate::architecture::ownership::{MemberOpenError, Ownership};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{NodeId, ShardId};
 use crate::event::Event;
 use crate::gateway::Gateway;
@@ -71,7 +72,7 @@ impl Ownership {
         let serves =
             standing.map_or(!self.directory.is_former(self.node), |state| state == MemberState::Serving);
         gateway.set_draining(!serves);
-        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect();
+        let members = members.iter().map(|(node, member)| (*node, member.address.clone())).collect_btree();
         gateway.output(Output::Members { version: self.directory.version(), members });
     }
 

@@ -14,6 +14,7 @@ use super::Ownership;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::status::DiskStatus;
 use crate::architecture::disk_quota::ENTRY_BYTES;
+use crate::base::collect::CollectBTree as _;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
 use crate::base::time::{Duration, Instant};
@@ -167,7 +168,7 @@ impl Ownership {
             let limit = shard_limit(assigned.replicas.len(), linked.map(|node| status(*node)).collect())?;
             Some((*shard, limit))
         });
-        self.shard_client.admission.limits = limits.collect();
+        self.shard_client.admission.limits = limits.collect_btree();
         self.shard_client.admission.full_leaders.retain(|node, _| status(*node).is_full);
     }
 

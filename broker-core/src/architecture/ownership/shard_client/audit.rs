@@ -6,6 +6,7 @@
 use super::ShardClient;
 use super::client::ClientState;
 use super::stream::{OnAnswer, RequestStream};
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{ConnId, ShardId};
 use crate::gateway::Gateway;
 use crate::gateway::connected_client::ConnectedClient;
@@ -132,7 +133,7 @@ impl ShardClient {
             .chain(held.filter_map(|held| held.unlogged_id))
             .filter(is_current)
             .map(|id| id.number)
-            .collect();
+            .collect_btree();
         stream.unlogged.audit(&retries).map_err(|problem| format!("{problem} in shard {shard}"))
     }
 }

@@ -4,6 +4,7 @@ use super::ShardClient;
 use super::gather::GatherPart;
 use super::stream::{OnAnswer, RequestStream, Tag};
 use crate::architecture::inspect::StreamView;
+use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Position, ShardId, Term};
 use crate::gateway::Gateway;
 use crate::shard::{Attachment, GatewayId};
@@ -32,7 +33,8 @@ impl RequestStream {
             OnAnswer::Part { part: GatherPart::HubSubscribe { tag, .. }, .. } => Some(*tag),
             _ => None,
         });
-        let pending: BTreeSet<u64> = unanswered.chain(self.tags_end.iter().map(|(_, tag)| *tag)).collect();
+        let pending: BTreeSet<u64> =
+            unanswered.chain(self.tags_end.iter().map(|(_, tag)| *tag)).collect_btree();
         self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, Tag { conn, .. })| {
             Err(format!(
                 "keeps the retained-message tag of an answered subscription; it belongs to connection {conn} in \
