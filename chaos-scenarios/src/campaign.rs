@@ -15,8 +15,9 @@ pub mod result_file;
 pub use summary::Summary;
 
 use crate::families::{self, ScenarioFamily};
+use crate::regressions;
+use crate::situations;
 use crate::trial::{self, Ending, Trial};
-use crate::{regressions, situations};
 use sans_io_sim::search::{Runner, Schedule, Target};
 use std::collections::{BTreeMap, BTreeSet};
 

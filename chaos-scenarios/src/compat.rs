@@ -13,10 +13,6 @@ pub(crate) mod modules {
     }
 }
 
-pub(crate) mod checkers {
-    pub use crate::checkers::Violation as Because;
-}
-
 pub(crate) mod compare {
     pub use crate::compare::FaultClass as Trouble;
 }
@@ -32,12 +28,6 @@ pub(crate) mod subprocess {
 #[cfg(not(madsim))]
 pub(crate) mod process {
     pub use crate::engines::process::{AbortOn as Watch, ProcessOptions as Means};
-}
-
-pub(crate) mod model {
-    pub use crate::model::{
-        FaultTimeline as Ground, LifetimeId as LifeNo, RecordIndex as Place, SessionLifetime as Life,
-    };
 }
 
 pub(crate) mod trial {

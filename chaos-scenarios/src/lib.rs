@@ -19,13 +19,10 @@
 //! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
 //! ```
 
-pub mod architectures;
 pub mod campaign;
 pub mod case;
-pub mod checkers;
 pub mod compare;
 mod compat;
-pub mod coverage;
 pub mod deployment;
 #[doc(hidden)]
 pub mod diagnosis;
@@ -37,20 +34,21 @@ pub mod families;
 #[doc(hidden)]
 pub mod fault_free;
 pub mod generator;
-#[doc(hidden)]
-pub mod latency;
-pub mod model;
 pub mod regressions;
 pub mod report;
 pub mod scenario_file;
 pub mod seeded_bugs;
 pub mod shrink;
-pub mod situations;
 #[doc(hidden)]
 pub mod study;
 pub mod trial;
 pub mod why;
 mod wire;
+
+#[doc(hidden)]
+pub use chaos_checkers::latency;
+#[doc(inline)]
+pub use chaos_checkers::{architectures, checkers, coverage, model, situations};
 
 #[doc(hidden)]
 pub use crate::compat::modules::*;

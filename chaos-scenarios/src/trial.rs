@@ -293,3 +293,6 @@ fn unjudged(model: &Model<'_>, why: &str) -> Violation {
         causes: Vec::new(),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -108,60 +108,31 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-#![cfg_attr(madsim, allow(dead_code, unused_imports, reason = "the commands are not built under madsim"))]
-
-pub mod config;
-
-mod access;
-#[cfg(not(madsim))]
-mod admin_api;
-#[cfg(not(madsim))]
-mod admin_client;
-mod admin_types;
 #[cfg(not(madsim))]
 mod commands;
-#[cfg(not(madsim))]
-mod dashboard;
-#[cfg(not(madsim))]
-mod discovery;
-mod error;
-#[cfg(not(madsim))]
-mod loadgen;
-mod observability;
-mod os;
-mod peer;
-mod transport;
-mod util;
-
 #[doc(hidden)]
 mod compat;
 #[doc(hidden)]
 pub mod internal;
 
-// These implementation modules stay public because a released version exported them.
-#[doc(hidden)]
-pub mod auth;
-#[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod storage;
-
-#[doc(inline)]
-pub use auth::{Anonymous, PasswordGate, Passwords};
 #[cfg(not(madsim))]
 pub use commands::run as run_cli;
-pub use error::Failure;
 #[doc(inline)]
-pub use node::run::{NodeHandles, RunError, ShutdownSignal, run_node};
+pub use quorate_common::{address::Address, config, error::Failure};
 #[doc(inline)]
-pub use node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
-#[doc(inline)]
-pub use storage::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError};
-#[doc(inline)]
-pub use storage::{dir_lock::DataDirError, file_disk::FileDisk};
-pub use transport::{Listener, Net, Stream, TokioNet};
-pub use util::address::Address;
-pub use util::clock::{Clock, wall as wall_time};
+pub use quorate_node::{
+    auth::{Anonymous, PasswordGate, Passwords},
+    node::run::{NodeHandles, RunError, ShutdownSignal, run_node},
+    node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode},
+    storage::{Completions, DiskQueue, DiskQueueLimits, DiskThread, Storage, StorageError},
+    storage::{dir_lock::DataDirError, file_disk::FileDisk},
+    transport::{Listener, Net, Stream, TokioNet},
+    util::clock::{Clock, wall as wall_time},
+};
+
+// These implementation modules stay public because a released version exported them.
+#[doc(hidden)]
+pub use quorate_node::{auth, node, storage};
 
 #[doc(hidden)]
 pub use crate::compat::modules::*;

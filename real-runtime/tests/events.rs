@@ -14,7 +14,9 @@ const LEVELS: [&str; 5] = ["error", "warn", "info", "debug", "trace"];
 fn events_doc_lists_every_log_event() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut logged = BTreeSet::new();
-    read_folder(&root.join("src"), &mut logged);
+    for folder in ["src", "admin/src", "common/src", "loadgen/src", "node/src"] {
+        read_folder(&root.join(folder), &mut logged);
+    }
     assert!(logged.len() > 60, "the lines are found");
     for (area, _, name) in &logged {
         assert!(LOG_AREAS.contains(&area.as_str()), "{name}: `{area}` is not in config::LOG_AREAS");
@@ -31,8 +33,7 @@ fn events_doc_lists_every_log_event() {
 fn events_doc_lists_every_alert() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(root.join("../docs/reference/events.md")).expect("it is in the repository");
-    let rules =
-        fs::read_to_string(root.join("src/observability/alerts/rules.rs")).expect("it is in the repository");
+    let rules = fs::read_to_string(root.join("admin/src/alerts/rules.rs")).expect("it is in the repository");
     let alerts: Vec<&str> =
         rules.split(" add(\"").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(alerts.len() > 5, "the alerts are found");

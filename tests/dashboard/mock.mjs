@@ -8,7 +8,7 @@ import { readFile } from "node:fs/promises";
 import { pathToFileURL } from "node:url";
 import { Scene } from "./scenes.mjs";
 
-const PAGE = new URL("../../real-runtime/src/dashboard/assets/", import.meta.url);
+const PAGE = new URL("../../real-runtime/admin/src/dashboard/assets/", import.meta.url);
 const TYPES = { html: "text/html", css: "text/css", js: "text/javascript" };
 const POLICY =
   "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; " +

@@ -6,10 +6,10 @@
 use broker_core::codec::{QoS, Version};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
-use real_runtime::internal::peer::Secret;
-use real_runtime::internal::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
-use real_runtime::internal::peer::frames::read_frame;
-use real_runtime::internal::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
+use quorate_common::secret::Secret;
+use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse, decode, encode};
+use quorate_node::peer::frames::read_frame;
+use quorate_node::peer::handshake::{HandshakeError, Identity, OPERATOR, dial, nonce};
 use std::env;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;

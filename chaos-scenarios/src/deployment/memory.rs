@@ -21,8 +21,7 @@ const DEFAULT_LIMIT_BYTES: u64 = 8 << 30;
 /// Three quarters of the memory of the host or the cgroup, or of the address space.
 pub(crate) fn limit_bytes() -> f64 {
     #[cfg(not(madsim))]
-    let physical = real_runtime::internal::commands::serve::memory_monitor::limit_bytes(0)
-        .unwrap_or(DEFAULT_LIMIT_BYTES);
+    let physical = quorate_node::node::memory_monitor::limit_bytes(0).unwrap_or(DEFAULT_LIMIT_BYTES);
     #[cfg(madsim)]
     let physical = DEFAULT_LIMIT_BYTES;
     getrlimit(Resource::As).current.map_or(physical, |bytes| physical.min(bytes / 4 * 3)) as f64

@@ -3,7 +3,7 @@
 use super::{Figures, Row};
 use crate::experiment::Variant;
 use crate::experiment::page::short;
-use real_runtime::internal::util::chart::{Axis, Chart, Line, Medium, svg};
+use quorate_common::chart::{Axis, Chart, Line, Medium, svg};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The heading of a chart, and the function that selects its value.

@@ -1,8 +1,9 @@
 //! Diagnoses runs in which the nodes lose or damage one kind of frame.
 
 use super::{Diagnosis, QUESTIONS};
+use crate::checkers;
+use crate::families;
 use crate::trial::{self, Ending, Trial};
-use crate::{checkers, families};
 use broker_core::ids::NodeId;
 use broker_core::internal::architecture::ownership::describe_frame;
 use broker_core::time::Instant;

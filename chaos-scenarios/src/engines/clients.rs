@@ -5,7 +5,7 @@ use super::run_context::{ConnectionState, ConnectionView, SharedRunContext, ToSe
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::time::{Duration, Instant};
 use bytes::Bytes;
-use real_runtime::Net;
+use quorate_node::transport::Net;
 use sim::conductor::Weather;
 use sim::history::{ClientNo, Closer};
 use std::collections::VecDeque;

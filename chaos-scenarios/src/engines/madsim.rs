@@ -11,7 +11,7 @@ use broker_core::time::{Duration, Instant};
 use madsim::net::NetSim;
 use madsim::runtime::{Handle, NodeHandle, Runtime};
 use madsim::time::TimeHandle;
-use real_runtime::TokioNet;
+use quorate_node::transport::TokioNet;
 use sim::Outcome;
 use sim::conductor::PeerWeather;
 use sim::history::ClientNo;

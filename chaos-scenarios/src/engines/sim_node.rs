@@ -8,14 +8,16 @@ use broker_core::internal::backlog::BacklogOptions;
 use broker_core::time::{Duration, Instant, WallTime};
 use broker_core::wal::{DataId, Recovered, RecoveryReport, ScannedWal, Wal, WalError, WalOptions};
 use broker_core::{Broker, ClusterSetup, Input, Output, Setup};
-use real_runtime::internal::node::Membership;
-use real_runtime::internal::peer::Secret;
-use real_runtime::internal::peer::handshake::Identity;
-use real_runtime::internal::storage::TimedStorage;
-use real_runtime::{
-    Anonymous, Authenticator, Clock, DiskQueueLimits, EventLoopLimits, Net, Node, NodeHandles, NodeParts,
-    RunError, ShutdownSignal, StorageError, run_node,
-};
+use quorate_common::secret::Secret;
+use quorate_node::auth::Anonymous;
+use quorate_node::node::Membership;
+use quorate_node::node::run::{NodeHandles, RunError, ShutdownSignal, run_node};
+use quorate_node::node::{Authenticator, EventLoopLimits, Node, NodeParts};
+use quorate_node::peer::handshake::Identity;
+use quorate_node::storage::TimedStorage;
+use quorate_node::storage::{DiskQueueLimits, StorageError};
+use quorate_node::transport::Net;
+use quorate_node::util::clock::Clock;
 use sans_io_sim::rng::RngStream;
 use sans_io_sim::world::SimHost;
 use sim::conductor::Ground;

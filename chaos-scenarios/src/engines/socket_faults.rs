@@ -5,7 +5,7 @@
 //! and delivers all data after a partition, so no peer ever falls silent there.
 
 use broker_core::internal::base::rng::Rng;
-use real_runtime::{Listener, Net};
+use quorate_node::transport::{Listener, Net};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;

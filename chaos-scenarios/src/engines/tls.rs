@@ -1,11 +1,12 @@
 //! Wraps an engine's network in TLS, for both client and peer connections.
 
 use broker_core::internal::base::rng::Rng;
-use real_runtime::config::Config;
-use real_runtime::internal::commands::certs::{CertsArgs, DAYS, issue};
-use real_runtime::internal::transport::tls::Keys;
-use real_runtime::internal::transport::{SecureListener, SecureNet};
-use real_runtime::{Address, Net};
+use quorate_common::address::Address;
+use quorate_common::config::Config;
+use quorate_node::certs::{CertsArgs, DAYS, issue};
+use quorate_node::transport::Net;
+use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{SecureListener, SecureNet};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -37,7 +38,7 @@ impl<'a> Certificates<'a> {
     pub(super) fn encrypt(&self, config: &mut Config) -> io::Result<()> {
         let folder = self.folder.display();
         let text = format!("listen = []\ncertificate = \"{folder}/node.crt\"\nkey = \"{folder}/node.key\"");
-        let mut tls: real_runtime::config::TlsOptions = toml::from_str(&text).map_err(io::Error::other)?;
+        let mut tls: quorate_common::config::TlsOptions = toml::from_str(&text).map_err(io::Error::other)?;
         tls.listen = config.listen.drain(..).map(Address::from).collect();
         config.tls = Some(tls);
         if let Some(cluster) = &mut config.cluster {

@@ -16,7 +16,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
 use net::TurmoilNet;
-use real_runtime::Net;
+use quorate_node::transport::Net;
 use sim::Outcome;
 use sim::conductor::PeerWeather;
 use sim::history::ClientNo;

@@ -3,7 +3,7 @@
 use super::estimate::{Estimate, round, significant};
 use super::layout::Variant;
 use super::table::Table;
-use real_runtime::internal::util::chart::{Axis, escape};
+use quorate_common::chart::{Axis, escape};
 use std::fmt::Write as _;
 
 /// The inline style sheet. The page loads no external resources.

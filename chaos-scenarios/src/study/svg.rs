@@ -3,7 +3,7 @@
 use super::data::format_number;
 use crate::experiment::Estimate;
 use crate::experiment::page::{axis, short};
-use real_runtime::internal::util::chart::{self, Axis, Chart, Line, Medium, escape};
+use quorate_common::chart::{self, Axis, Chart, Line, Medium, escape};
 
 /// The layout of a bar chart, in SVG units.
 const WIDTH: f64 = 1_000.0;

@@ -8,7 +8,7 @@ const HEADING: &str = "/// Exemptions:\n";
 
 /// The exemptions of all checkers, as Markdown. Panics if a checker has no list.
 pub(crate) fn markdown() -> String {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/checkers");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("checkers/src/checkers");
     let files = sources(&folder);
     let mut text = String::new();
     for checker in checkers::ALL {

@@ -9,10 +9,6 @@ use std::process::Command;
 /// The test target that contains all integration tests of a package, one module each.
 const INTEGRATION: &str = "integration";
 
-/// Builds two programs together, so that they share one compilation of the core.
-const RELEASE_CORE: &str =
-    "--profile release-core -p broker-core -p chaos-scenarios --example load --bin chaos";
-
 /// A cargo command that builds a program.
 pub(crate) struct Build {
     command: Command,
@@ -97,12 +93,7 @@ pub(crate) fn chaos_of_cargo_test() -> Build {
 /// `chaos` on the dependencies of `cargo test`, without compiling the tests. Naming a test target gives the dependencies
 /// the same features, and the target `madsim` is empty in this build.
 pub(crate) fn chaos_of_workspace() -> Build {
-    let mut build = build("--profile test --bin chaos --test madsim", "debug/chaos");
-    // These crates compile one after the other, so a single codegen unit would leave the other cores idle.
-    for package in ["broker-core", "sim", "chaos-scenarios"] {
-        build.command.arg("--config").arg(format!("profile.test.package.{package}.codegen-units=4"));
-    }
-    build
+    build("--profile test --bin chaos --test madsim", "debug/chaos")
 }
 
 /// `chaos` with optimisation and assertions, without the dependencies of the tests.
@@ -116,7 +107,7 @@ pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
     if madsim {
         build.command.args(["--config", "ci/madsim.toml"]);
     }
-    for package in ["real-runtime", "chaos-scenarios"] {
+    for package in ["quorate-node", "chaos-scenarios"] {
         for setting in ["opt-level=0", "incremental=true", "codegen-units=256"] {
             build.command.arg("--config").arg(format!("profile.test.package.{package}.{setting}"));
         }
@@ -132,6 +123,14 @@ pub(crate) fn release_quorate() -> Build {
     build("--release -p real-runtime --bin quorate", "release/quorate")
 }
 
+/// Builds [`release_quorate`] for the target `triple`, and returns its path.
+pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBuf> {
+    let Build { mut command, program, .. } = release_quorate();
+    command.args(["--target", triple, "--config", &format!("target.{triple}.linker='{linker}'")]);
+    command.env("CARGO_TARGET_DIR", crate::files::absolute(target_dir())?).run()?;
+    Ok(target_dir().join(triple).join(program))
+}
+
 /// A released `quorate` on the dependencies of `cargo test`. Naming a test target gives the dependencies the same
 /// features, and `odd_machines` needs only one small crate.
 pub(crate) fn released_quorate_on_test_dependencies() -> Build {
@@ -141,14 +140,6 @@ pub(crate) fn released_quorate_on_test_dependencies() -> Build {
         build.command.arg("--config").arg(format!("profile.test.package.{package}.opt-level=0"));
     }
     build
-}
-
-/// Builds [`release_quorate`] for the target `triple`, and returns its path.
-pub(crate) fn cross_compile_quorate(triple: &str, linker: &str) -> Result<PathBuf> {
-    let Build { mut command, program, .. } = release_quorate();
-    command.args(["--target", triple, "--config", &format!("target.{triple}.linker='{linker}'")]);
-    command.env("CARGO_TARGET_DIR", crate::files::absolute(target_dir())?).run()?;
-    Ok(target_dir().join(triple).join(program))
 }
 
 /// `chaos`, with `quorate` and `bench` next to it.
@@ -166,14 +157,18 @@ pub(crate) fn release_bare_example() -> Build {
     build("--release -p real-runtime --example bare", "release/examples/bare")
 }
 
-/// The fixed workload whose instructions `ci/count` counts.
-pub(crate) fn release_load_example() -> Build {
-    build(RELEASE_CORE, "release-core/examples/load")
+/// The fixed workload whose instructions `ci/count` counts. `cargo test` compiles the core as a release build does.
+pub(crate) fn load_example() -> Build {
+    build("--profile test --example load", "debug/examples/load")
 }
 
-/// `chaos` without assertions, on the core of a release build.
-pub(crate) fn chaos_with_release_core() -> Build {
-    build(RELEASE_CORE, "release-core/chaos")
+/// `chaos` as `cargo madsim` builds it: less optimised than in `cargo test`, and with debug assertions in the core.
+pub(crate) fn chaos_of_cargo_madsim() -> Result<PathBuf> {
+    build(
+        "--config ci/madsim.toml --profile test -p chaos-scenarios --bin chaos --test madsim",
+        "debug/chaos",
+    )
+    .run_in(Path::new("."), Path::new("target/madsim"))
 }
 
 /// The `switches` package of this workspace.

@@ -5,7 +5,7 @@
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command, value_parser};
-use real_runtime::internal::loadgen::experiments::{self, Experiment, Options};
+use quorate_loadgen::experiments::{self, Experiment, Options};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

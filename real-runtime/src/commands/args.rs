@@ -1,8 +1,8 @@
 //! Argument definitions and accessors that several subcommands share.
 
-use crate::config::ArchitectureOption;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, ArgMatches, value_parser};
+use quorate_common::config::ArchitectureOption;
 
 /// A `--name` switch without a value.
 pub(super) fn flag(name: &'static str, help: &'static str) -> Arg {

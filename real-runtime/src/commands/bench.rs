@@ -1,18 +1,17 @@
 //! The `bench` subcommand, which benchmarks an MQTT broker.
 
 use crate::commands::args::flag;
-use crate::error::Failure;
-use crate::loadgen;
-use crate::loadgen::{BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Speed, Workload};
-use crate::transport::tls::trust;
-use crate::util::address::Address;
-use crate::util::text_file;
 use broker_core::TopicName;
 use broker_core::auth::Password;
 use broker_core::codec::QoS;
 use bytestring::ByteString;
 use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use quorate_common::address::Address;
+use quorate_common::error::Failure;
+use quorate_common::text_file;
+use quorate_loadgen::{BenchRequest, BrokerSpec, LoadOptions, Login, Plan, PlanError, Speed, Workload};
+use quorate_node::transport::tls::trust;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -133,7 +132,7 @@ pub(super) fn command() -> Command {
 
 /// Runs the subcommand with its parsed arguments.
 pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    loadgen::run(&request(matches, std::env::var_os(PASSWORD_VARIABLE))?)
+    quorate_loadgen::run(&request(matches, std::env::var_os(PASSWORD_VARIABLE))?)
 }
 
 /// Builds the benchmark request from the command line. `password` is the value from the
@@ -284,7 +283,7 @@ fn parse_prefix(text: &str) -> Result<String, ValueError> {
 mod tests {
     use super::command;
     use super::{BenchRequest, OsString, Speed, Workload, request};
-    use crate::error::Failure;
+    use quorate_common::error::Failure;
     use std::fs;
 
     fn parse(line: &str) -> Result<BenchRequest, Failure> {

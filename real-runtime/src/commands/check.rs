@@ -6,13 +6,13 @@
 use crate::commands::args::value;
 use crate::commands::output::print;
 use crate::commands::serve::{DryRunReport, dry_run};
-use crate::config::replica_count;
-use crate::config::{
-    Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
-};
-use crate::error::Failure;
 use broker_core::membership::Directory;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::config::replica_count;
+use quorate_common::config::{
+    Authentication, ClusterOptions, Config, ListenerConfig, ListenerSource, Listeners, Source, shadowed_rules,
+};
+use quorate_common::error::Failure;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 

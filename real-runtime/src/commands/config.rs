@@ -3,9 +3,9 @@
 use crate::commands::admin::access::reload;
 use crate::commands::args::flag;
 use crate::commands::output::print;
-use crate::config::{markdown, template_in};
-use crate::error::Failure;
 use clap::{ArgMatches, Command};
+use quorate_common::config::{markdown, template_in};
+use quorate_common::error::Failure;
 use std::path::Path;
 
 /// Defines the subcommand.

@@ -1,11 +1,11 @@
 //! `quorate health`: a readiness probe for service managers and container runtimes.
 
-use crate::admin_api::client::{Client, ClientError, Response};
 use crate::commands::node_selector::{self, node_args};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{ArgMatches, Command};
 use hyper::StatusCode;
+use quorate_admin::admin_api::client::{Client, ClientError, Response};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::io::{self, Write as _};
 use std::time::Duration;
 use tokio::runtime::Builder;

@@ -10,10 +10,10 @@
 
 use crate::commands::args::value;
 use crate::commands::output::print;
-use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFilter};
-use crate::error::Failure;
-use crate::util::{mosquitto_conf, text_file};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule, InvalidFilter};
+use quorate_common::error::Failure;
+use quorate_common::{mosquitto_conf, text_file};
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -267,9 +267,9 @@ fn rule(user: Option<&str>, value: &str) -> Result<AclRule, LineError> {
 #[cfg(test)]
 mod tests {
     use super::convert;
-    use crate::config::{Config, permissions};
     use broker_core::TopicName;
     use broker_core::auth::Action;
+    use quorate_common::config::{Config, permissions};
 
     /// The permissions of client `c1` on `topic` after importing `file`: "r", "w", "rw" or "".
     fn rights(file: &str, user: Option<&str>, topic: &str) -> String {

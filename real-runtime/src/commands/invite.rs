@@ -1,17 +1,17 @@
 //! `quorate invite`: prints a token with which a new host can join the cluster.
 
 use crate::commands::args::value;
-use crate::commands::certs;
-use crate::commands::certs::CertsArgs;
 use crate::commands::invitation::token::{Token, now_s};
 use crate::commands::output::print_line;
 use crate::commands::prepare::{DEFAULT_PORTS, Ports};
-use crate::config::{ClusterOptions, Config, Source};
-use crate::error::Failure;
-use crate::peer::Secret;
-use crate::util::address::{Address, Host};
-use crate::util::text_file;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::address::{Address, Host};
+use quorate_common::config::{ClusterOptions, Config, Source};
+use quorate_common::error::Failure;
+use quorate_common::secret::Secret;
+use quorate_common::text_file;
+use quorate_node::certs;
+use quorate_node::certs::CertsArgs;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -14,19 +14,20 @@ use crate::commands::prepare::{
 use crate::commands::runtime;
 use crate::commands::serve;
 use crate::commands::serve::ServeArgs;
-use crate::config::{Config, Source};
-use crate::error::Failure;
-use crate::peer::Secret;
-use crate::peer::admin_protocol::{AdminRequest, AdminResponse, JoinBundle};
-use crate::peer::handshake::{INVITED, Identity};
-use crate::transport::SecureNet;
-use crate::transport::tls::Keys;
-use crate::transport::{Net as _, TokioNet};
-use crate::util::address::Host;
-use crate::util::text_file;
 use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Member};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::address::Host;
+use quorate_common::config::{Config, Source};
+use quorate_common::error::Failure;
+use quorate_common::secret::Secret;
+use quorate_common::text_file;
+use quorate_node::peer::admin_protocol::{AdminRequest, AdminResponse, JoinBundle};
+use quorate_node::peer::handshake::{INVITED, Identity};
+use quorate_node::transport::SecureNet;
+use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{Net as _, TokioNet};
 use std::env;
 use std::fs::{self, DirBuilder};
 use std::io::{self, Write as _};
@@ -196,8 +197,8 @@ fn join_cluster(
     let address = host.at(token.ports.members);
     let node =
         choose_node_id(&address.to_string(), pending_node_id(Path::new(PENDING_CONFIG_FILE)), &directory);
-    let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect();
-    let listed = crate::peer::address_overrides(&listed, &directory);
+    let listed = token.members.iter().map(|(node, address)| (NodeId(*node), address.clone())).collect_btree();
+    let listed = quorate_node::peer::address_overrides(&listed, &directory);
     let mut others = members_at(&address, &directory, &listed).filter(|other| *other != node);
     if let Some(other) = others.find(|other| Some(*other) != old) {
         return Err(Failure::run(format!(

@@ -1,8 +1,8 @@
 //! `quorate man`: writes man pages.
 
 use crate::commands::args::value;
-use crate::error::Failure;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::error::Failure;
 use std::fs;
 use std::path::PathBuf;
 

@@ -34,8 +34,8 @@ mod runtime;
 #[cfg(test)]
 mod tests;
 
-use crate::error::Failure;
 use clap::{ArgMatches, Command};
+use quorate_common::error::Failure;
 
 /// Maximum width of help text in characters, regardless of the terminal's width.
 const HELP_WIDTH: usize = 100;

@@ -1,13 +1,13 @@
 //! Selects the node that a command queries over HTTP.
 
-use crate::admin_api::client::{Client, ClientError};
-use crate::admin_api::socket;
 use crate::commands::dev;
 use crate::commands::dev::DevArgs;
-use crate::config::{Config, ExtraOptions, MONITORING_PORT, MonitoringOptions, Source};
-use crate::error::Failure;
-use crate::util::address::Address;
 use clap::{Arg, ArgMatches, value_parser};
+use quorate_admin::admin_api::client::{Client, ClientError};
+use quorate_admin::admin_api::socket;
+use quorate_common::address::Address;
+use quorate_common::config::{Config, ExtraOptions, MONITORING_PORT, MonitoringOptions, Source};
+use quorate_common::error::Failure;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};

@@ -1,6 +1,6 @@
 //! Writes the output of a subcommand to standard output.
 
-use crate::error::Failure;
+use quorate_common::error::Failure;
 use std::io::{self, Write as _};
 
 /// Writes `text` and flushes it. Unlike `print!`, this does not panic if the pipe is closed.

@@ -1,9 +1,9 @@
 //! `quorate passwd`: sets a user's password, or removes the user.
 
-use crate::auth::{PasswordFileError, Passwords};
 use crate::commands::args::{flag, value};
-use crate::error::Failure;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::error::Failure;
+use quorate_node::auth::{PasswordFileError, Passwords};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Stdin, Write as _};
 use std::path::PathBuf;

@@ -8,18 +8,19 @@
 //! DIR/node-2/    ...
 //! ```
 
-use crate::auth::Passwords;
 use crate::commands::args::{architecture, architecture_option, replicas_option, value};
 use crate::commands::certs;
-use crate::commands::certs::CertsArgs;
 use crate::commands::output::print_line;
-use crate::config::replica_count;
-use crate::config::{ArchitectureOption, ClusterOptions, MONITORING_PORT, Source};
-use crate::error::Failure;
-use crate::peer::new_secret;
-use crate::util::address::Host;
-use crate::util::text_file;
+use broker_core::internal::base::collect::CollectBTree as _;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::address::Host;
+use quorate_common::config::replica_count;
+use quorate_common::config::{ArchitectureOption, ClusterOptions, MONITORING_PORT, Source};
+use quorate_common::error::Failure;
+use quorate_common::secret::new_secret;
+use quorate_common::text_file;
+use quorate_node::auth::Passwords;
+use quorate_node::certs::{CertsArgs, DAYS};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -211,7 +212,7 @@ pub(super) fn check_hosts(addresses: &[Host], replicas: Option<u8>) -> Result<u8
 }
 
 fn check_distinct(addresses: &[Host]) -> Result<(), Failure> {
-    if addresses.iter().collect::<BTreeSet<_>>().len() < addresses.len() {
+    if addresses.iter().collect_btree::<BTreeSet<_>>().len() < addresses.len() {
         return Err(Failure::usage(
             "two nodes have the same address; specify a different address for each host".to_owned(),
         ));
@@ -238,7 +239,7 @@ pub(super) fn write_nodes(
         let host = host.to_string();
         format!("node-{number},{}", host.trim_end_matches('.'))
     });
-    certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: certs::DAYS })?;
+    certs::run(&CertsArgs { folder: certs.clone(), names: names.collect(), days: DAYS })?;
     for ((address, text), number) in addresses.iter().zip(configurations).zip(1..) {
         let name = format!("node-{number}");
         let node_dir = folder.join(&name);
@@ -367,7 +368,7 @@ pub(super) fn configuration(
 mod tests {
     use super::{ArchitectureOption, PrepareArgs, configuration, run, run_as};
     use crate::commands::import_acl::convert;
-    use crate::config::Source;
+    use quorate_common::config::Source;
     use std::fs;
     use std::path::Path;
 

@@ -1,6 +1,6 @@
 //! Creates the tokio runtime for a subcommand.
 
-use crate::error::Failure;
+use quorate_common::error::Failure;
 use std::io;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};

@@ -1,10 +1,10 @@
 //! The released command-line interface, in which `main` executes a parsed [`Request`].
 
-pub use crate::commands::certs::CertsArgs;
 pub use crate::commands::dev::DevArgs;
 pub use crate::commands::members::MembersArgs;
 pub use crate::commands::passwd::PasswdArgs;
 pub use crate::commands::serve::ServeArgs;
+pub use quorate_node::certs::CertsArgs;
 
 use crate::commands;
 use clap::ArgMatches;

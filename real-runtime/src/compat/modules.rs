@@ -1,40 +1,43 @@
 //! Released top-level modules that have been renamed or moved.
 
 pub mod accept {
-    pub use crate::node::accept_loop::accept;
+    pub use quorate_node::node::accept_loop::accept;
 }
 
 pub mod address {
-    pub use crate::util::address::{
+    pub use quorate_common::address::{
         Address, Host, HostName, ParseAddressError as NoAddress, ParseHostError as NoHost,
     };
 }
 
 pub mod admission {
-    pub use crate::transport::admission::{Admission, AdmissionLimits as AdmissionBounds, Permit as Seat};
+    pub use quorate_node::transport::admission::{
+        Admission, AdmissionLimits as AdmissionBounds, Permit as Seat,
+    };
 }
 
 pub mod alarm {
-    pub use crate::util::deadline_timer::DeadlineTimer as Alarm;
+    pub use quorate_node::util::deadline_timer::DeadlineTimer as Alarm;
 }
 
 pub mod attend {
-    pub use crate::node::run::{
+    pub use quorate_node::node::run::{
         NodeHandles as Post, RunError as Ended, ShutdownSignal as Stop, run_node as attend,
     };
 }
 
 pub mod audit {
-    pub use crate::observability::audit::Audit;
+    pub use quorate_node::observability::audit::Audit;
 }
 
 pub mod belongs {
-    pub use crate::storage::data_dir_identity::{PendingIdentity as Mark, check, verify as judge};
+    pub use quorate_node::storage::data_dir_identity::{PendingIdentity as Mark, check, verify as judge};
 }
 
 #[cfg(not(madsim))]
 pub mod certs {
-    pub use crate::commands::certs::{DAYS, DAYS_MAX, Progress as Tell, issue as make, run};
+    pub use crate::commands::certs::run;
+    pub use quorate_node::certs::{DAYS, DAYS_MAX, Progress as Tell, issue as make};
 }
 
 #[cfg(not(madsim))]
@@ -44,7 +47,7 @@ pub mod check {
 
 #[cfg(not(madsim))]
 pub mod child {
-    pub use crate::os::child::{Child, ChildEvent as News};
+    pub use quorate_node::os::child::{Child, ChildEvent as News};
 }
 
 #[cfg(not(madsim))]
@@ -53,7 +56,7 @@ pub mod cli {
 }
 
 pub mod clock {
-    pub use crate::util::clock::{Clock, wall};
+    pub use quorate_node::util::clock::{Clock, wall};
 }
 
 #[cfg(not(madsim))]
@@ -62,15 +65,15 @@ pub mod dev {
 }
 
 pub mod disk {
-    pub use crate::storage::file_disk::FileDisk;
+    pub use quorate_node::storage::file_disk::FileDisk;
 }
 
 pub mod failure {
-    pub use crate::error::Failure;
+    pub use quorate_common::error::Failure;
 }
 
 pub mod files {
-    pub use crate::os::fd_budget::FdBudget as ClientFiles;
+    pub use quorate_node::os::fd_budget::FdBudget as ClientFiles;
 }
 
 #[cfg(not(madsim))]
@@ -91,20 +94,20 @@ pub mod invitation {
 
 #[cfg(not(madsim))]
 pub mod io_threads {
-    pub use crate::transport::io_threads::{IoThreads, OffloadedSocket as Distant};
+    pub use quorate_node::transport::io_threads::{IoThreads, OffloadedSocket as Distant};
 }
 
 pub mod lock {
-    pub use crate::storage::dir_lock::{DataDirError as FolderError, DirLock as FolderLock, NAME};
+    pub use quorate_node::storage::dir_lock::{DataDirError as FolderError, DirLock as FolderLock, NAME};
 }
 
 pub mod log {
-    pub use crate::observability::log::{EventLog, Line, Recent, change, recent, start};
+    pub use quorate_node::observability::log::{EventLog, Line, Recent, change, recent, start};
 }
 
 #[cfg(not(madsim))]
 pub mod measure {
-    pub use crate::loadgen::{BenchClient, Endpoint as Door, cpu, peak, resident};
+    pub use quorate_loadgen::{BenchClient, Endpoint as Door, cpu, peak, resident};
 }
 
 #[cfg(not(madsim))]
@@ -114,11 +117,11 @@ pub mod members {
 
 #[cfg(not(madsim))]
 pub mod memory {
-    pub use crate::commands::serve::memory_monitor::{limit_bytes as bound, watch};
+    pub use quorate_node::node::memory_monitor::{limit_bytes as bound, watch};
 }
 
 pub mod net {
-    pub use crate::transport::{
+    pub use quorate_node::transport::{
         Listener, Net, RejectedConnection as Unserved, Stream, TokioNet, connect_to_any,
     };
 }
@@ -129,24 +132,25 @@ pub mod passwd {
 }
 
 pub mod peers {
-    pub use crate::peer::{Refusal, SECRET_BYTES_MIN as SECRET_BYTES_LEAST, Secret, new_secret};
+    pub use quorate_common::secret::{SECRET_BYTES_MIN as SECRET_BYTES_LEAST, Secret, new_secret};
+    pub use quorate_node::peer::Refusal;
 
     pub mod frames {
-        pub use crate::peer::frames::{
+        pub use quorate_node::peer::frames::{
             FRAME_BYTES_MAX, FrameTooLong as TooLong, HEADER_BYTES, KEEP_ALIVE, KEPT_BYTES_MAX, Splitter,
             put_header, read_frame, take_all,
         };
     }
 
     pub mod handshake {
-        pub use crate::peer::handshake::{
+        pub use quorate_node::peer::handshake::{
             ANY_NODE as ANYBODY, HandshakeError, INVITED, Identity, NAME_BYTES_MAX, Nonce, OPERATOR, Peer,
             accept as answer, dial, nonce, with_timeout as in_time,
         };
     }
 
     pub mod operator {
-        pub use crate::peer::admin_protocol::{
+        pub use quorate_node::peer::admin_protocol::{
             AdminRequest as Question, AdminResponse as Answer, JoinBundle as Papers, decode, encode,
             is_valid_change as is_feasible, uses_host_name as has_name,
         };
@@ -160,7 +164,7 @@ pub mod prepare {
 
 #[cfg(not(madsim))]
 pub mod process {
-    pub use crate::os::limits::{open_files, raise_open_files};
+    pub use quorate_node::os::limits::{open_files, raise_open_files};
 }
 
 #[cfg(not(madsim))]
@@ -178,22 +182,22 @@ pub mod serve {
 
 #[cfg(not(madsim))]
 pub mod signals {
-    pub use crate::os::signals::{ReloadSignal, StopSignals};
+    pub use quorate_node::os::signals::{ReloadSignal, StopSignals};
 }
 
 #[cfg(not(madsim))]
 pub mod systemd {
-    pub use crate::os::systemd::{Reload, ready, run_watchdog as reassure, status, stopping};
+    pub use quorate_node::os::systemd::{Reload, ready, run_watchdog as reassure, status, stopping};
 }
 
 pub mod text_file {
-    pub use crate::util::text_file::{is_utf16, read, replace};
+    pub use quorate_common::text_file::{is_utf16, read, replace};
 }
 
 #[cfg(not(madsim))]
 pub mod tls {
-    pub use crate::transport::tls::{Accepted, KeyFiles, Keys};
-    pub use crate::transport::{
+    pub use quorate_node::transport::tls::{Accepted, KeyFiles, Keys};
+    pub use quorate_node::transport::{
         HANDSHAKES_MAX, Handshakes, ProxyListener as Door, SecureListener, SecureNet, SecureStream,
         WebSocketLimits as WebBounds, WebSockets,
     };

@@ -4,8 +4,13 @@
 use std::path::{Path, PathBuf};
 use tests::sources::{first_words, is_compat_export, read, relative, root, sources};
 
-/// The directory and the name of each crate that has a facade.
-const CRATES: [(&str, &str); 2] = [("broker-core", "broker_core"), ("real-runtime", "real_runtime")];
+/// The directory and the name of each crate that has a `compat` module.
+const CRATES: [(&str, &str); 4] = [
+    ("broker-core", "broker_core"),
+    ("real-runtime", "real_runtime"),
+    ("real-runtime/common", "quorate_common"),
+    ("real-runtime/node", "quorate_node"),
+];
 
 /// Files that use released paths on purpose.
 const EXEMPT: [&str; 2] = ["tests/tests/released_program.rs", "tests/tests/repo/compat.rs"];
@@ -63,7 +68,11 @@ fn wrappers_are_deprecated() {
 /// Pairs of a directory and a run of path segments, such as `::shard::Machine::`, that no path in that
 /// directory may contain.
 fn forbidden_paths(dir: &str, name: &str) -> Vec<(String, String)> {
-    let source = |file: &str| read(&root().join(Path::new(dir).join("src").join(file)));
+    let source = |file: &str| {
+        // A facade has the former modules, and the crate that defines an item has its former names.
+        let path = root().join(dir).join("src").join(file);
+        if path.exists() { read(&path) } else { String::new() }
+    };
     let anywhere = |path: String| (String::new(), format!("::{path}::"));
     let in_crate = |path: String| (format!("{dir}/src/"), format!("::{path}::"));
     let mut forbidden = vec![in_crate("compat".to_owned())];
@@ -74,6 +83,9 @@ fn forbidden_paths(dir: &str, name: &str) -> Vec<(String, String)> {
     for rest in source("lib.rs").split("#[doc(hidden)]\n").skip(1) {
         let module = word_after(rest, "pub mod ").filter(|module| *module != "internal");
         forbidden.extend(module.map(|module| anywhere(format!("{name}::{module}"))));
+    }
+    if let Some((_, rest)) = source("lib.rs").split_once("#[doc(hidden)]\npub use quorate_node::{") {
+        forbidden.extend(first_words(rest).map(|module| anywhere(format!("{name}::{}", module.trim()))));
     }
     // The entry for `a::b` is called `a_b`. Its own items have an indentation of four spaces.
     for entry in source("compat/names.rs").split("\npub(crate) mod ").skip(1) {

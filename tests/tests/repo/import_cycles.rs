@@ -40,8 +40,15 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 #[test]
 fn real_runtime_has_no_import_cycle() {
-    let cycles = cycles(&sibling_imports(&modules_of("real-runtime"), &[]));
-    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
+    [
+        "real-runtime",
+        "real-runtime/admin",
+        "real-runtime/common",
+        "real-runtime/loadgen",
+        "real-runtime/node",
+    ]
+    .into_iter()
+    .for_each(assert_acyclic);
 }
 
 #[test]
@@ -56,21 +63,17 @@ fn the_simulation_engine_has_no_import_cycle() {
 
 #[test]
 fn chaos_scenarios_has_no_import_cycle() {
-    let cycles = cycles(&sibling_imports(&modules_of("chaos-scenarios"), &[]));
-    assert!(cycles.is_empty(), "these modules import each other: {cycles:?}");
-}
-
-#[test]
-fn no_library_module_imports_the_commands() {
-    let graph = sibling_imports(&modules_of("real-runtime"), &[]);
-    assert!(graph["commands"].contains("node"), "the imports of `commands` were not found");
-    let importers: Vec<_> = graph.keys().filter(|module| graph[*module].contains("commands")).collect();
-    assert!(importers.is_empty(), "only main.rs may import `commands`, but {importers:?} do");
+    ["chaos-scenarios", "chaos-scenarios/checkers"].into_iter().for_each(assert_acyclic);
 }
 
 #[test]
 fn broker_core_has_only_the_accepted_import_cycles() {
     assert_eq!(cycles(&sibling_imports(&modules_of("broker-core"), &CORE_GROUPS)), CORE_CYCLES);
+}
+
+fn assert_acyclic(package: &str) {
+    let cycles = cycles(&sibling_imports(&modules_of(package), &[]));
+    assert!(cycles.is_empty(), "these modules of {package} import each other: {cycles:?}");
 }
 
 fn modules_of(package: &str) -> Modules {

@@ -2,4 +2,5 @@
 
 mod compat;
 mod import_cycles;
+mod profiles;
 mod tidy;

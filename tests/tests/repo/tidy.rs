@@ -13,13 +13,40 @@ use tests::sources::{
 };
 
 /// Which crates of the workspace a crate may depend on.
-const CRATES: [(&str, &[&str]); 6] = [
+const CRATES: [(&str, &[&str]); 12] = [
     ("broker-core", &[]),
     ("sim/sans-io-sim", &[]),
     ("sim", &["broker-core", "sans-io-sim"]),
-    ("chaos-scenarios", &["broker-core", "sans-io-sim", "sim", "real-runtime"]),
-    ("real-runtime", &["broker-core", "sans-io-sim"]),
-    ("tests", &["broker-core", "sim", "chaos-scenarios", "real-runtime"]),
+    ("real-runtime/version", &[]),
+    ("real-runtime/common", &["broker-core"]),
+    ("real-runtime/node", &["broker-core", "quorate-common", "sans-io-sim"]),
+    ("real-runtime/admin", &["broker-core", "quorate-common", "quorate-node"]),
+    ("real-runtime/loadgen", &["broker-core", "quorate-common", "quorate-node"]),
+    (
+        "real-runtime",
+        &[
+            "broker-core",
+            "quorate-admin",
+            "quorate-common",
+            "quorate-loadgen",
+            "quorate-node",
+            "quorate-version",
+        ],
+    ),
+    ("chaos-scenarios/checkers", &["broker-core", "sim"]),
+    (
+        "chaos-scenarios",
+        &[
+            "broker-core",
+            "chaos-checkers",
+            "quorate-common",
+            "quorate-node",
+            "quorate-version",
+            "sans-io-sim",
+            "sim",
+        ],
+    ),
+    ("tests", &["broker-core", "chaos-scenarios", "quorate-common", "quorate-node", "real-runtime", "sim"]),
 ];
 
 /// The floors of broker-core, from the ground up. A module imports from lower floors only, not from
@@ -53,7 +80,7 @@ const FILES_PER_FOLDER_MAX: usize = 20;
 /// Files that are longer, and why.
 const LONG_FILES: [(&str, &str); 2] = [
     (
-        "real-runtime/src/node/tests/mod.rs",
+        "real-runtime/node/src/node/tests/mod.rs",
         "a scripted core, disk and network, and one story for each promise of the loop",
     ),
     ("tests/tests/codec/malformed.rs", "a table: one hostile packet a row, to be read as a whole"),
@@ -64,11 +91,10 @@ const LONG_FILES: [(&str, &str); 2] = [
 /// `raft` is at its newest release, and consensus is not written anew for a few small crates.
 /// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
 /// (broker-core/src/replication/raft).
-const SEVERAL_VERSIONS: [(&str, &str); 10] = [
+const SEVERAL_VERSIONS: [(&str, &str); 9] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
     ("nom", "x509-parser has version 7, lettre version 8"),
-    ("protobuf", "one version, built for raft's build script too"),
     ("rand", "raft"),
     ("rand_chacha", "raft, by rand 0.8"),
     ("rand_core", "raft, by rand 0.8"),
@@ -78,13 +104,15 @@ const SEVERAL_VERSIONS: [(&str, &str); 10] = [
 ];
 
 /// The name of the crate in a folder.
-fn package(folder: &str) -> &str {
-    folder.rsplit('/').next().unwrap_or(folder)
+fn package(folder: &str) -> String {
+    let manifest = read(&root().join(folder).join("Cargo.toml"));
+    let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
+    name.expect("a package has a name").trim_matches('"').to_owned()
 }
 
 #[test]
 fn crates_depend_one_way() {
-    let names: Vec<&str> = CRATES.iter().map(|(folder, _)| package(folder)).collect();
+    let names: Vec<String> = CRATES.iter().map(|(folder, _)| package(folder)).collect();
     for (name, allowed) in CRATES {
         let manifest = read(&root().join(name).join("Cargo.toml"));
         let mut section = "";
@@ -93,7 +121,7 @@ fn crates_depend_one_way() {
                 section = header;
             } else if section.contains("dependencies") {
                 let dependency = line.split(['.', ' ', '=']).next().unwrap_or_default();
-                let is_ours = names.contains(&dependency);
+                let is_ours = names.iter().any(|name| name == dependency);
                 assert!(!is_ours || allowed.contains(&dependency), "{name} must not depend on {dependency}");
             }
         }
@@ -311,10 +339,8 @@ fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
         // Cargo names the source only where it is another than the registry's: for our own crates,
         // the folder.
         let package = package.trim_end_matches(" (proc-macro)");
-        let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(self::package(folder)));
-        let ours = ours
-            || package.contains("broker-core/protobuf-build")
-            || package.contains("real-runtime/version");
+        let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(&self::package(folder)));
+        let ours = ours || package.contains("broker-core/protobuf-build");
         assert!(ours || !package.contains('('), "{package} does not come from crates.io");
         assert!(is_allowed(licence, &allowed), "{package}: `{licence}` is not in the list of deny.toml");
     }

@@ -131,7 +131,7 @@ fn session_end(name: &str) -> Option<SessionEnd> {
 mod tests {
     use super::*;
     use broker_core::time::Instant;
-    use real_runtime::internal::observability::log::EventLog;
+    use quorate_node::observability::log::EventLog;
     use std::io::{self, Write};
     use std::sync::{Arc, Mutex};
 

@@ -8,7 +8,7 @@ use crate::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};
-use real_runtime::internal::os::child::{Child, ChildEvent};
+use quorate_node::os::child::{Child, ChildEvent};
 use sim::conductor::Cue;
 use sim::history::{NodeDown, What};
 use sim::scenario::{FaultKind, NodeSpec, Scenario};

@@ -3,7 +3,7 @@
 use crate::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use broker_core::ids::NodeId;
 use broker_core::{Durability, Forward, PartitionPolicy};
-use real_runtime::config::{
+use quorate_common::config::{
     ArchitectureOption, ClusterOptions, Config, Discovery, DurabilityOption, LogFormat, LogLevel, LogOptions,
     MemberNames, MemberOption, NetOptions, StorageOptions,
 };

@@ -1,7 +1,7 @@
 //! Adapts turmoil's simulated TCP to the runtime's network interface, and emulates TCP behaviour that turmoil
 //! lacks.
 
-use real_runtime::{Listener, Net};
+use quorate_node::transport::{Listener, Net};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::io;

@@ -92,7 +92,7 @@ fn run(args: &[String]) -> Result<()> {
     if !process::is_installed("valgrind") {
         return Err(Error::Usage("valgrind is not installed; ci/install installs it".to_owned()));
     }
-    let load = cargo::release_load_example().run()?;
+    let load = cargo::load_example().run()?;
     let runs: Vec<(&Case, u32)> =
         CASES.iter().flat_map(|case| [(case, case.shape.rounds), (case, 3 * case.shape.rounds)]).collect();
     let totals = process::parallel_map(&runs, |&(case, rounds)| measure(&load, case, rounds, !check))?;
@@ -105,7 +105,7 @@ fn run(args: &[String]) -> Result<()> {
 }
 
 fn check_growth() -> Result<()> {
-    let chaos = cargo::chaos_with_release_core().run()?;
+    let chaos = cargo::chaos_of_cargo_test().run()?;
     let results = process::parallel_map(&LINEAR, |architecture| {
         Command::new(&chaos).args(["check", &format!("instructions/{architecture}")]).run()
     });

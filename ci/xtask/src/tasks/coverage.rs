@@ -38,7 +38,7 @@ const OTHER_ARCHITECTURES: [&str; 6] =
 const RUSTC_WRAPPER: &str = r#"#!/bin/sh
 case "$CARGO_CRATE_NAME" in
 broker_core | sim | chaos) exec "$@" -C instrument-coverage -C opt-level=1 ;;
-chaos_scenarios) exec "$@" -C opt-level=1 ;;
+chaos_checkers) exec "$@" -C opt-level=1 ;;
 esac
 exec "$@"
 "#;

@@ -15,9 +15,9 @@ Checks that two builds of the simulator produce the same traces.
 
 Usage: ci/determinism [SEEDS] [--against PATH]
 
-Replays SEEDS (default: 20) seeds, spread over all scenarios, in the build of `cargo test` and
-in a build without assertions, whose core has the release settings. `cargo test` itself compares
-two runs of one build.
+Replays SEEDS (default: 20) seeds, spread over all scenarios, in the build of `cargo test`,
+whose core has the release settings, and in the build of `cargo madsim`, whose core is less
+optimised and has debug assertions. `cargo test` itself compares two runs of one build.
 
   --against PATH   compare with this chaos binary instead of the second build, for example
                    with the binary of an earlier commit";
@@ -43,7 +43,7 @@ fn run(args: &[String]) -> Result<()> {
     let tested = cargo::chaos_of_cargo_test().run()?;
     let (other_name, other) = match against {
         Some(path) => (path.display().to_string(), path),
-        None => ("release".to_owned(), cargo::chaos_with_release_core().run()?),
+        None => ("madsim build".to_owned(), cargo::chaos_of_cargo_madsim()?),
     };
     let listing = Command::new(&tested).arg("list").read()?;
     let scenarios: Vec<&str> = listing.lines().filter_map(|line| line.split_whitespace().next()).collect();

@@ -2,14 +2,14 @@
 //!
 //! The command sends the alert itself, so a configuration can be tested before a node uses it.
 
-use crate::admin_types::to_json;
 use crate::commands::args::{flag, value};
 use crate::commands::output::print_line;
 use crate::commands::runtime;
-use crate::config::Source;
-use crate::error::Failure;
-use crate::observability::alerts::send_test_alert;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_admin::alerts::send_test_alert;
+use quorate_common::admin_types::to_json;
+use quorate_common::config::Source;
+use quorate_common::error::Failure;
 use std::path::PathBuf;
 
 /// Defines the subcommand.

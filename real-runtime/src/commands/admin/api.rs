@@ -1,15 +1,15 @@
 //! The blocking client of `/api/v1` that all admin commands share.
 
-use crate::admin_api::client::{Client, Connection, Response};
-use crate::admin_types::to_json;
-use crate::admin_types::v1::{ErrorBody, List};
 use crate::commands::node_selector::{self, SelectError, node_args};
 use crate::commands::runtime;
-use crate::error::Failure;
-use crate::util::escape::plain;
 use bytes::Bytes;
 use clap::{Arg, ArgMatches};
 use hyper::{Method, StatusCode};
+use quorate_admin::admin_api::client::{Client, Connection, Response};
+use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::{ErrorBody, List};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Asks before a destructive command runs.
 
 use crate::commands::args::flag;
-use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{Arg, ArgMatches};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::io::{self, IsTerminal as _, Write as _};
 
 /// The `--yes` switch.

@@ -1,11 +1,11 @@
 //! Prints the results of admin commands, as JSON or as text. Text that clients control is escaped.
 
-use crate::admin_types::to_json;
 use crate::commands::args::flag;
 use crate::commands::output::print_line;
-use crate::error::Failure;
-use crate::util::escape::{escape_json, plain};
 use clap::{Arg, ArgMatches};
+use quorate_common::admin_types::to_json;
+use quorate_common::error::Failure;
+use quorate_common::escape::{escape_json, plain};
 use ratatui::text::Span;
 use serde::Serialize;
 

@@ -1,11 +1,11 @@
 //! The users and access rules of a backup: reads them from a stopped node's files, and writes them
 //! out as files.
 
-use crate::access::{FileAccess, transfer};
-use crate::auth::Passwords;
-use crate::config::{AclRule, Source};
-use crate::error::Failure;
 use broker_core::internal::backup::SettingsEntries;
+use quorate_common::config::{AclRule, Source};
+use quorate_common::error::Failure;
+use quorate_node::access::{FileAccess, transfer};
+use quorate_node::auth::Passwords;
 use serde::Serialize;
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write as _};

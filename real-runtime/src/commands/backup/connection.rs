@@ -1,9 +1,7 @@
 //! Connects the core's backup and restore to a node's HTTP API.
 
 use super::progress::ProgressLine;
-use crate::admin_types::v1::access::SettingsChanged;
 use crate::commands::admin::api::Api;
-use crate::util::clock;
 use broker_core::internal::admin::AdminError;
 use broker_core::internal::backup::{
     BackupRequest, BackupResponse, CallError, Cluster, Progress, SettingsEntries,
@@ -11,6 +9,8 @@ use broker_core::internal::backup::{
 use broker_core::time::WallTime;
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
+use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_node::util::clock;
 use std::thread;
 use std::time::{Duration, Instant};
 

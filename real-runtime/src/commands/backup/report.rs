@@ -1,11 +1,11 @@
 //! Prints the contents of a backup.
 
-use crate::access::transfer::{self, AccessCounts};
 use crate::commands::admin::render::{fields, print_result};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use broker_core::internal::backup::{Counts, Summary};
 use clap::ArgMatches;
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_node::access::transfer::{self, AccessCounts};
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -6,9 +6,9 @@ use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::render::json_arg;
 use crate::commands::args::value;
 use crate::commands::runtime;
-use crate::error::Failure;
 use broker_core::internal::backup::{self, BackupError, Restored};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::error::Failure;
 use std::path::PathBuf;
 
 /// Defines the subcommand.

@@ -1,8 +1,8 @@
 //! The command line of `quorate dev`.
 
 use crate::commands::args::{architecture, architecture_option, flag, replicas_option};
-use crate::config::ArchitectureOption;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::config::ArchitectureOption;
 use std::path::PathBuf;
 
 /// Maximum number of nodes for `quorate dev`.

@@ -2,7 +2,7 @@
 
 use super::args::DevArgs;
 use super::layout::{DASHBOARD_PORT_OFFSET, read_config};
-use crate::util::address::Address;
+use quorate_common::address::Address;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 

@@ -3,10 +3,10 @@
 use super::layout::DevNode;
 use crate::commands::members::client_from_file;
 use crate::commands::output::print_line;
-use crate::config::replica_count;
-use crate::error::Failure;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Member};
+use quorate_common::config::replica_count;
+use quorate_common::error::Failure;
 use std::io::{self, Write as _};
 use tokio::sync::oneshot;
 

@@ -15,12 +15,13 @@
 use super::args::DevArgs;
 use super::previous_run;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
-use crate::config::replica_count;
-use crate::config::{ArchitectureOption, Config, Source};
-use crate::error::Failure;
-use crate::peer::new_secret;
-use crate::storage::dir_lock::DirLock;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::{Forward, PartitionPolicy};
+use quorate_common::config::replica_count;
+use quorate_common::config::{ArchitectureOption, Config, Source};
+use quorate_common::error::Failure;
+use quorate_common::secret::new_secret;
+use quorate_node::storage::dir_lock::DirLock;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
@@ -148,13 +149,13 @@ pub(super) fn read_config(folder: &Path, number: u16) -> Result<Option<Config>, 
 fn founders(args: &DevArgs, folder: &Path) -> Result<BTreeSet<u16>, Failure> {
     if args.architecture.federation(Forward::default(), PartitionPolicy::default()).is_some() {
         // The federated architectures cannot add members later, so every node is a founding member.
-        return Ok((1..=args.nodes).collect());
+        return Ok((1..=args.nodes).collect_btree());
     }
     let cluster = read_config(folder, 1)?.and_then(|config| config.cluster);
     let members = cluster.map(|cluster| cluster.members).unwrap_or_default();
     let founders: BTreeSet<u16> =
-        members.iter().filter_map(|member| u16::try_from(member.node).ok()).collect();
-    Ok(if founders.is_empty() { (1..=args.nodes).collect() } else { founders })
+        members.iter().filter_map(|member| u16::try_from(member.node).ok()).collect_btree();
+    Ok(if founders.is_empty() { (1..=args.nodes).collect_btree() } else { founders })
 }
 
 /// Rejects a `--port` that would change the peer address of a joined node, because the other
@@ -295,8 +296,8 @@ fn configuration(
 #[cfg(test)]
 mod tests {
     use super::{ArchitectureOption, DevArgs, DevNode, Failure, Ipv4Addr, Prepared, TcpListener};
-    use crate::config::Config;
-    use crate::peer::Secret;
+    use quorate_common::config::Config;
+    use quorate_common::secret::Secret;
     use std::fs;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;

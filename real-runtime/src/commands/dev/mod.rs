@@ -14,10 +14,10 @@ pub(super) use dashboards::{dashboards, data_dirs};
 
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
-use crate::error::Failure;
-use crate::os::signals::StopSignals;
 use clap::ArgMatches;
 use layout::Prepared;
+use quorate_common::error::Failure;
+use quorate_node::os::signals::StopSignals;
 use std::path::PathBuf;
 use supervise::{Supervisor, Task};
 use tokio::sync::oneshot;

@@ -1,8 +1,8 @@
 //! Waits for the nodes of the previous run to exit. When `quorate dev` is killed, its nodes see EOF
 //! on stdin and exit shortly afterwards.
 
-use crate::error::Failure;
-use crate::storage::dir_lock::{DataDirError, DirLock};
+use quorate_common::error::Failure;
+use quorate_node::storage::dir_lock::{DataDirError, DirLock};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::thread;

@@ -2,10 +2,10 @@
 
 use super::layout::DevNode;
 use crate::commands::output::print_line;
-use crate::error::Failure;
-use crate::node::run::ShutdownSignal as _;
-use crate::os::child::{Child, ChildEvent};
-use crate::os::signals::StopSignals;
+use quorate_common::error::Failure;
+use quorate_node::node::run::ShutdownSignal as _;
+use quorate_node::os::child::{Child, ChildEvent};
+use quorate_node::os::signals::StopSignals;
 use std::future::Future;
 use std::io::{self, Write as _};
 use std::path::PathBuf;

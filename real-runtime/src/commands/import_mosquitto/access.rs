@@ -7,11 +7,12 @@ use super::directive::{Directive, Section};
 use super::files::Files;
 use super::listeners::{Authentication, Listener};
 use super::locator::Locator;
-use crate::auth::password_line;
 use crate::commands::import_acl::AclFile;
-use crate::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
-use crate::error::Failure;
-use crate::util::text_file;
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
+use quorate_common::error::Failure;
+use quorate_common::text_file;
+use quorate_node::auth::password_line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use toml_edit::{Array, Table, value};
@@ -183,7 +184,7 @@ fn restrict_patterns(mut rules: Vec<AclRule>) -> Vec<AclRule> {
             .iter()
             .filter(|rule| rule.access == AclAccess::Allow && !rule.filter.contains(placeholder))
             .map(|rule| if rule.filter.starts_with(['$', '%']) { rule.filter.as_str() } else { "#" })
-            .collect();
+            .collect_btree();
         for filter in filters {
             rules.extend(["*+*", "*#*"].map(|name| AclRule {
                 user: (placeholder == "%u").then(|| name.to_owned()),

@@ -3,9 +3,9 @@
 use super::directive::{Directive, Section};
 use super::locator::{self, Locator};
 use super::unsupported;
-use crate::error::Failure;
-use crate::util::escape::plain;
-use crate::util::mosquitto_conf::{self, Scope};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_common::mosquitto_conf::{self, Scope};
 use std::path::Path;
 use std::rc::Rc;
 

@@ -1,7 +1,7 @@
 //! One line of `mosquitto.conf`, and the group of lines that configure one listener or bridge.
 
-use crate::error::Failure;
-use crate::util::escape::plain;
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::fmt::Display;

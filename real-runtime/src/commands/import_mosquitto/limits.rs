@@ -2,11 +2,11 @@
 
 use super::directive::{Directive, Section};
 use super::listeners::Listener;
-use crate::config::Config;
-use crate::error::Failure;
 use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::backup::mosquitto::Database;
 use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
+use quorate_common::config::Config;
+use quorate_common::error::Failure;
 use std::num::NonZeroU32;
 use toml_edit::{Table, value};
 

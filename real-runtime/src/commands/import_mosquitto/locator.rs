@@ -1,8 +1,8 @@
 //! Finds the files that `mosquitto.conf` names, also in a copy from another machine or a container.
 
 use super::directive::Directive;
-use crate::error::Failure;
-use crate::util::text_file;
+use quorate_common::error::Failure;
+use quorate_common::text_file;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;

@@ -21,13 +21,13 @@ mod tls;
 mod unsupported;
 
 use crate::commands::args::{flag, value};
-use crate::error::Failure;
-use crate::util::address::Host;
-use crate::util::mosquitto_conf;
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use persistence::DatabaseChoice;
 use plan::{Plan, Request};
+use quorate_common::address::Host;
+use quorate_common::error::Failure;
+use quorate_common::mosquitto_conf;
 use std::path::{Path, PathBuf};
 
 /// Defines the subcommand.

@@ -2,9 +2,9 @@
 
 use super::directive::Section;
 use super::locator::{Locator, unreadable};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use broker_core::internal::backup::mosquitto::{Database, MAGIC};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};

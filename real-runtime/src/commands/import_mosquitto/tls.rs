@@ -2,9 +2,9 @@
 
 use super::directive::{Directive, Section};
 use super::locator::{self, Locator};
-use crate::error::Failure;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use quorate_common::error::Failure;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::path::Path;

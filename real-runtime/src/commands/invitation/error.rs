@@ -1,6 +1,6 @@
 //! Errors in collecting and decoding the secrets and settings for a joining node.
 
-use crate::error::Failure;
+use quorate_common::error::Failure;
 use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -4,9 +4,10 @@
 //! where the new address is on the same network, so that no listener is exposed more widely.
 
 use super::error::BundleError;
-use crate::config::{Config, ListenerOptions};
-use crate::util::address::{Address, Host};
 use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::address::{Address, Host};
+use quorate_common::config::{Config, ListenerOptions};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -71,7 +72,7 @@ impl InheritedListeners {
                 .listen
                 .iter()
                 .map(|address| self.translate(address, host).unwrap_or(PLACEHOLDER))
-                .collect();
+                .collect_btree();
             let listen = listen.into_iter().collect();
             tables.push(ListenerOptions { listen, client_ca, certificate: None, key: None, ..table.clone() });
         }

@@ -2,9 +2,9 @@
 //! certificate.
 
 use super::error::BundleError;
-use crate::config::TlsFiles;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use quorate_common::config::TlsFiles;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::fs;

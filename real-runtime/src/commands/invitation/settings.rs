@@ -20,8 +20,8 @@
 use super::error::BundleError;
 use super::listeners::InheritedListeners;
 use super::revocations;
-use crate::config::Config;
-use crate::config::ExtraOptions;
+use quorate_common::config::Config;
+use quorate_common::config::ExtraOptions;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -220,8 +220,8 @@ fn remove_equal(table: &mut Table, other: &Table) {
 mod tests {
     use super::{Config, Path, Settings, Table};
     use crate::commands::prepare::{DEFAULT_PORTS, node_config_text};
-    use crate::config::Source;
-    use crate::error::Failure;
+    use quorate_common::config::Source;
+    use quorate_common::error::Failure;
 
     const CA_PEM: &str = "content of ./ca.crt";
     const RULES: &str = "[[acl]]\nanonymous = true\naccess = 'deny'\naction = 'all'\nfilter = '#'\n";

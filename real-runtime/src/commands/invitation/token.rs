@@ -1,9 +1,9 @@
 //! The invitation token and its text encoding.
 
 use crate::commands::prepare::Ports;
-use crate::util::address::{Address, Host};
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use quorate_common::address::{Address, Host};
 use serde::{Deserialize, Serialize};
 use std::time::SystemTime;
 

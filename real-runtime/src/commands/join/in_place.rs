@@ -12,13 +12,14 @@ use super::{choose_node_id, pending_node_id};
 use crate::commands::members::client_from_config;
 use crate::commands::output::print_line;
 use crate::commands::{runtime, serve};
-use crate::config::{Config, ExtraOptions, Source};
-use crate::error::Failure;
-use crate::storage::dir_lock::{self, DirLock};
-use crate::util::address::Address;
-use crate::util::text_file;
 use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, MemberState};
+use quorate_common::address::Address;
+use quorate_common::config::{Config, ExtraOptions, Source};
+use quorate_common::error::Failure;
+use quorate_common::text_file;
+use quorate_node::storage::dir_lock::{self, DirLock};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -132,7 +133,7 @@ fn member_addresses(
         .filter_map(|(node, member)| {
             Some((*node, overrides.get(node).cloned().or_else(|| member.address.parse().ok())?))
         })
-        .collect()
+        .collect_btree()
 }
 
 /// Edits the configuration `text` for the joining node `new`, which contacts `members`. Comments

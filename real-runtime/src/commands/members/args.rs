@@ -1,10 +1,10 @@
 //! The command line of `quorate members`.
 
 use crate::commands::args::{flag, replicas_argument, value};
-use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Member, Weight};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::address::Address;
 use std::path::PathBuf;
 
 /// Arguments of `quorate members`.

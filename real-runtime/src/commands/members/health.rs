@@ -1,12 +1,13 @@
 //! Collects each member's view of the cluster's health, merges the views, and formats the result.
 
-use crate::admin_client::{Lost, OperatorClient};
-use crate::transport::Net;
-use crate::util::address::Address;
-use crate::util::escape::plain;
 use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Directory, Member, MemberState};
 use broker_core::view::health::{GroupHealth, GroupState, Health};
+use quorate_admin::admin_client::{Lost, OperatorClient};
+use quorate_common::address::Address;
+use quorate_common::escape::plain;
+use quorate_node::transport::Net;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -160,11 +161,17 @@ async fn query_all<N: Net + Clone + 'static>(
             // Older versions reject the `/health` request, so an error only means that `health` is
             // missing.
             let health = one.inspect("/health").await.ok().flatten();
-            Some((node, Response { lost, health: health.and_then(|json| serde_json::from_str(&json).ok()) }))
+            Some((
+                node,
+                Response {
+                    lost,
+                    health: health.and_then(|json| serde_json::from_slice(json.as_bytes()).ok()),
+                },
+            ))
         };
         queries.spawn_local(timeout(RESPONSE_TIMEOUT, ask));
     }
-    queries.join_all().await.into_iter().filter_map(|response| response.ok().flatten()).collect()
+    queries.join_all().await.into_iter().filter_map(|response| response.ok().flatten()).collect_btree()
 }
 
 #[cfg(test)]

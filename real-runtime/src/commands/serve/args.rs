@@ -1,8 +1,8 @@
 //! The command line of `quorate serve`.
 
 use crate::commands::args::flag;
-use crate::util::address::Address;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use quorate_common::address::Address;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 

@@ -3,14 +3,14 @@
 //! Devices reconnect as soon as an empty cluster starts, and a restore refuses a target that has
 //! their new sessions.
 
-use crate::config::{Config, ExtraOptions};
-use crate::error::Failure;
-use crate::node::{Node, SharedNode};
-use crate::transport::Stream;
 use broker_core::ids::ShardId;
 use broker_core::internal::admin::{AdminError, Command, Outcome};
 use broker_core::internal::backup::{BackupRequest, BackupResponse};
 use broker_core::internal::shard::admin::restore::RestoreOp;
+use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::error::Failure;
+use quorate_node::node::{Node, SharedNode};
+use quorate_node::transport::Stream;
 use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::sleep;

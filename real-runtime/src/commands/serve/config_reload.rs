@@ -5,15 +5,16 @@ use super::reload::{
     AccessFiles, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
 use super::{ServeArgs, load_config};
-use crate::access::limits::Limit;
-use crate::admin_api::{ReloadFiles, SharedGuard};
-use crate::admin_types::to_json;
-use crate::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
-use crate::config::{Config, ExtraOptions, Listeners, LogOptions};
-use crate::node::SharedNode;
-use crate::os::signals::ReloadSignal;
-use crate::transport::Stream;
-use crate::transport::tls::Keys;
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
+use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::access::{NodeReload, OptionChange, ReloadEffect};
+use quorate_common::config::{Config, ExtraOptions, Listeners, LogOptions};
+use quorate_node::access::limits::Limit;
+use quorate_node::node::SharedNode;
+use quorate_node::os::signals::ReloadSignal;
+use quorate_node::transport::Stream;
+use quorate_node::transport::tls::Keys;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -49,7 +50,7 @@ impl OptionValues {
 
     fn changed_in(&self, new: &Self) -> BTreeSet<String> {
         let names = self.0.keys().chain(new.0.keys());
-        names.filter(|name| self.0.get(*name) != new.0.get(*name)).cloned().collect()
+        names.filter(|name| self.0.get(*name) != new.0.get(*name)).cloned().collect_btree()
     }
 }
 

@@ -3,10 +3,10 @@
 use crate::commands::invitation::error::BundleError;
 use crate::commands::invitation::revocations;
 use crate::commands::invitation::settings::Settings;
-use crate::config::{Config, ExtraOptions, Listeners, Source, TlsFiles};
-use crate::node::JoinBundleSource;
-use crate::peer::admin_protocol::JoinBundle;
-use crate::util::text_file;
+use quorate_common::config::{Config, ExtraOptions, Listeners, Source, TlsFiles};
+use quorate_common::text_file;
+use quorate_node::node::JoinBundleSource;
+use quorate_node::peer::admin_protocol::JoinBundle;
 use std::collections::BTreeSet;
 use std::path::Path;
 

@@ -1,14 +1,14 @@
 //! Binds the configured addresses, waiting for any that the host does not have yet.
 
-use crate::config::{
+use quorate_common::address::Address;
+use quorate_common::config::{
     Config, ListenerConfig, ListenerSource, Listeners, LoginPolicy, MonitoringOptions, Protocol,
 };
-use crate::error::Failure;
-use crate::node::run::ShutdownSignal;
-use crate::os::systemd;
-use crate::transport::{Listener, Net, Stream};
-use crate::transport::{SecureListener, SecureNet, WebSocketLimits};
-use crate::util::address::Address;
+use quorate_common::error::Failure;
+use quorate_node::node::run::ShutdownSignal;
+use quorate_node::os::systemd;
+use quorate_node::transport::{Listener, Net, Stream};
+use quorate_node::transport::{SecureListener, SecureNet, WebSocketLimits};
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
@@ -276,8 +276,8 @@ pub(super) fn local_address(listener: &impl Listener) -> Result<SocketAddr, Fail
 #[cfg(test)]
 mod tests {
     use super::{Address, Config, Listeners, Net, SecureNet, ShutdownSignal, bind_all};
-    use crate::transport::TokioNet;
-    use crate::transport::tls::Keys;
+    use quorate_node::transport::TokioNet;
+    use quorate_node::transport::tls::Keys;
     use std::future::pending;
     use std::io;
     use std::net::SocketAddr;

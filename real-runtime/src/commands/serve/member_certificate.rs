@@ -1,10 +1,10 @@
 //! Verifies this node's certificate as other members will: it is a server certificate when they
 //! dial this node, and a client certificate when this node dials them.
 
-use crate::config::Config;
-use crate::util::address::Host;
-use crate::util::text_file;
 use broker_core::ids::NodeId;
+use quorate_common::address::Host;
+use quorate_common::config::Config;
+use quorate_common::text_file;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject as _;

@@ -8,7 +8,6 @@ mod dry_run;
 mod join_bundle;
 mod listen;
 mod member_certificate;
-pub mod memory_monitor;
 mod open;
 mod probe_net;
 pub mod reload;
@@ -19,41 +18,40 @@ pub use args::ServeArgs;
 pub(super) use args::command;
 pub(super) use dry_run::{DryRunReport, dry_run};
 
-use crate::access::users;
-use crate::admin_api;
 use crate::commands::output::print_line;
 use crate::commands::runtime::{signals_failure, start_failure};
-use crate::config::{
-    ClusterOptions, Config, DurabilityOption, ExtraOptions, ListenerConfig, Listeners, Source,
-};
-use crate::discovery::{Announcement, announce_listener, discover};
-use crate::error::Failure;
-use crate::node::run::{NodeHandles, RunError, run_with_policies};
-use crate::node::{JoinBundleSource, Membership, Node, SharedNode};
-use crate::observability::audit::Audit;
-use crate::observability::log;
-use crate::os::fd_budget::FdBudget;
-use crate::os::limits;
-use crate::os::signals::{ReloadSignal, StopSignals};
-use crate::os::systemd;
-use crate::peer::Secret;
-use crate::peer::handshake::Identity;
-use crate::storage::StorageError;
-use crate::transport::HANDSHAKES_MAX;
-use crate::transport::io_threads::IoThreads;
-use crate::transport::tls::Keys;
-use crate::transport::{Stream, TokioNet};
-use crate::util::address::Address;
 use broker_core::ids::NodeId;
 use clap::ArgMatches;
 use config_reload::OptionValues;
 use listen::BoundListeners;
 use open::{Opened, open, random_u64};
+use quorate_admin::admin_api;
+use quorate_admin::discovery::{Announcement, announce_listener, discover};
+use quorate_common::address::Address;
+use quorate_common::config::{
+    ClusterOptions, Config, DurabilityOption, ExtraOptions, ListenerConfig, Listeners, Source,
+};
+use quorate_common::error::Failure;
+use quorate_common::secret::Secret;
+use quorate_node::access::users;
+use quorate_node::node::run::{NodeHandles, RunError};
+use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor};
+use quorate_node::observability::audit::Audit;
+use quorate_node::observability::log;
+use quorate_node::os::fd_budget::FdBudget;
+use quorate_node::os::limits;
+use quorate_node::os::signals::{ReloadSignal, StopSignals};
+use quorate_node::os::systemd;
+use quorate_node::peer::handshake::Identity;
+use quorate_node::production;
+use quorate_node::storage::StorageError;
+use quorate_node::transport::HANDSHAKES_MAX;
+use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{Stream, TokioNet};
 use startup::{Mode, Prepared};
 use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::thread;
 use std::time::Duration;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use tokio::task::spawn_local;
@@ -289,20 +287,10 @@ async fn serve(
     lines.iter().try_for_each(|line| print_line(line))?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::run_watchdog());
-    let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
-    let io_threads = spare_cores.min(config.net.io_threads_max.into());
-    if io_threads > 0 {
-        let now = node.borrow().now();
-        node.borrow_mut().set_offload_pool(Box::new(IoThreads::new(io_threads, now)));
-    }
-    // Parking is optional: without it, idle clients merely use more memory.
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    if let Ok(idle_sockets) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
-        spawn_local(crate::node::ParkingTask::new(node.clone(), Box::new(idle_sockets)));
-    }
+    production::start_socket_tasks(&node, config.net.io_threads_max.into());
     let shutdown_timeout = Duration::from_millis(u64::from(config.net.shutdown_timeout_ms));
     let handles = NodeHandles { node: node.clone(), listeners, peers, shutdown_timeout };
-    let outcome = run_with_policies(net, handles, &logins, &mut signals).await;
+    let outcome = production::run(net, handles, &logins, &mut signals).await;
     drop(announcement);
     // Remove the socket while this process still holds the lock on the data directory.
     drop(admin_socket);

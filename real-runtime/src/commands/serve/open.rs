@@ -1,25 +1,26 @@
 //! Opens the data directory and starts the core from the recovered state.
 
-use crate::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
-use crate::config::ExtraOptions;
-use crate::config::{AclRule, ClusterOptions, Config, Listeners, bridge_configs};
-use crate::error::Failure;
-use crate::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
-use crate::storage::data_dir_identity;
-use crate::storage::data_dir_identity::PendingIdentity;
-use crate::storage::file_disk::FileDisk;
-use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
-use crate::transport::Stream;
-use crate::util::clock;
-use crate::util::clock::Clock;
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
 use broker_core::internal::bridge::{BridgeConfig, BridgePort};
 use broker_core::membership::Directory;
 use broker_core::view::health::replacement_advice;
-use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, Wal, WalOptions};
+use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
+use quorate_common::config::ExtraOptions;
+use quorate_common::config::{AclRule, ClusterOptions, Config, Listeners, bridge_configs};
+use quorate_common::error::Failure;
+use quorate_node::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
+use quorate_node::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
+use quorate_node::production;
+use quorate_node::storage::data_dir_identity;
+use quorate_node::storage::data_dir_identity::PendingIdentity;
+use quorate_node::storage::file_disk::FileDisk;
+use quorate_node::storage::{DiskQueueLimits, DiskThread};
+use quorate_node::transport::Stream;
+use quorate_node::util::clock;
+use quorate_node::util::clock::Clock;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -82,7 +83,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
     let options =
         WalOptions { node, data_id: DataId(random_u64()?), segment_bytes: config.storage.segment_bytes };
     let (scanned, recovered) =
-        Wal::read(disk, options).map_err(|error| cannot_use(&error, error.is_damage()))?;
+        production::read_wal(disk, options).map_err(|error| cannot_use(&error, error.is_damage()))?;
     for UnreadableSnapshot { file, reason } in scanned.unreadable_snapshots() {
         tracing::warn!(
             name: "snapshot_damaged", target: "storage",
@@ -113,7 +114,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
     };
     let broker = broker.map_err(|error| cannot_use(&error, error.is_damage()))?;
     if let (Some(cluster), Some(directory)) = (&config.cluster, broker_core::Broker::directory(&broker)) {
-        crate::config::replica_count::warn_if_ignored(cluster.replicas, directory);
+        quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
         extra.sharding.warn_if_ignored(directory);
     }
     let bridges =
@@ -151,7 +152,7 @@ pub(super) fn open<S: Stream>(
         queue_bytes_max: config.storage.queue_bytes_max,
         sync_delay_max: Duration::from_millis(u64::from(config.storage.sync_delay_max_ms)),
     };
-    let (queue, disk): (DiskQueue, DiskThread) = DiskThread::start(wal, queue_limits).map_err(|error| {
+    let (queue, disk) = production::start_disk_thread(wal, queue_limits).map_err(|error| {
         Failure::run(format!("cannot start the disk thread: {error}; check the resource limits (ulimit -a)"))
     })?;
     let parts = NodeParts {

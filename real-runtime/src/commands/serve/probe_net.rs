@@ -3,8 +3,8 @@
 //! No client can therefore connect to a dry run. On Linux, a node can even start concurrently,
 //! because with `SO_REUSEADDR` only a listening socket blocks other binds of its address.
 
-use crate::transport::{Listener, Net, TokioNet};
-use crate::util::address::Address;
+use quorate_common::address::Address;
+use quorate_node::transport::{Listener, Net, TokioNet};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::cell::RefCell;
 use std::future::pending;

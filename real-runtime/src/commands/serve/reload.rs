@@ -1,17 +1,17 @@
 //! Reloads users, access rules, certificates and logging options on SIGHUP, without interrupting
 //! service.
 
-use crate::access::rules::RuleList;
-use crate::access::users::override_warning;
-use crate::auth::Passwords;
-use crate::config::{AclRule, Config, Listeners, LogOptions, Source};
-use crate::error::Failure;
-use crate::node::SharedNode;
-use crate::observability::log;
-use crate::os::signals::ReloadSignal;
-use crate::transport::Stream;
-use crate::transport::tls::{KeyFiles, Keys};
-use crate::util::escape::plain;
+use quorate_common::config::{AclRule, Config, Listeners, LogOptions, Source};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
+use quorate_node::access::rules::RuleList;
+use quorate_node::access::users::override_warning;
+use quorate_node::auth::Passwords;
+use quorate_node::node::SharedNode;
+use quorate_node::observability::log;
+use quorate_node::os::signals::ReloadSignal;
+use quorate_node::transport::Stream;
+use quorate_node::transport::tls::{KeyFiles, Keys};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

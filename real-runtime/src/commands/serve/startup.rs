@@ -7,20 +7,20 @@
 use super::listen::{self, BoundListeners};
 use super::open::{self, Loaded};
 use super::{member_certificate, secret, writable};
-use crate::admin_api;
-use crate::auth::Passwords;
-use crate::config::{AclRule, Config, ExtraOptions, Listeners};
-use crate::error::Failure;
-use crate::node::SharedNode;
-use crate::observability::alerts;
-use crate::os::signals::StopSignals;
-use crate::peer::Secret;
-use crate::storage::file_disk::FileDisk;
-use crate::transport::Net;
-use crate::transport::admission::Admission;
-use crate::transport::bridge_dialer;
-use crate::transport::tls::Keys;
-use crate::transport::{SecureNet, SecureStream};
+use quorate_admin::admin_api;
+use quorate_admin::alerts;
+use quorate_common::config::{AclRule, Config, ExtraOptions, Listeners};
+use quorate_common::error::Failure;
+use quorate_common::secret::Secret;
+use quorate_node::auth::Passwords;
+use quorate_node::node::SharedNode;
+use quorate_node::os::signals::StopSignals;
+use quorate_node::storage::file_disk::FileDisk;
+use quorate_node::transport::Net;
+use quorate_node::transport::admission::Admission;
+use quorate_node::transport::bridge_dialer;
+use quorate_node::transport::tls::Keys;
+use quorate_node::transport::{SecureNet, SecureStream};
 use tokio::task::spawn_local;
 
 /// Whether startup runs for `quorate serve` or for `quorate check`.

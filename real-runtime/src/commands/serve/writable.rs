@@ -1,9 +1,9 @@
 //! Checks whether the data directory and the audit file are writable, without creating or changing
 //! them.
 
-use crate::config::Config;
-use crate::error::Failure;
-use crate::storage::dir_lock::DataDirError;
+use quorate_common::config::Config;
+use quorate_common::error::Failure;
+use quorate_node::storage::dir_lock::DataDirError;
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::io::Errno;
 use std::fs;

@@ -1,7 +1,8 @@
 //! Derives rates from the nodes' cumulative counters, over a sliding window of a few seconds.
 
-use crate::admin_types::cluster::{Clients, Cluster, FromNode};
-use crate::admin_types::node::{Client, Histogram, Report};
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::admin_types::cluster::{Clients, Cluster, FromNode};
+use quorate_common::admin_types::node::{Client, Histogram, Report};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The length of the sliding window, in milliseconds.
@@ -92,7 +93,7 @@ impl History<BTreeMap<Connection, Messages>> {
     /// Adds a sample of the message counters of `clients`.
     pub(super) fn add_clients(&mut self, now_ms: u64, clients: &Clients) {
         let counts = clients.clients.iter().map(|client| (connection(client), messages(client)));
-        self.add(now_ms, counts.collect());
+        self.add(now_ms, counts.collect_btree());
     }
 
     /// Messages per second received from and sent to `client`. `None` until there are two samples.

@@ -14,13 +14,13 @@ mod tests;
 mod text;
 mod value;
 
-use crate::admin_api::client::Client;
 use crate::commands::args::flag;
 use crate::commands::node_selector::{self, node_args};
-use crate::error::Failure;
-use crate::node::run::ShutdownSignal as _;
-use crate::os::signals::StopSignals;
 use clap::{ArgMatches, Command};
+use quorate_admin::admin_api::client::Client;
+use quorate_common::error::Failure;
+use quorate_node::node::run::ShutdownSignal as _;
+use quorate_node::os::signals::StopSignals;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyEventKind};
 use screen::Theme;

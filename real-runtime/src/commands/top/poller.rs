@@ -1,10 +1,10 @@
 //! Polls the node's API on a thread separate from the UI thread.
 
 use super::state::{List, ListRequest, PollError, PollResult, View};
-use crate::admin_api::client::Client;
-use crate::admin_types::cluster::{Clients, Cluster, Sessions};
-use crate::admin_types::v1;
 use hyper::StatusCode;
+use quorate_admin::admin_api::client::Client;
+use quorate_common::admin_types::cluster::{Clients, Cluster, Sessions};
+use quorate_common::admin_types::v1;
 use serde::de::DeserializeOwned;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};

@@ -4,8 +4,8 @@
 use super::history::{History, Messages};
 use super::table::{self, Column};
 use super::value::Value;
-use crate::admin_api::client::ClientError;
-use crate::admin_types::cluster::{Clients, Cluster, Sessions};
+use quorate_admin::admin_api::client::ClientError;
+use quorate_common::admin_types::cluster::{Clients, Cluster, Sessions};
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use std::collections::BTreeMap;
 

@@ -3,10 +3,10 @@
 use super::history::Latency;
 use super::state::State;
 use super::value::Value;
-use crate::admin_types::cluster::{Cluster, Node};
-use crate::admin_types::node::Report;
-use crate::util::escape::plain;
 use broker_core::view::health::GroupState;
+use quorate_common::admin_types::cluster::{Cluster, Node};
+use quorate_common::admin_types::node::Report;
+use quorate_common::escape::plain;
 
 /// The status line: how many nodes are up, and how many shards are unavailable.
 pub(super) fn status(state: &State) -> Option<String> {

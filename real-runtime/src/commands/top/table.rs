@@ -2,8 +2,8 @@
 
 use super::history::History;
 use super::value::Value;
-use crate::admin_types::cluster::{Cluster, FromNode, Node, Session};
-use crate::admin_types::node::{Client, Report};
+use quorate_common::admin_types::cluster::{Cluster, FromNode, Node, Session};
+use quorate_common::admin_types::node::{Client, Report};
 
 /// The title and layout of a column.
 #[derive(Debug)]

@@ -3,8 +3,8 @@
 use super::screen::{Theme, draw};
 use super::state::{List, PollResult, State, View};
 use super::text::text;
-use crate::admin_api::client::{ClientError, HttpError};
 use insta::assert_snapshot;
+use quorate_admin::admin_api::client::{ClientError, HttpError};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};

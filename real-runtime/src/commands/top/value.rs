@@ -1,6 +1,6 @@
 //! Formatting and ordering of table cells.
 
-use crate::util::escape::plain;
+use quorate_common::escape::plain;
 use std::cmp::Ordering;
 use std::fmt;
 

@@ -1,15 +1,15 @@
 //! `quorate acl`: manages and tests the access rules of all nodes.
 
 use super::shared::{group, name_of, notes, option, positional, print_change};
-use crate::admin_types::v1::access::{
-    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, SettingsChanged,
-};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result, table};
 use crate::commands::args::{flag, value};
-use crate::error::Failure;
 use clap::{ArgMatches, Command, value_parser};
+use quorate_common::admin_types::v1::access::{
+    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, SettingsChanged,
+};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

@@ -1,13 +1,13 @@
 //! `quorate bans`: bans clients from all nodes, and lists and lifts bans.
 
 use super::shared::{group, option, print_change};
-use crate::admin_types::v1::access::{Ban, BanTarget, NewBan};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{print_result, table};
-use crate::error::Failure;
 use broker_core::time::WallTime;
 use clap::{Arg, ArgGroup, ArgMatches, Command};
+use quorate_common::admin_types::v1::access::{Ban, BanTarget, NewBan};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

@@ -1,12 +1,12 @@
 //! `quorate limits`: changes the `[protection]` limits of all nodes at run time.
 
 use super::shared::{group, name_of, positional, print_change};
-use crate::admin_types::v1::access::{Limit, LimitChange};
 use crate::commands::admin::api::Api;
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::args::value;
-use crate::error::Failure;
 use clap::{ArgMatches, Command, value_parser};
+use quorate_common::admin_types::v1::access::{Limit, LimitChange};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

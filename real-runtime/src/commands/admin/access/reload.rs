@@ -1,11 +1,11 @@
 //! `quorate config reload`: makes every member reload its own files.
 
-use crate::admin_types::v1::access::{NodeReload, ReloadEffect, ReloadReport};
 use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::render::{json_arg, print_result};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{ArgMatches, Command};
+use quorate_common::admin_types::v1::access::{NodeReload, ReloadEffect, ReloadReport};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

@@ -1,15 +1,15 @@
 //! `quorate revocations`: revokes certificates on all nodes.
 
 use super::shared::{group, positional, print_change};
-use crate::admin_types::v1::access::{NewRevocation, Revocation, SettingsChanged};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::args::value;
-use crate::error::Failure;
-use crate::util::text_file;
 use broker_core::time::WallTime;
 use clap::{ArgMatches, Command, value_parser};
+use quorate_common::admin_types::v1::access::{NewRevocation, Revocation, SettingsChanged};
+use quorate_common::error::Failure;
+use quorate_common::text_file;
 use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 512 << 10;

@@ -1,12 +1,12 @@
 //! The arguments and output that the access commands share.
 
-use crate::admin_types::to_json;
-use crate::admin_types::v1::access::SettingsChanged;
 use crate::commands::admin::api::connection_args;
 use crate::commands::admin::render::{json_arg, print_result};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{Arg, ArgMatches, Command};
+use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use serde::Serialize;
 
 /// A command with subcommands, the connection options and `--json`.

@@ -1,14 +1,14 @@
 //! `quorate users`: manages the users of all nodes.
 
 use super::shared::{group, name_of, notes, positional, print_change};
-use crate::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::args::{flag, value};
 use crate::commands::passwd::read_password;
-use crate::error::Failure;
 use clap::{ArgMatches, Command};
+use quorate_common::admin_types::v1::access::{SettingsChanged, User, UserPage, UserPassword};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

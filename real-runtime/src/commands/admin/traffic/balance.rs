@@ -1,16 +1,16 @@
 //! `quorate clients balance`: requests rounds of balancing until no move is left.
 
 use super::listing::{counted, option};
-use crate::admin_api::ROUND_INTERVAL;
-use crate::admin_types::v1::balancing::{BalanceReport, BalanceRequest, NodeBalance, PinReason};
 use crate::commands::admin::api::Api;
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{print_result, table};
 use crate::commands::args::flag;
 use crate::commands::output::print_line;
-use crate::error::Failure;
-use crate::util::escape::plain;
 use clap::{ArgAction, ArgMatches, Command};
+use quorate_admin::admin_api::ROUND_INTERVAL;
+use quorate_common::admin_types::v1::balancing::{BalanceReport, BalanceRequest, NodeBalance, PinReason};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::thread;
 
 const PATH: &str = "/clients/balance";

@@ -1,10 +1,10 @@
 //! `quorate bridges`: shows the state and backlog of each bridge.
 
-use crate::admin_types::v1::bridges::Bridge;
 use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::render::{json_arg, print_result, table};
-use crate::error::Failure;
 use clap::{ArgMatches, Command};
+use quorate_common::admin_types::v1::bridges::Bridge;
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

@@ -2,14 +2,16 @@
 
 use super::balance;
 use super::listing::{self, INCOMPLETE, counted, duration, id_arg, limit_arg, option, or_dash, print_list};
-use crate::admin_types::v1::clients::{ClientSelector, Connection, ConnectionDetails, IdQuery, Kicked};
 use crate::commands::admin::access::bans;
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::value;
-use crate::error::Failure;
 use clap::{ArgGroup, ArgMatches, Command};
+use quorate_common::admin_types::v1::clients::{
+    ClientSelector, Connection, ConnectionDetails, IdQuery, Kicked,
+};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

@@ -1,12 +1,12 @@
 //! The arguments and formats that the `list` and `show` subcommands share.
 
-use crate::admin_types::v1::List;
-use crate::admin_types::v1::messages::MessageDetails;
-use crate::admin_types::v1::sessions::SubscriptionDetails;
 use crate::commands::admin::api::{Api, connection_args, with_query};
 use crate::commands::admin::render::{json_arg, print_result, table};
-use crate::error::Failure;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::messages::MessageDetails;
+use quorate_common::admin_types::v1::sessions::SubscriptionDetails;
+use quorate_common::error::Failure;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 

@@ -1,16 +1,16 @@
 //! `quorate publish`: publishes one message as the administrator.
 
 use super::listing::{counted, option};
-use crate::admin_types::v1::messages::{PublishRequest, Published};
 use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::render::{json_arg, print_result};
 use crate::commands::args::{flag, value};
-use crate::error::Failure;
-use crate::util::escape::plain;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use broker_core::codec::PACKET_BYTES_MAX;
 use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
+use quorate_common::admin_types::v1::messages::{PublishRequest, Published};
+use quorate_common::error::Failure;
+use quorate_common::escape::plain;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};

@@ -1,14 +1,14 @@
 //! `quorate retained`: lists, shows and deletes retained messages.
 
 use super::listing::{self, MESSAGE_HEADER, counted, limit_arg, message_row, option, print_list};
-use crate::admin_types::v1::List;
-use crate::admin_types::v1::messages::{FilterQuery, MessageDetails, RetainedDeleted, TopicQuery};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result};
 use crate::commands::args::value;
-use crate::error::Failure;
 use clap::{Arg, ArgMatches, Command};
+use quorate_common::admin_types::v1::List;
+use quorate_common::admin_types::v1::messages::{FilterQuery, MessageDetails, RetainedDeleted, TopicQuery};
+use quorate_common::error::Failure;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

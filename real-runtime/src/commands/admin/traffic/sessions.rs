@@ -4,15 +4,15 @@ use super::listing::{
     self, INCOMPLETE, MESSAGE_HEADER, counted, duration, id_arg, limit_arg, message_row, option, or_dash,
     print_list,
 };
-use crate::admin_types::v1::clients::IdQuery;
-use crate::admin_types::v1::sessions::{SessionDeleted, SessionDetails, SessionSummary};
 use crate::commands::admin::api::{Api, with_query};
 use crate::commands::admin::confirm::{confirm, yes_arg};
 use crate::commands::admin::render::{fields, print_result, table};
 use crate::commands::args::value;
-use crate::error::Failure;
-use crate::util::clock;
 use clap::{ArgMatches, Command};
+use quorate_common::admin_types::v1::clients::IdQuery;
+use quorate_common::admin_types::v1::sessions::{SessionDeleted, SessionDetails, SessionSummary};
+use quorate_common::error::Failure;
+use quorate_node::util::clock;
 
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {

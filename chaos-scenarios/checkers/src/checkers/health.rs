@@ -1,0 +1,259 @@
+//! Compares the health that nodes report with the simulator's ground truth (checker 48).
+//!
+//! The truth comes from the history: which processes run, which links are up at both ends, and which
+//! node won the latest election. Only a node itself knows that it has stepped down, so the winner of
+//! an election counts as the leader while it says so and is linked to a majority of the voters.
+//!
+//! A report may be wrong for [`LAG_MAX`] after each change.
+
+use super::{Checker, Verdict, Violation};
+use crate::model::{Model, RecordIndex};
+use broker_core::FeatureLevel;
+use broker_core::event::Event;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::membership::META;
+use broker_core::time::Duration;
+use broker_core::view::health::{GroupHealth, Health};
+use sim::history::{HEALTH_SAMPLE_PERIOD, What};
+use sim::scenario::FaultKind;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Exemptions:
+/// - While a fault delays frames, disks or timers, because the lag has no bound then. Packet loss
+///   delays a frame by up to 6.2 s.
+/// - While a node reports a problem, because a refused link is up but unused. The checker then only
+///   requires that a refused node reports its problem and is not ready.
+/// - A partial partition below the newest level, where nodes infer leaders from their own links.
+/// - Below feature level 3, a restarted node that is no voter of a group may count the target of a replica
+///   move as a voter. No format of those levels carries the current voters.
+pub(super) const TRUE_HEALTH: Checker = Checker {
+    number: 48,
+    name: "TrueHealth",
+    statement: "within 4 s of a change, each member reports the true links, leaders, readiness and failure tolerance",
+    clause: "ours",
+    check: |model| Verdict::first(lasting_error(model).or_else(|| unreported_refusal(model))),
+};
+
+/// A silent link is given up after 3 s, and the simulator's sample may be 0.7 s old.
+pub const LAG_MAX: Duration = Duration::from_secs(4);
+
+/// The first wrong report that outlasts [`LAG_MAX`].
+fn lasting_error(model: &Model<'_>) -> Option<Violation> {
+    let mut truth = Truth::default();
+    let mut wrong: Option<(RecordIndex, String)> = None;
+    for (place, record) in model.history.records.iter().enumerate() {
+        if let Some((since, what)) = &wrong
+            && record.at.saturating_since(model.at(*since)) > LAG_MAX
+        {
+            if !is_delayed(model, *since, place) {
+                return Some(Violation::at(model, *since, what.clone()));
+            }
+            wrong = None;
+        }
+        match truth.apply(&record.what) {
+            Change::Nothing => {}
+            Change::World => wrong = truth.first_error().map(|what| (place, what)),
+            Change::Report => {
+                let since = wrong.map_or(place, |(since, _)| since);
+                wrong = truth.first_error().map(|what| (since, what));
+            }
+        }
+    }
+    None
+}
+
+/// A node that a peer refuses, and that does not report a problem by its next sample.
+fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
+    let mut refused: BTreeMap<(NodeId, NodeId), RecordIndex> = BTreeMap::new();
+    let mut reporting: BTreeSet<NodeId> = BTreeSet::new();
+    for (place, record) in model.history.records.iter().enumerate() {
+        for (&(node, peer), &since) in &refused {
+            let is_due = record.at.saturating_since(model.at(since)) > 2 * HEALTH_SAMPLE_PERIOD;
+            if is_due && !reporting.contains(&node) && !is_delayed(model, since, place) {
+                let what = format!("node {node} reported no problem, although node {peer} refused it");
+                return Some(Violation::at(model, since, what));
+            }
+        }
+        match &record.what {
+            What::Broker { node, event: Event::TakenForStranger { peer, .. } } => {
+                refused.insert((*node, *peer), place);
+            }
+            What::PeerDown { node, peer } => drop(refused.remove(&(*node, *peer))),
+            What::NodeDown { node, .. } => refused.retain(|(end, _), _| end != node),
+            What::Health(health) if health.is_broken(health.node) && health.why_unready().is_some() => {
+                reporting.insert(health.node);
+            }
+            What::Health(health) => drop(reporting.remove(&health.node)),
+            _ => {}
+        }
+    }
+    None
+}
+
+/// Whether a fault delayed frames, disks or timers between two records.
+fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool {
+    let windows = model.ground.windows.iter();
+    windows.filter(|window| window.from <= model.at(until) && model.at(from) < window.until).any(|window| {
+        matches!(
+            window.kind,
+            FaultKind::Pause { .. }
+                | FaultKind::ClockRate { .. }
+                | FaultKind::SlowSync { .. }
+                | FaultKind::DiskFull { .. }
+                | FaultKind::PeerLatency { .. }
+                | FaultKind::PeerBandwidth { .. }
+                | FaultKind::PacketLoss { .. }
+                | FaultKind::Clog { .. }
+        )
+    })
+}
+
+/// The effect of a record on the comparison.
+enum Change {
+    Nothing,
+    /// The truth has changed, so reports get time to follow.
+    World,
+    /// A node reports something else.
+    Report,
+}
+
+/// The state of the simulated cluster, and the latest reports.
+#[derive(Default)]
+struct Truth<'a> {
+    /// The ends of links that are up, as (node, peer).
+    link_ends: BTreeSet<(NodeId, NodeId)>,
+    /// The latest term of each group, and its winner while that process runs.
+    elected: BTreeMap<ShardId, (u64, Option<NodeId>)>,
+    levels: BTreeMap<NodeId, FeatureLevel>,
+    /// The nodes that have been down.
+    restarted: BTreeSet<NodeId>,
+    /// The report of each running node.
+    reports: BTreeMap<NodeId, &'a Health>,
+}
+
+impl<'a> Truth<'a> {
+    fn apply(&mut self, what: &'a What) -> Change {
+        match what {
+            What::Health(health) => {
+                self.reports.insert(health.node, health);
+                return Change::Report;
+            }
+            What::PeerUp { node, peer } => drop(self.link_ends.insert((*node, *peer))),
+            What::PeerDown { node, peer } => drop(self.link_ends.remove(&(*node, *peer))),
+            What::NodeDown { node, .. } => {
+                self.reports.remove(node);
+                self.restarted.insert(*node);
+                self.link_ends.retain(|(end, _)| end != node);
+                self.elected
+                    .values_mut()
+                    .for_each(|(_, winner)| *winner = winner.filter(|winner| winner != node));
+            }
+            What::Broker { node, event: Event::Leading { shard, term } } => {
+                let latest = self.elected.entry(*shard).or_default();
+                *latest = (*latest).max((*term, Some(*node)));
+            }
+            What::Cluster { node, level, .. } => drop(self.levels.insert(*node, *level)),
+            What::NodeUp { .. } | What::FaultStarted { .. } | What::FaultEnded { .. } => {}
+            _ => return Change::Nothing,
+        }
+        Change::World
+    }
+
+    fn first_error(&self) -> Option<String> {
+        if self.reports.values().any(|report| !report.problems.is_empty()) {
+            return None;
+        }
+        let is_transitive = self.link_ends.iter().all(|&(one, via)| {
+            let mut onward = self.link_ends.iter().filter(|(from, _)| *from == via);
+            onward.all(|&(_, other)| self.is_linked(one, other))
+        });
+        let is_judged = |report: &&&Health| {
+            report.is_member()
+                && (is_transitive || self.levels.get(&report.node) == Some(&FeatureLevel::NEWEST))
+        };
+        let mut reports = self.reports.values().filter(is_judged);
+        reports.find_map(|report| Some(format!("node {} reported {}", report.node, self.error_in(report)?)))
+    }
+
+    fn error_in(&self, report: &Health) -> Option<String> {
+        let node = report.node;
+        let linked: Vec<NodeId> =
+            report.members.iter().copied().filter(|peer| self.is_linked(node, *peer)).collect();
+        if !report.reachable.iter().eq(&linked) {
+            return Some(format!("links to {:?}, but had links to {linked:?}", report.reachable));
+        }
+        let (mut leaderless, mut configured, mut now) = (0, usize::MAX, usize::MAX);
+        for group in &report.groups {
+            let led = self.leader_of(group.group).filter(|(leader, _)| self.is_linked(node, *leader));
+            let leader = led.map(|(leader, _)| leader);
+            if group.leader != leader {
+                let name = |leader: Option<NodeId>| {
+                    leader.map_or_else(|| "nobody".to_owned(), |node| format!("node {node}"))
+                };
+                return Some(format!(
+                    "that {} led group {}, but {} did",
+                    name(group.leader),
+                    group.group,
+                    name(leader)
+                ));
+            }
+            leaderless += usize::from(leader.is_none() && group.group != META);
+            let (center, actual) = led.unwrap_or((node, group));
+            let group = if self.cannot_know_voters(node, actual) { group } else { actual };
+            configured = configured.min(survived_failures(group, |_| true));
+            now = now.min(survived_failures(group, |voter| self.is_linked(center, voter)));
+        }
+        if report.shards_without_leader() != leaderless || (leaderless > 0 && report.why_unready().is_none())
+        {
+            return Some(format!(
+                "{:?} as its readiness, with {leaderless} leaderless shards",
+                report.why_unready()
+            ));
+        }
+        let reported = report.tolerance().map(|tolerance| (tolerance.configured, tolerance.now));
+        (reported != Some((configured, now))).then(|| {
+            format!("a tolerance of {reported:?}, but it was {configured} as configured and {now} now")
+        })
+    }
+
+    /// Whether `node` knows only the directory's assignment of `group`. A move changes the assignment first.
+    fn cannot_know_voters(&self, node: NodeId, group: &GroupHealth) -> bool {
+        self.levels.get(&node).is_some_and(|level| *level <= FeatureLevel::OWNED_SESSIONS)
+            && self.restarted.contains(&node)
+            && !group.voters.contains(&node)
+            && !group.outgoing.contains(&node)
+    }
+
+    /// The node that leads a group and can commit, with its own view of the group.
+    fn leader_of(&self, group: ShardId) -> Option<(NodeId, &'a GroupHealth)> {
+        let winner = self.elected.get(&group)?.1?;
+        let own = self.reports.get(&winner)?.groups.iter().find(|own| own.group == group)?;
+        let can_commit = has_majority(own, |voter| self.is_linked(winner, voter));
+        (own.leader == Some(winner) && can_commit).then_some((winner, own))
+    }
+
+    fn is_linked(&self, node: NodeId, peer: NodeId) -> bool {
+        node == peer || (self.link_ends.contains(&(node, peer)) && self.link_ends.contains(&(peer, node)))
+    }
+}
+
+fn has_majority(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> bool {
+    let decides = |voters: &[NodeId]| 2 * voters.iter().filter(|voter| works(**voter)).count() > voters.len();
+    decides(&group.voters) && (group.outgoing.is_empty() || decides(&group.outgoing))
+}
+
+/// The number of further failures that a group always survives. Tries every set of failed voters,
+/// which is independent of the formula under test.
+fn survived_failures(group: &GroupHealth, works: impl Fn(NodeId) -> bool) -> usize {
+    let mut working: Vec<NodeId> =
+        group.voters.iter().chain(&group.outgoing).copied().filter(|voter| works(*voter)).collect();
+    working.sort_unstable();
+    working.dedup();
+    let is_fatal = |failed: &u32| {
+        !has_majority(group, |voter| {
+            working.iter().position(|other| *other == voter).is_some_and(|bit| failed >> bit & 1 == 0)
+        })
+    };
+    let fewest = (0..1_u32 << working.len()).filter(is_fatal).map(u32::count_ones).min();
+    fewest.map_or(0, |fewest| fewest.saturating_sub(1) as usize)
+}

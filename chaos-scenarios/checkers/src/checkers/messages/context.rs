@@ -1,0 +1,138 @@
+//! Notable events in the life of a message, which point from a violation to the faulty mechanism.
+
+use crate::checkers::{CONTEXT_SEPARATOR, Violation};
+use crate::model::{Conn, Model, Published, RecordIndex};
+use broker_core::event::Event;
+use sim::history::What;
+use sim::scenario::Architecture;
+
+/// Appends the notable events to a violation about a message in a cluster.
+pub fn add_context(model: &Model<'_>, violation: &mut Violation) {
+    let message = violation.message.and_then(|tag| model.published.get(&tag));
+    let Some(message) = message.filter(|_| model.ground.is_cluster() && model.has_events()) else { return };
+    let until = violation.causes.last().copied().max(message.completed).unwrap_or(message.first().place);
+    let facts = [
+        refused_predecessor(model, message),
+        end_of_connection(model, message, until),
+        subscriber_change(model, violation, message, until),
+        shard_change(model, message, until),
+    ];
+    let facts: Vec<String> = facts.into_iter().flatten().collect();
+    if !facts.is_empty() {
+        violation.what = format!("{}{CONTEXT_SEPARATOR}{}", violation.what, facts.join(", and "));
+    }
+}
+
+/// The refusal of the previous publish with the same packet identifier.
+fn refused_predecessor(model: &Model<'_>, message: &Published<'_>) -> Option<String> {
+    let first = Some(message.first()).filter(|first| first.id != 0)?;
+    let earlier = model.published.range(..message.tag).rev().map(|(_, other)| other);
+    let mut own = earlier.filter(|other| other.tag.publisher == message.tag.publisher);
+    let previous = own.find(|other| other.first().id == first.id)?;
+    let (_, reason) = previous.refused?;
+    Some(format!(
+        "it reuses packet identifier {} of {}, which was refused with {reason:#04x}",
+        first.id, previous.tag
+    ))
+}
+
+/// The successor of the connection that sent `message`, or that set it as its will.
+fn end_of_connection(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
+    let conn = &model.conns[&message.first().conn];
+    let next = successor(model, conn)?;
+    let accepted = next.accepted()?;
+    let is_in_flight = message.acknowledged.is_none_or(|acknowledged| acknowledged > accepted);
+    if message.will_of.is_none() && !(is_in_flight && accepted <= until) {
+        return None;
+    }
+    let resent = if message.was_resent() { " and resent it" } else { "" };
+    Some(format!("its publisher {}{resent}", reconnection(model, conn, next)))
+}
+
+/// The last reconnection of the violation's subscriber after `message` was sent.
+fn subscriber_change(
+    model: &Model<'_>,
+    violation: &Violation,
+    message: &Published<'_>,
+    until: RecordIndex,
+) -> Option<String> {
+    let client_id =
+        model.conns.get(&violation.conn?)?.client_id().filter(|id| Some(*id) != message.client_id)?;
+    let conns = model.by_client_id.get(client_id)?.iter().map(|id| &model.conns[id]);
+    let mut accepted = conns.filter(|conn| conn.accepted().is_some_and(|place| place <= until)).rev();
+    let next = accepted.next().filter(|conn| conn.accepted() > Some(message.first().place))?;
+    Some(format!("'{client_id}' {}", reconnection(model, accepted.next()?, next)))
+}
+
+fn successor<'m, 'a>(model: &'m Model<'a>, conn: &Conn<'a>) -> Option<&'m Conn<'a>> {
+    let mut conns = model.by_client_id.get(conn.client_id()?)?.iter().map(|id| &model.conns[id]);
+    conns.find(|other| other.opened > conn.opened && other.accepted().is_some())
+}
+
+fn reconnection(model: &Model<'_>, old: &Conn<'_>, new: &Conn<'_>) -> String {
+    let is_takeover = old.open_at(new.opened) || old.taken_over_after(old.opened);
+    let verb = match (new.resumed(), is_takeover) {
+        (true, true) => "took over its session",
+        (true, false) => "resumed its session",
+        (false, _) => "began a new session",
+    };
+    let mut downs = model.ground.downs.iter();
+    let is_down = downs.any(|down| down.node == old.node && (old.opened..new.opened).contains(&down.place));
+    format!(
+        "{verb} at node {} at {:.3} s after a connection to node {}{}",
+        new.node,
+        new.opened_at.as_millis() as f64 / 1e3,
+        old.node,
+        if is_down { ", which went down" } else { "" }
+    )
+}
+
+/// The last election, snapshot installation or lease expiry of the topic's shard after `message` was sent.
+fn shard_change(model: &Model<'_>, message: &Published<'_>, until: RecordIndex) -> Option<String> {
+    let Architecture::Ownership { .. } = model.scenario.architecture else { return None };
+    let own = model.scenario.placement().topic_shard(&message.topic);
+    model.history.records.get(message.first().place..=until)?.iter().rev().find_map(|record| {
+        let What::Broker { node, event } = &record.what else { return None };
+        let change = match event {
+            Event::Leading { shard, .. } if *shard == own => format!("node {node} became the leader of"),
+            Event::StateTaken { shard, .. } if *shard == own => {
+                format!("node {node} installed a snapshot of")
+            }
+            Event::GatewayDropped { shard, node } if *shard == own => {
+                format!("node {node} lost its lease with")
+            }
+            _ => return None,
+        };
+        Some(format!("{change} the topic's shard {own} at {:.3} s", record.at.as_millis() as f64 / 1e3))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::add_context;
+    use crate::checkers::history_builder::{HistoryBuilder, QOS1};
+    use crate::model::Model;
+    use broker_core::event::Event;
+    use broker_core::ids::{NodeId, WriteId};
+    use sim::history::{Ack, Packet, What};
+
+    #[test]
+    fn a_loss_mentions_a_refused_predecessor_and_a_reconnection() {
+        let mut run = HistoryBuilder::of_cluster();
+        run.push(What::Broker { node: NodeId(1), event: Event::Durable { write: WriteId(1) } });
+        let (alice, bob) = (run.durable("alice"), run.durable("bob"));
+        run.subscribes(bob, "t", QOS1);
+        run.leaves(bob, 0);
+        run.publishes(alice, "t", QOS1, 3);
+        run.got(alice, Packet::PubAck(Ack { id: 3, reason: 0x97 }));
+        let lost = run.publishes(alice, "t", QOS1, 3);
+        run.acknowledged(alice, lost);
+        run.join(bob);
+        run.ends();
+        let mut violation = run.violation(1);
+        add_context(&Model::new(&run.scenario, &run.history), &mut violation);
+        for fact in ["which was refused with 0x97", "'bob' resumed its session"] {
+            assert!(violation.what.contains(fact), "{violation}");
+        }
+    }
+}

@@ -1,0 +1,34 @@
+//! Exact delivery: a session receives each publisher's messages unaltered, without gaps or extras.
+//!
+//! These checkers need neither a session that is at rest nor a calm run, because a later delivery
+//! proves that the earlier ones were due. Most rely on guarantees of this broker that go beyond MQTT.
+
+mod context;
+mod extras;
+mod gaps;
+mod integrity;
+mod observed_writes;
+mod stability;
+
+pub use context::add_context;
+pub(super) use extras::NO_EXTRA_DELIVERY;
+pub(super) use gaps::NO_GAP;
+pub(super) use integrity::UNALTERED;
+pub(super) use observed_writes::observed_writes;
+
+use crate::model::{Conn, Model};
+use sim::scenario::Architecture;
+
+/// Whether the history is of this broker, with one log for each topic.
+pub(super) fn has_ordered_topics(model: &Model<'_>) -> bool {
+    model.has_events() && !matches!(model.scenario.architecture, Architecture::Federated(_))
+}
+
+/// Whether the broker may drop a message that exceeds the client's Maximum Packet Size, without a record
+/// in the history.
+pub(super) fn may_drop_unseen(model: &Model<'_>, conn: &Conn<'_>) -> bool {
+    conn.connect.is_some_and(|(_, _, connect)| connect.packet_bytes_max.is_some()) && !model.has_events()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,311 @@
+//! The invariants that a broker must keep. Each checker judges one invariant, as a pure function of the
+//! history.
+//!
+//! A checker judges only what the history proves, and mostly what clients saw. An operation without
+//! an answer may or may not have happened. So a checker neither demands its effect nor blames the
+//! broker for it. Some checkers also look at more. For example, `NoSilentDrop` reads the recorded
+//! reasons, `Converges` whether the run came to rest, and `Bounded` the configured limits.
+
+mod acknowledgements;
+pub(crate) mod backup;
+mod causes;
+mod client;
+mod delivery;
+mod divergence;
+mod expiry;
+mod flow;
+mod health;
+mod levels;
+mod liveness;
+mod memory;
+mod messages;
+mod order;
+mod qos2;
+mod reports;
+mod resend;
+mod retained;
+mod shared;
+#[doc(hidden)]
+pub mod state;
+mod timing;
+mod waiting;
+
+#[cfg(test)]
+pub(crate) mod history_builder;
+
+#[doc(hidden)]
+pub use crate::compat::checkers::*;
+
+#[doc(hidden)]
+pub use health::LAG_MAX as HEALTH_LAG_MAX;
+#[doc(hidden)]
+pub use messages::add_context;
+
+use crate::model::{Model, RecordIndex};
+use broker_core::ids::ConnId;
+use broker_core::time::Instant;
+use serde::{Deserialize, Serialize};
+use sim::history::{ClientNo, Tag};
+use std::fmt;
+
+/// One invariant, with the function that judges it.
+#[derive(Clone, Copy, Debug)]
+pub struct Checker {
+    /// Its number in `docs/reference/invariants.md`.
+    pub number: u8,
+    /// Its name.
+    pub name: &'static str,
+    /// The invariant, in a sentence.
+    pub statement: &'static str,
+    /// Where the invariant comes from: clauses of MQTT 5.0, or `ours`.
+    pub clause: &'static str,
+    /// The function that judges it.
+    pub check: fn(&Model<'_>) -> Verdict,
+}
+
+/// What a checker says about a run.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Verdict {
+    /// The history does not contradict the invariant.
+    Holds,
+    /// The history contradicts the invariant.
+    Violated(Violation),
+    /// The history cannot tell.
+    Unknown(String),
+}
+
+/// Why an invariant is violated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Violation {
+    /// What is wrong, in one sentence.
+    pub what: String,
+    /// The client that saw it.
+    pub client: Option<ClientNo>,
+    /// The connection on which it was seen.
+    pub conn: Option<ConnId>,
+    /// When it was seen.
+    pub at: Instant,
+    /// The message that it is about.
+    pub message: Option<Tag>,
+    /// Places in the history that led to it, rising.
+    pub causes: Vec<RecordIndex>,
+}
+
+/// The number of the invariant in [`liveness`] that is counted apart. Its violation means that
+/// something is stuck, not that a client saw something false.
+pub const CONVERGES: u8 = 38;
+
+/// Separates the message of a violation from the events of its run that may explain it.
+pub(crate) const CONTEXT_SEPARATOR: &str = "; context: ";
+
+/// Separates the message of a violation from the cause that the diagnosis has found.
+#[doc(hidden)]
+pub const CAUSE_SEPARATOR: &str = "; cause: ";
+
+/// The checkers that report a missing or duplicated message. That is a symptom of many faults.
+#[doc(hidden)]
+pub const SYMPTOMS: [u8; 14] = [
+    delivery::ACK_OWNED.number,
+    delivery::NO_SILENT_DROP.number,
+    qos2::QOS2_NO_DUPLICATE.number,
+    delivery::QOS2_NEW_AFTER_COMP.number,
+    delivery::QOS1_NEW_AFTER_ACK.number,
+    qos2::NO_PUBLISH_AFTER_REL.number,
+    delivery::RESUMED_ROUTABLE.number,
+    client::sessions::KEEP_UNTIL_EXPIRY.number,
+    delivery::SUBACK_EFFECTIVE.number,
+    delivery::RESUBSCRIBE_NO_LOSS.number,
+    delivery::PACKETS_IN_TURN.number,
+    delivery::HEARD_OUT.number,
+    messages::NO_GAP.number,
+    timing::deliveries::DELIVERED_IN_TIME.number,
+];
+
+/// All checkers, in the order of their numbers.
+pub const ALL: &[Checker] = &[
+    delivery::ACK_OWNED,
+    delivery::NO_SILENT_DROP,
+    qos2::QOS2_NO_DUPLICATE,
+    delivery::QOS2_NEW_AFTER_COMP,
+    delivery::QOS1_NEW_AFTER_ACK,
+    qos2::NO_PUBLISH_AFTER_REL,
+    qos2::OWED_PUBREL,
+    resend::RESEND_UNACKED,
+    resend::NO_OTHER_RESEND,
+    resend::DUP_NOT_PROPAGATED,
+    resend::FIRST_SEND_DUP0,
+    acknowledgements::NACK_FINAL,
+    flow::ID_UNIQUE,
+    acknowledgements::ACK_ID_MATCHES,
+    order::ORDER,
+    client::takeover::ONE_CONNECTION,
+    client::takeover::FENCING,
+    client::sessions::CLEAN_START_DISCARDS,
+    client::sessions::RESUME,
+    client::sessions::SESSION_PRESENT_TRUE,
+    delivery::RESUMED_ROUTABLE,
+    client::sessions::KEEP_UNTIL_EXPIRY,
+    client::sessions::DISCARD_AT_EXPIRY,
+    delivery::SUBACK_EFFECTIVE,
+    delivery::RESUBSCRIBE_NO_LOSS,
+    client::subscriptions::UNSUBSCRIBE_STOPS,
+    retained::RETAINED_LATEST,
+    retained::RETAIN_HANDLING,
+    client::wills::WILL_SENT,
+    client::wills::WILL_SUPPRESSED,
+    expiry::MESSAGE_EXPIRY,
+    expiry::NO_EXPIRY_INFLIGHT,
+    flow::RECEIVE_MAXIMUM,
+    shared::SHARED_ONCE,
+    client::subscriptions::OVERLAP_AND_IDS,
+    client::access::ACL_ON_REPLAY,
+    liveness::KEEP_ALIVE,
+    liveness::CONVERGES_CHECKER,
+    memory::BOUNDED,
+    acknowledgements::WELL_FORMED,
+    reports::NODES_TELL,
+    levels::LEVEL_OF_ALL,
+    client::owners::OWNERS_ONLY,
+    levels::UNDERSTOOD,
+    delivery::PACKETS_IN_TURN,
+    waiting::ANSWERED_IN_TIME,
+    delivery::HEARD_OUT,
+    health::TRUE_HEALTH,
+    divergence::SINGLE_HISTORY,
+    causes::REFUSAL_JUSTIFIED,
+    causes::NACK_JUSTIFIED,
+    causes::CLOSE_JUSTIFIED,
+    causes::NODE_FAILURE_JUSTIFIED,
+    state::REPLICAS_AGREE,
+    state::SNAPSHOT_RESTORES,
+    state::STATE_CONSISTENT,
+    state::ELECTION_SAFETY,
+    state::DURABLE_BEFORE_SEND,
+    state::LOG_MATCHING,
+    state::DURABLE_COMMIT,
+    state::RECOVERY_COMPLETE,
+    state::MEMBERSHIP_AGREES,
+    state::REPLICAS_CATCH_UP,
+    state::NO_LEAK,
+    messages::NO_GAP,
+    messages::NO_EXTRA_DELIVERY,
+    timing::elections::ELECTED_IN_TIME,
+    timing::elections::STABLE_LEADER,
+    timing::requests::SERVED_IN_TIME,
+    timing::deliveries::DELIVERED_IN_TIME,
+    timing::timers::WILL_ON_TIME,
+    timing::timers::EXPIRES_ON_TIME,
+    backup::RESTORE_COMPLETES,
+    backup::RESTORE_LOSES_NOTHING,
+    backup::RESTORE_ADDS_NOTHING,
+    messages::UNALTERED,
+];
+
+/// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others
+/// assume a single cluster, or would object to the QoS 1 duplicates and the delays that a bridge may cause.
+const ACROSS_BRIDGES: [u8; 14] = [
+    delivery::ACK_OWNED.number,
+    delivery::NO_SILENT_DROP.number,
+    qos2::QOS2_NO_DUPLICATE.number,
+    delivery::QOS2_NEW_AFTER_COMP.number,
+    delivery::QOS1_NEW_AFTER_ACK.number,
+    qos2::NO_PUBLISH_AFTER_REL.number,
+    qos2::OWED_PUBREL.number,
+    flow::ID_UNIQUE.number,
+    acknowledgements::ACK_ID_MATCHES.number,
+    order::ORDER.number,
+    CONVERGES,
+    acknowledgements::WELL_FORMED.number,
+    causes::NODE_FAILURE_JUSTIFIED.number,
+    messages::UNALTERED.number,
+];
+
+/// Judges a run by all checkers that apply to it, in the order of their numbers.
+pub fn judge(model: &Model<'_>) -> Vec<(&'static Checker, Verdict)> {
+    let is_bridged = model.scenario.bridge_count() > 0;
+    let applies = |number| {
+        !is_bridged
+            || ACROSS_BRIDGES.contains(&number)
+            || state::is_safety(number)
+            || state::is_liveness(number)
+    };
+    ALL.iter()
+        .filter(|checker| applies(checker.number))
+        .map(|checker| (checker, (checker.check)(model)))
+        .collect()
+}
+
+impl Violation {
+    /// The message without its context and its cause.
+    #[doc(hidden)]
+    pub fn statement(&self) -> &str {
+        let end = [CONTEXT_SEPARATOR, CAUSE_SEPARATOR].into_iter().filter_map(|it| self.what.find(it)).min();
+        &self.what[..end.unwrap_or(self.what.len())]
+    }
+
+    /// The cause that the diagnosis has appended to the message.
+    #[doc(hidden)]
+    pub fn diagnosed_cause(&self) -> Option<&str> {
+        self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
+    }
+
+    /// A finding that the record at `place` shows.
+    fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
+        let record = model.record(place);
+        Violation {
+            what,
+            client: record.what.client(),
+            conn: record.what.conn(),
+            at: record.at,
+            message: None,
+            causes: vec![place],
+        }
+    }
+
+    /// Adds the message that the finding is about.
+    fn about(mut self, tag: impl Into<Option<Tag>>) -> Self {
+        self.message = tag.into();
+        self
+    }
+
+    /// Adds records that led to the finding.
+    fn after(mut self, places: impl IntoIterator<Item = RecordIndex>) -> Self {
+        self.causes.extend(places);
+        self.causes.sort_unstable();
+        self.causes.dedup();
+        self
+    }
+}
+
+impl Verdict {
+    /// `Violated` if something was found, else `Holds`.
+    fn first(found: Option<Violation>) -> Self {
+        found.map_or(Verdict::Holds, Verdict::Violated)
+    }
+
+    /// Why the invariant is violated, if it is.
+    pub fn violation(&self) -> Option<&Violation> {
+        match self {
+            Verdict::Violated(because) => Some(because),
+            Verdict::Holds | Verdict::Unknown(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.what)
+    }
+}
+
+/// `Unknown` if this run cannot demand that acknowledged data stayed on disk. Otherwise the verdict
+/// is what `judge` finds.
+fn if_durable(model: &Model<'_>, judge: impl FnOnce() -> Option<Violation>) -> Verdict {
+    match model.ground.forgetful() {
+        Some(why) => Verdict::Unknown(why.to_owned()),
+        None => Verdict::first(judge()),
+    }
+}
+
+#[cfg(test)]
+mod tests;

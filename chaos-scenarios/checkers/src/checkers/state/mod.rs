@@ -1,0 +1,192 @@
+//! The invariants of the broker's internal state. The simulator's state monitor checks them while a run
+//! proceeds, and these checkers report its finding. They hold on the histories of other engines.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Checker, Verdict, Violation};
+use crate::model::Model;
+use broker_core::event::Event;
+use broker_core::ids::ShardId;
+use broker_core::membership::META;
+use sim::history::{StateInvariant, What};
+
+/// The number of the first checker in this module.
+const FIRST: u8 = 54;
+
+/// The number of earlier crashes, elections and snapshot transfers that a violation cites.
+const CONTEXT_RECORDS: usize = 5;
+
+/// Exemptions:
+/// - Indexes between comparisons. A replica is compared after a restart, after an installed snapshot,
+///   at the end of the run, and every 64 entries plus 4 for each of its sessions and messages.
+pub(super) const REPLICAS_AGREE: Checker = Checker {
+    number: FIRST,
+    name: "ReplicasAgree",
+    statement: "every field of a replica's state equals a replay of the committed log at the same index, also after a restart or an installed snapshot",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::ReplicasAgree),
+};
+
+/// Exemptions:
+/// - None.
+pub(super) const SNAPSHOT_RESTORES: Checker = Checker {
+    number: FIRST + 1,
+    name: "SnapshotRestores",
+    statement: "every snapshot restores the state, the Raft membership, the votes and the log entries that it replaces",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::SnapshotRestores),
+};
+
+/// Exemptions:
+/// - An inconsistency that ends before the next comparison. Shards are compared every 2 s, and a gateway
+///   with a leader at most every 300 ms.
+/// - A leader that lacks an entry which another replica has applied.
+/// - Volatile Raft state between two checks, which are 0.1 s apart.
+/// - Copies of sessions while their home shard has operations in transit, or a backup is being loaded.
+pub(super) const STATE_CONSISTENT: Checker = Checker {
+    number: FIRST + 2,
+    name: "StateConsistent",
+    statement: "reference counts, indexes, quotas and deadlines match the state that they describe, each shard's copy of a session matches its home shard, a quorum confirms each unlogged publish, no node loses track of a proposal, a push, a subscription, a timer, a snapshot transfer or a vote request, and a gateway and a leader with no frame in transit agree on requests, queues, connections and takeovers",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::StateConsistent),
+};
+
+/// Exemptions:
+/// - Pre-votes.
+/// - The logs of a voter and its candidate, if the term or a later one already has a leader.
+pub(super) const ELECTION_SAFETY: Checker = Checker {
+    number: FIRST + 3,
+    name: "ElectionSafety",
+    statement: "a term has at most one leader, which has all committed entries and the votes of a quorum, and a node votes at most once in a term, across restarts, and only for an up-to-date log",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::ElectionSafety),
+};
+
+/// Exemptions:
+/// - The entries in a leader's appends, pre-votes, and acknowledgements of snapshot pieces.
+/// - A message whose sender has synced a later term.
+pub(super) const DURABLE_BEFORE_SEND: Checker = Checker {
+    number: FIRST + 4,
+    name: "DurableBeforeSend",
+    statement: "a Raft message leaves only after the term, the vote and the entries that it claims are synced",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::DurableBeforeSend),
+};
+
+/// Exemptions:
+/// - Entries that were never synced.
+pub(super) const LOG_MATCHING: Checker = Checker {
+    number: FIRST + 5,
+    name: "LogMatching",
+    statement: "an index and a term identify one entry, a committed entry never changes, and entries are applied in order",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::LogMatching),
+};
+
+/// Exemptions:
+/// - On a single node: `async` durability, disconnects, and connects without an expiry or a will.
+pub(super) const DURABLE_COMMIT: Checker = Checker {
+    number: FIRST + 6,
+    name: "DurableCommit",
+    statement: "a committed entry is synced on a quorum of the configuration in force, and on each node that applies it",
+    clause: "Raft",
+    check: |model| finding(model, StateInvariant::DurableCommit),
+};
+
+/// Exemptions:
+/// - Syncs between trial recoveries. A copy of the disk loses power and is recovered at the 1st, 2nd,
+///   4th, 8th ... occasion: a stored snapshot, or a sync that leaves unsynced data.
+/// - Most prefixes of a member's WAL. A second core starts on up to eight prefixes in each run, mostly
+///   next to an installed snapshot, a removed replica, a truncation or the middle of an append.
+/// - Most power losses within a WAL operation. Each run tries a sample of them, just before a sync.
+/// - The fallback to the older snapshot, except after the 2nd, 5th, 17th ... snapshot of a node.
+pub(super) const RECOVERY_COMPLETE: Checker = Checker {
+    number: FIRST + 7,
+    name: "RecoveryComplete",
+    statement: "recovery returns every synced record and stored snapshot and nothing that was not written, and the node continues from them",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::RecoveryComplete),
+};
+
+/// Exemptions:
+/// - A replica that is installing a snapshot.
+/// - A learner that trails the commit index by at most 64 entries counts as caught up.
+pub(super) const MEMBERSHIP_AGREES: Checker = Checker {
+    number: FIRST + 8,
+    name: "MembershipAgrees",
+    statement: "each replica's Raft membership follows from the committed changes, a voter keeps its replica, a leader is a voter and promotes only caught-up learners, and each version of the directory is the same on all nodes, follows from the earlier ones and settles only committed configurations",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::MembershipAgrees),
+};
+
+/// Exemptions:
+/// - The time before the last start or stop of a node or a link.
+/// - Runs in which a disk stays low on space, or a group has no quorum of running members.
+/// - The other replicas of a group whose quorum needs a replica that is receiving a snapshot.
+pub(super) const REPLICAS_CATCH_UP: Checker = Checker {
+    number: FIRST + 9,
+    name: "ReplicasCatchUp",
+    statement: "after the heal, no replica stays behind its group without progress, and no group stays without a leader or a new term, for 4 s",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::ReplicasCatchUp),
+};
+
+/// Exemptions:
+/// - Those of `ReplicasCatchUp`.
+/// - The state of a former gateway may stay 11 s longer, for its lease.
+/// - While a group's quorum needs a replica that is receiving a snapshot. `ReplicasCatchUp` requires that
+///   the transfer progresses.
+/// - A replica move whose target is down or is catching up.
+/// - In federated architectures, all but deadlines and compaction.
+pub(super) const NO_LEAK: Checker = Checker {
+    number: FIRST + 10,
+    name: "NoLeak",
+    statement: "after the heal, no request, outbox operation, passed deadline, overdue compaction, replica move, leadership transfer or outdated directory, and no state of a closed connection, removed replica or former gateway, stays for 4 s (1 s on a single node)",
+    clause: "ours",
+    check: |model| finding(model, StateInvariant::NoLeak),
+};
+
+/// Whether the checker with this number reports a corrupted internal state.
+pub fn is_safety(number: u8) -> bool {
+    (REPLICAS_AGREE.number..=MEMBERSHIP_AGREES.number).contains(&number)
+}
+
+/// Whether the checker with this number reports stuck internal work.
+pub fn is_liveness(number: u8) -> bool {
+    [REPLICAS_CATCH_UP.number, NO_LEAK.number].contains(&number)
+}
+
+fn finding(model: &Model<'_>, invariant: StateInvariant) -> Verdict {
+    let records = &model.history.records;
+    Verdict::first(records.iter().enumerate().find_map(|(index, record)| match &record.what {
+        What::StateViolation(violation) if violation.invariant == invariant => {
+            let groups = named_groups(&violation.message);
+            let context = (0..index).rev().filter(|earlier| is_context(&records[*earlier].what, &groups));
+            Some(Violation::at(model, index, violation.message.clone()).after(context.take(CONTEXT_RECORDS)))
+        }
+        _ => None,
+    }))
+}
+
+/// The Raft groups that `message` names.
+fn named_groups(message: &str) -> Vec<ShardId> {
+    let numbers = message
+        .split("shard ")
+        .skip(1)
+        .filter_map(|rest| rest.split(|next: char| !next.is_ascii_digit()).next());
+    let shards = numbers.filter_map(|number| number.parse().ok()).map(ShardId);
+    shards.chain(message.contains("the meta group").then_some(META)).collect()
+}
+
+/// Whether `what` is a crash, a restart, or an election or a snapshot transfer in one of `groups`. All groups
+/// count if `groups` is empty.
+fn is_context(what: &What, groups: &[ShardId]) -> bool {
+    match what {
+        What::NodeDown { .. } | What::LogRead { .. } => true,
+        What::Broker { event: Event::Leading { shard, .. } | Event::StateTaken { shard, .. }, .. } => {
+            groups.is_empty() || groups.contains(shard)
+        }
+        _ => false,
+    }
+}

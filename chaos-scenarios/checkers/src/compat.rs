@@ -1,0 +1,12 @@
+//! Released names that have since been replaced. No other code in the workspace uses them; see
+//! `docs/compatibility.md`. Each module that keeps its name re-exports its entry here.
+
+pub(crate) mod checkers {
+    pub use crate::checkers::Violation as Because;
+}
+
+pub(crate) mod model {
+    pub use crate::model::{
+        FaultTimeline as Ground, LifetimeId as LifeNo, RecordIndex as Place, SessionLifetime as Life,
+    };
+}

@@ -1,0 +1,237 @@
+//! What runs covered: which packets passed, with which reason codes, and what was under way when a
+//! fault began.
+
+use broker_core::event::Event;
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::time::{Duration, Instant};
+use serde::{Deserialize, Serialize};
+use sim::history::{ClientNo, History, Packet, Qos, What};
+use sim::scenario::Scenario;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a node that came up, or a shard's new leader, counts as new.
+const RECENT: Duration = Duration::from_millis(500);
+
+/// What can be under way when a fault begins.
+pub const PHASES: [&str; 10] = [
+    "nothing of these",
+    "CONNECT not answered",
+    "SUBSCRIBE not answered",
+    "QoS 1 publish not answered",
+    "QoS 2 publish not complete",
+    "QoS 2 delivery not complete",
+    "client away",
+    "node down",
+    "node just up",
+    "leader just new",
+];
+
+/// The packets that a client can send and receive.
+const PACKETS: [&str; 26] = [
+    "sent CONNECT",
+    "received CONNACK",
+    "sent PUBLISH QoS 0",
+    "sent PUBLISH QoS 1",
+    "sent PUBLISH QoS 2",
+    "received PUBLISH QoS 0",
+    "received PUBLISH QoS 1",
+    "received PUBLISH QoS 2",
+    "sent PUBACK",
+    "received PUBACK",
+    "sent PUBREC",
+    "received PUBREC",
+    "sent PUBREL",
+    "received PUBREL",
+    "sent PUBCOMP",
+    "received PUBCOMP",
+    "sent SUBSCRIBE",
+    "received SUBACK",
+    "sent UNSUBSCRIBE",
+    "received UNSUBACK",
+    "sent PINGREQ",
+    "received PINGRESP",
+    "sent DISCONNECT",
+    "received DISCONNECT",
+    "sent AUTH",
+    "sent garbage",
+];
+
+/// The start of the keys in [`Coverage::faults`] that hold latency histograms.
+pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
+
+/// What one run covered, or many runs together.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Coverage {
+    /// How often each kind of packet passed. Refusals and errors are listed with their reason code.
+    pub packets: BTreeMap<String, u64>,
+    /// For each fault and each thing that was under way when the fault began: how often that
+    /// happened. A key that starts with `latency: ` holds a histogram instead.
+    pub faults: BTreeMap<String, BTreeMap<String, u64>>,
+}
+
+impl Coverage {
+    /// What the run with this history covered.
+    pub fn of(scenario: &Scenario, history: &History) -> Self {
+        let mut watch = UnderWay::default();
+        let mut packets: BTreeMap<(&'static str, u8), u64> = BTreeMap::new();
+        let mut coverage = Coverage::default();
+        for record in &history.records {
+            if let What::Sent { packet, .. } | What::Received { packet, .. } = &record.what {
+                *packets.entry(named(packet, matches!(record.what, What::Sent { .. }))).or_default() += 1;
+            }
+            if let What::FaultStarted { fault } = &record.what {
+                let kind =
+                    scenario.faults.iter().find(|known| known.id == *fault).map(|known| known.kind.name());
+                let phases = coverage.faults.entry(kind.unwrap_or_default().to_owned()).or_default();
+                for phase in watch.phases(record.at) {
+                    *phases.entry(phase.to_owned()).or_default() += 1;
+                }
+            }
+            watch.see(record.at, &record.what);
+        }
+        let packets = packets.into_iter().map(|((name, reason), count)| match reason {
+            0 => (name.to_owned(), count),
+            reason => (format!("{name} 0x{reason:02X}"), count),
+        });
+        coverage.packets = packets.collect();
+        coverage
+    }
+
+    /// Adds what `other` covered. Returns whether any of that was new.
+    pub fn join(&mut self, other: &Coverage) -> bool {
+        let before = self.breadth();
+        for (name, count) in &other.packets {
+            *self.packets.entry(name.clone()).or_default() += count;
+        }
+        for (fault, phases) in &other.faults {
+            let known = self.faults.entry(fault.clone()).or_default();
+            for (phase, count) in phases {
+                *known.entry(phase.clone()).or_default() += count;
+            }
+        }
+        self.breadth() > before
+    }
+
+    /// How many different things were covered.
+    fn breadth(&self) -> usize {
+        let faults = self.faults.iter().filter(|(name, _)| !name.starts_with(HISTOGRAM_PREFIX));
+        self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
+    }
+
+    /// The packets that never passed.
+    pub fn packets_missing(&self) -> impl Iterator<Item = &'static str> + '_ {
+        let has = |name: &str| self.packets.keys().any(|known| known.starts_with(name));
+        PACKETS.into_iter().filter(move |name| !has(name))
+    }
+}
+
+/// A packet's name, and its reason if that is an error.
+fn named(packet: &Packet, sent: bool) -> (&'static str, u8) {
+    let name = |of_sent: &'static str, of_received: &'static str| if sent { of_sent } else { of_received };
+    let worst = |reasons: &[u8]| reasons.iter().copied().filter(|reason| *reason >= 0x80).max().unwrap_or(0);
+    match packet {
+        Packet::Connect(_) => ("sent CONNECT", 0),
+        Packet::ConnAck(connack) => ("received CONNACK", connack.reason),
+        Packet::Publish(publish) => {
+            let names = match publish.qos {
+                Qos::AtMostOnce => name("sent PUBLISH QoS 0", "received PUBLISH QoS 0"),
+                Qos::AtLeastOnce => name("sent PUBLISH QoS 1", "received PUBLISH QoS 1"),
+                Qos::ExactlyOnce => name("sent PUBLISH QoS 2", "received PUBLISH QoS 2"),
+            };
+            (names, 0)
+        }
+        Packet::PubAck(ack) => (name("sent PUBACK", "received PUBACK"), ack.reason),
+        Packet::PubRec(ack) => (name("sent PUBREC", "received PUBREC"), ack.reason),
+        Packet::PubRel(ack) => (name("sent PUBREL", "received PUBREL"), ack.reason),
+        Packet::PubComp(ack) => (name("sent PUBCOMP", "received PUBCOMP"), ack.reason),
+        Packet::Subscribe(_) => ("sent SUBSCRIBE", 0),
+        Packet::SubAck(granted) => ("received SUBACK", worst(&granted.reasons)),
+        Packet::Unsubscribe(_) => ("sent UNSUBSCRIBE", 0),
+        Packet::UnsubAck(granted) => ("received UNSUBACK", worst(&granted.reasons)),
+        Packet::PingReq => ("sent PINGREQ", 0),
+        Packet::PingResp => ("received PINGRESP", 0),
+        Packet::Disconnect(disconnect) => (name("sent DISCONNECT", "received DISCONNECT"), disconnect.reason),
+        Packet::Auth { reason } => (name("sent AUTH", "received AUTH"), *reason),
+        Packet::Garbage { .. } => ("sent garbage", 0),
+    }
+}
+
+/// What is under way.
+#[derive(Default)]
+struct UnderWay {
+    connecting: BTreeSet<ConnId>,
+    subscribing: BTreeSet<(ConnId, u16)>,
+    published: BTreeMap<(ConnId, u16), Qos>,
+    delivered: BTreeSet<(ConnId, u16)>,
+    /// The number of open connections of each client that ever had one.
+    connections: BTreeMap<ClientNo, u32>,
+    down: BTreeSet<NodeId>,
+    up_at: Option<Instant>,
+    led_at: Option<Instant>,
+}
+
+impl UnderWay {
+    fn phases(&self, now: Instant) -> Vec<&'static str> {
+        let recent = |at: Option<Instant>| at.is_some_and(|at| now.saturating_since(at) < RECENT);
+        let under_way = [
+            !self.connecting.is_empty(),
+            !self.subscribing.is_empty(),
+            self.published.values().any(|qos| *qos == Qos::AtLeastOnce),
+            self.published.values().any(|qos| *qos == Qos::ExactlyOnce),
+            !self.delivered.is_empty(),
+            self.connections.values().any(|open| *open == 0),
+            !self.down.is_empty(),
+            recent(self.up_at),
+            recent(self.led_at),
+        ];
+        let mut phases: Vec<&'static str> =
+            PHASES[1..].iter().zip(under_way).filter(|(_, is)| *is).map(|(name, _)| *name).collect();
+        if phases.is_empty() {
+            phases.push(PHASES[0]);
+        }
+        phases
+    }
+
+    fn see(&mut self, at: Instant, what: &What) {
+        match what {
+            What::Opened { client, conn, .. } => {
+                self.connecting.insert(*conn);
+                *self.connections.entry(*client).or_default() += 1;
+            }
+            What::Closed { client, conn, .. } => {
+                self.connecting.remove(conn);
+                self.subscribing.retain(|(other, _)| other != conn);
+                self.published.retain(|(other, _), _| other != conn);
+                self.delivered.retain(|(other, _)| other != conn);
+                self.connections.entry(*client).and_modify(|open| *open = open.saturating_sub(1));
+            }
+            What::Sent { conn, packet, .. } => match packet {
+                Packet::Publish(publish) if publish.qos != Qos::AtMostOnce => {
+                    self.published.insert((*conn, publish.id), publish.qos);
+                }
+                Packet::Subscribe(subscribe) => drop(self.subscribing.insert((*conn, subscribe.id))),
+                Packet::PubComp(ack) => drop(self.delivered.remove(&(*conn, ack.id))),
+                _ => {}
+            },
+            What::Received { conn, packet, .. } => match packet {
+                Packet::ConnAck(_) => drop(self.connecting.remove(conn)),
+                Packet::SubAck(granted) => drop(self.subscribing.remove(&(*conn, granted.id))),
+                Packet::PubRec(ack) if ack.reason < 0x80 => {}
+                Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => {
+                    self.published.remove(&(*conn, ack.id));
+                }
+                Packet::Publish(publish) if publish.qos == Qos::ExactlyOnce => {
+                    self.delivered.insert((*conn, publish.id));
+                }
+                _ => {}
+            },
+            What::NodeDown { node, .. } => drop(self.down.insert(*node)),
+            What::NodeUp { node } => {
+                self.down.remove(node);
+                self.up_at = Some(at);
+            }
+            What::Broker { event: Event::Leading { .. }, .. } => self.led_at = Some(at),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Latency distributions over a campaign, and their bounds.
+//!
+//! A single run must allow for the unluckiest election. Percentiles over many runs need not, so they
+//! reveal a broker that is slower without ever exceeding the bound of a run.
+//!
+//! Each distribution is a histogram in [`Coverage::faults`], under a key that names no fault. It is
+//! therefore merged and saved with the coverage, in the released format.
+
+use crate::coverage::{Coverage, HISTOGRAM_PREFIX};
+use crate::model::availability::{Availability, Effect, Leadership, Scope, Target, Term, before};
+use crate::model::requests::{self, RequestKind};
+use crate::model::{Conn, Model};
+use broker_core::time::{Duration, Instant};
+use sim::scenario::FaultKind;
+use std::fmt;
+
+/// The fewest samples with which the median and the 99th percentile are judged.
+const SAMPLES_MIN: [u64; 2] = [50, 1_000];
+const PERCENTS: [u64; 2] = [50, 99];
+/// The most response times of one kind that a run contributes, so that no run dominates.
+const RESPONSES_PER_RUN: usize = 8;
+/// Failovers are sampled only if a commit takes at most this long, because their bounds are absolute.
+const COMMIT_MAX: Duration = Duration::from_millis(150);
+/// A response counts as healthy if nothing was impaired for this long before the request.
+const QUIET: Duration = Duration::from_secs(1);
+
+/// A measured quantity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Metric {
+    name: &'static str,
+    unit: &'static str,
+    /// The bounds of the median and of the 99th percentile.
+    bounds: [u64; 2],
+}
+
+const AFTER_EXIT: Metric = Metric { name: "failover after a process exit", unit: "ms", bounds: [700, 2_800] };
+const AFTER_SILENCE: Metric = Metric { name: "failover after silence", unit: "ms", bounds: [1_800, 4_500] };
+const TRANSFER: Metric = Metric { name: "leadership transfer", unit: "%", bounds: [250, 600] };
+const ACKNOWLEDGEMENT: Metric = Metric { name: "healthy acknowledgement", unit: "%", bounds: [150, 400] };
+const CONNACK: Metric = Metric { name: "healthy CONNACK", unit: "%", bounds: [250, 800] };
+const METRICS: [Metric; 5] = [AFTER_EXIT, AFTER_SILENCE, TRANSFER, ACKNOWLEDGEMENT, CONNACK];
+
+impl Metric {
+    fn key(&self) -> String {
+        format!("{HISTOGRAM_PREFIX}{}", self.name)
+    }
+
+    /// Counts a sample in the bucket of its value, rounded up to two significant digits.
+    fn add(&self, coverage: &mut Coverage, value: u128) {
+        let step = 10_u128.pow(value.max(10).ilog10() - 1);
+        let bucket = value.next_multiple_of(step).to_string();
+        *coverage.faults.entry(self.key()).or_default().entry(bucket).or_default() += 1;
+    }
+}
+
+/// The distribution of one latency over a campaign.
+///
+/// A failover lasts from the leader's failure until its successor serves, in milliseconds. The other
+/// latencies are percentages of the run's slowest single commit, including the client's round trip.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Distribution {
+    metric: Metric,
+    samples: u64,
+    percentiles: [u64; 2],
+}
+
+impl Distribution {
+    /// The distributions that have samples.
+    pub fn all(coverage: &Coverage) -> Vec<Self> {
+        let distribution = |metric: Metric| {
+            let buckets = coverage.faults.get(&metric.key())?.iter();
+            let mut buckets: Vec<(u64, u64)> =
+                buckets.filter_map(|(value, count)| Some((value.parse().ok()?, *count))).collect();
+            buckets.sort_unstable();
+            let samples: u64 = buckets.iter().map(|(_, count)| count).sum();
+            let percentiles = PERCENTS.map(|percent| {
+                let mut missing = (samples * percent).div_ceil(100);
+                let reached = buckets.iter().find(|(_, count)| {
+                    missing = missing.saturating_sub(*count);
+                    missing == 0
+                });
+                reached.map_or(0, |(value, _)| *value)
+            });
+            Some(Distribution { metric, samples, percentiles })
+        };
+        METRICS.into_iter().filter_map(distribution).collect()
+    }
+
+    /// Describes the first percentile that has enough samples and exceeds its bound.
+    pub fn violation(&self) -> Option<String> {
+        let Metric { name, unit, bounds } = self.metric;
+        let index = (0..2).find(|i| self.samples >= SAMPLES_MIN[*i] && self.percentiles[*i] > bounds[*i])?;
+        let (percent, value, bound) = (PERCENTS[index], self.percentiles[index], bounds[index]);
+        Some(format!("p{percent} of {name} is {value} {unit} instead of at most {bound} {unit}"))
+    }
+
+    /// The heading of a table whose rows are displayed distributions.
+    pub fn heading() -> String {
+        format!("{:<34}{:>8}{:>10}{:>10}{:>10}{:>10}", "latency", "samples", "p50", "bound", "p99", "bound")
+    }
+}
+
+impl fmt::Display for Distribution {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Metric { name, unit, bounds } = self.metric;
+        write!(f, "{name:<34}{:>8}", self.samples)?;
+        let mut cells = self.percentiles.iter().zip(&bounds).flat_map(|(value, bound)| [value, bound]);
+        cells.try_for_each(|value| write!(f, "{:>10}", format!("{value} {unit}")))
+    }
+}
+
+/// Adds the samples of a run. Only the simulator's runs have any.
+#[doc(hidden)]
+pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
+    let Some(availability) = Availability::new(model) else { return };
+    for leadership in &availability.shards {
+        for pair in leadership.terms.windows(2).filter(|pair| pair[1].from < availability.reconfigured_at) {
+            if let Some((metric, value)) = leader_change(model, &availability, leadership, &pair[0], &pair[1])
+            {
+                metric.add(coverage, value);
+            }
+        }
+    }
+    let (mut connacks, mut acknowledgements) = (Vec::new(), Vec::new());
+    for conn in model.conns.values() {
+        let mut busy_until = Instant::ZERO;
+        for request in requests::of(model, conn) {
+            let Some(answered_at) = request.answered.map(|place| model.at(place)) else { break };
+            let wait = (conn, model.at(request.sent), answered_at);
+            match request.kind {
+                RequestKind::Connect => connacks.push(wait),
+                RequestKind::Publish(_) if busy_until <= wait.1 => acknowledgements.push(wait),
+                _ => {}
+            }
+            busy_until = busy_until.max(answered_at);
+        }
+    }
+    let budget = &availability.budget;
+    let commit = budget.client_round_trip + budget.commit;
+    for (metric, waits, unit) in
+        [(CONNACK, connacks, commit + budget.authentication), (ACKNOWLEDGEMENT, acknowledgements, commit)]
+    {
+        let chosen = waits.iter().step_by(waits.len().div_ceil(RESPONSES_PER_RUN).max(1));
+        for (_, from, until) in
+            chosen.filter(|(conn, from, until)| is_healthy(model, &availability, conn, *from, *until))
+        {
+            metric.add(coverage, percent(until.saturating_since(*from), unit));
+        }
+    }
+}
+
+fn percent(time: Duration, unit: Duration) -> u128 {
+    100 * time.as_nanos() / unit.as_nanos()
+}
+
+/// Whether no fault and no leader change can have delayed a response.
+fn is_healthy(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    from: Instant,
+    until: Instant,
+) -> bool {
+    let from = before(from, QUIET);
+    let mut windows =
+        model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
+    let outages = availability.outages(conn.node, Scope::All, from);
+    model.payload_bytes_max < 16 << 10
+        && availability.queueing(until).is_zero()
+        && windows.all(|window| window.kind.client().is_some_and(|client| client != conn.client))
+        && availability.impaired(from, until).next().is_none()
+        && outages.iter().all(|(began_at, _)| *began_at > until)
+}
+
+/// The sample of a leader change, if one failure or one transfer caused it, and nothing interfered.
+fn leader_change(
+    model: &Model<'_>,
+    availability: &Availability,
+    leadership: &Leadership,
+    old: &Term,
+    new: &Term,
+) -> Option<(Metric, u128)> {
+    let commit = availability.budget.commit;
+    if let Some(began_at) = old.transfers.last().map(|place| model.at(*place)) {
+        let mut impairments = availability.impaired(before(began_at, QUIET), new.from);
+        // The old leader may be shutting down.
+        let is_stopping = |target, effect| {
+            target == Target::Node(old.leader) && effect == Effect::Slow && old.exited_at.is_some()
+        };
+        let is_alone = impairments.all(|one| one.from > began_at || is_stopping(one.target, one.effect));
+        let windows =
+            model.ground.windows.iter().filter(|window| window.from <= new.from && began_at <= window.until);
+        let mut of_nodes = windows.filter(|window| window.kind.client().is_none());
+        let is_orderly = of_nodes.all(|window| {
+            window.from <= began_at
+                && (matches!(window.kind, FaultKind::Stop { .. }) || window.kind.upgrades_from().is_some())
+        });
+        return (is_alone && is_orderly)
+            .then(|| (TRANSFER, percent(new.from.saturating_since(began_at), commit)));
+    }
+    let vacancy = leadership.vacancies.iter().find(|vacancy| (old.from..new.from).contains(&vacancy.from))?;
+    let mut new_faults = availability.impaired(vacancy.from, new.from).filter(|one| one.from > vacancy.from);
+    let is_alone = new_faults.all(|one| match one.target {
+        Target::Node(_) => false,
+        Target::Link(a, b) => a == old.leader || b == old.leader,
+    });
+    let mut causes = availability.impaired(vacancy.from, vacancy.from);
+    let has_exited = causes.any(|one| (one.target, one.effect) == (Target::Node(old.leader), Effect::Down));
+    // A leader that was only silent may go on when it returns. A restarted process must be elected again.
+    let needs_election = vacancy.until == new.from || old.exited_at == Some(vacancy.from);
+    let metric = if has_exited { AFTER_EXIT } else { AFTER_SILENCE };
+    (vacancy.is_fresh && is_alone && needs_election && commit <= COMMIT_MAX)
+        .then(|| (metric, new.from.saturating_since(vacancy.from).as_millis()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AFTER_EXIT, Coverage, Distribution};
+
+    fn failovers(samples: &[(u128, u64)]) -> Coverage {
+        let mut coverage = Coverage::default();
+        for (ms, count) in samples {
+            (0..*count).for_each(|_| AFTER_EXIT.add(&mut coverage, *ms));
+        }
+        coverage
+    }
+
+    fn violation(coverage: &Coverage) -> Option<String> {
+        Distribution::all(coverage).iter().find_map(Distribution::violation)
+    }
+
+    #[test]
+    fn percentiles_are_rounded_up_to_two_digits() {
+        let all = Distribution::all(&failovers(&[(7, 49), (231, 1), (1_001, 49), (9_999, 1)]));
+        assert_eq!((all.len(), all[0].samples, all[0].percentiles), (1, 100, [240, 1_100]));
+    }
+
+    #[test]
+    fn a_percentile_is_judged_once_the_merged_parts_have_enough_samples() {
+        let mut slow = failovers(&[(1_500, 25)]);
+        assert_eq!(violation(&slow), None);
+        assert!(!slow.clone().join(&failovers(&[(1_700, 1)])), "a new bucket is no new coverage");
+        slow.join(&slow.clone());
+        assert!(
+            violation(&slow)
+                .is_some_and(|text| text.starts_with("p50 of failover after a process exit is 1500 ms"))
+        );
+        assert_eq!(violation(&failovers(&[(200, 900), (9_000, 99)])), None);
+        assert!(
+            violation(&failovers(&[(200, 989), (9_000, 11)])).is_some_and(|text| text.starts_with("p99"))
+        );
+        assert_eq!(violation(&failovers(&[(200, 990), (9_000, 10)])), None);
+    }
+}

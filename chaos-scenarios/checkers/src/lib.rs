@@ -1,0 +1,14 @@
+//! Everything that reads the whole history of every run: the model, the checkers and the coverage counts.
+//! Campaigns spend their time here and in the simulator, so tests optimise this crate.
+//!
+//! **Internal to Quorate.** Only the items that `chaos-scenarios` re-exports and documents are covered by the
+//! compatibility promise.
+
+pub mod architectures;
+pub mod checkers;
+pub mod coverage;
+pub mod latency;
+pub mod model;
+pub mod situations;
+
+mod compat;

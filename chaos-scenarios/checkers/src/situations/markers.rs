@@ -1,0 +1,121 @@
+//! The core's markers and buggify points as situations. The lists come from the core, so a new marker is
+//! required of the campaigns without any change here.
+
+use broker_core::RoutingPolicy;
+use broker_core::internal::markers::{BuggifyPoint, Marker};
+use sim::ObservedRun;
+use sim::scenario::Architecture;
+use std::sync::LazyLock;
+
+/// The architectures that contain a marker or buggify point.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    All,
+    /// A standalone node, or a federation of such nodes.
+    Standalone,
+    Ownership,
+    /// Federations in which sessions migrate.
+    Routes,
+}
+
+impl Scope {
+    fn contains(self, architecture: Architecture) -> bool {
+        match (self, architecture) {
+            (Scope::All, _) => true,
+            (Scope::Standalone, architecture) => !Scope::Ownership.contains(architecture),
+            (Scope::Ownership, architecture) => matches!(architecture, Architecture::Ownership { .. }),
+            (Scope::Routes, Architecture::Federated(federation)) => {
+                federation.policy == RoutingPolicy::Routes
+            }
+            (Scope::Routes, _) => false,
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Source {
+    Marker(Marker),
+    Buggify(BuggifyPoint),
+}
+
+impl Source {
+    /// The share of a general campaign's runs that must reach it, in thousandths.
+    fn minimum_per_mille(self) -> u64 {
+        match self {
+            // These need a rare workload and a rare fault together.
+            Source::Marker(
+                Marker::CompactedPastFollower
+                | Marker::Qos2RefusalChecking
+                | Marker::UnloggedDelegationDeclined
+                | Marker::UnloggedRetryDeduplicated,
+            )
+            | Source::Buggify(BuggifyPoint::DeclineDelegation) => 2,
+            Source::Marker(_) | Source::Buggify(_) => 10,
+        }
+    }
+
+    fn scope(self) -> Scope {
+        match self {
+            Source::Marker(
+                Marker::SnapshotStarted
+                | Marker::SnapshotEncoded
+                | Marker::SnapshotSliceEncoded
+                | Marker::SnapshotDiscarded
+                | Marker::SnapshotStored
+                | Marker::WalCompacted
+                | Marker::WalFallbackReleased
+                | Marker::WalSegmentAdded
+                | Marker::DiskFilled
+                | Marker::DiskFreed
+                | Marker::SessionTakenOver
+                | Marker::SessionDetached
+                | Marker::SessionEnded
+                | Marker::SessionOrphaned
+                | Marker::WillSent
+                | Marker::SubscriptionAdded
+                | Marker::ConnectionFrozen
+                | Marker::Qos2PublishAnswered
+                | Marker::Qos2ReceiptCommitting
+                | Marker::Qos2DeliveryReleased,
+            )
+            | Source::Buggify(
+                BuggifyPoint::EarlySnapshot
+                | BuggifyPoint::SlowSnapshotEncoding
+                | BuggifyPoint::EarlyProgress,
+            ) => Scope::All,
+            Source::Marker(Marker::LazyCommit) => Scope::Standalone,
+            Source::Marker(marker) if marker.name().starts_with("migration-") => Scope::Routes,
+            Source::Buggify(BuggifyPoint::SmallMigrationChunks) => Scope::Routes,
+            Source::Marker(_) | Source::Buggify(_) => Scope::Ownership,
+        }
+    }
+}
+
+/// All markers and buggify points, each with the name of its situation.
+static ALL: LazyLock<Vec<(String, Source)>> = LazyLock::new(|| {
+    let markers =
+        Marker::ALL.iter().map(|marker| (format!("marker: {}", marker.name()), Source::Marker(*marker)));
+    let points =
+        BuggifyPoint::ALL.iter().map(|point| (format!("buggify: {}", point.name()), Source::Buggify(*point)));
+    markers.chain(points).collect()
+});
+
+/// The share of the runs that must reach the situation `name`, in thousandths. `None` unless it is a marker
+/// or a buggify point.
+pub fn minimum_per_mille(name: &str) -> Option<u64> {
+    ALL.iter().find(|(known, _)| known == name).map(|(_, source)| source.minimum_per_mille())
+}
+
+/// The situations that a campaign of `architecture` must reach.
+pub fn names(architecture: Architecture) -> impl Iterator<Item = &'static str> {
+    ALL.iter().filter(move |(_, source)| source.scope().contains(architecture)).map(|(name, _)| name.as_str())
+}
+
+/// The situations that a run reached, and how often.
+pub fn reached(run: &ObservedRun) -> impl Iterator<Item = (&'static str, u32)> {
+    let counts = ALL.iter().map(|(name, source)| match *source {
+        Source::Marker(marker) => (name.as_str(), run.reach.of_marker(marker)),
+        Source::Buggify(point) => (name.as_str(), run.reach.of_buggify_point(point)),
+    });
+    counts.filter(|(_, count)| *count > 0)
+}

@@ -1,0 +1,80 @@
+//! The calls between members that make up a round of balancing.
+
+use broker_core::codec::QoS;
+use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::admin_types::v1::balancing::{ClientMoves, NodeBalance};
+use quorate_common::config::Network;
+use quorate_node::node::member_calls::MemberCall;
+use quorate_node::node::member_calls::ShardRead;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+/// The clients that, according to the operator, reconnect and can reach the other nodes.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(in crate::admin_api) struct Declaration {
+    pub(in crate::admin_api) prefixes: Vec<String>,
+    pub(in crate::admin_api) addresses: Vec<Network>,
+}
+
+impl Declaration {
+    pub(super) fn includes(&self, client: &str, address: &str) -> bool {
+        let contains =
+            |network: &Network| address.parse().is_ok_and(|at: SocketAddr| network.contains(at.ip()));
+        self.prefixes.iter().any(|prefix| client.starts_with(prefix)) || self.addresses.iter().any(contains)
+    }
+}
+
+/// Reports a member's load. Without a declaration, the member only counts its clients.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Survey(pub(super) Option<Declaration>);
+
+impl MemberCall for Survey {
+    const NAME: &'static str = "balancing.survey";
+    type Response = NodeBalance;
+}
+
+/// Moves the next batch of the member's part of a plan, and returns the number of moved clients.
+#[derive(Serialize, Deserialize)]
+pub(super) struct MoveBatch {
+    pub(super) declaration: Declaration,
+    pub(super) plan: Vec<ClientMoves>,
+    pub(super) server_references: BTreeMap<u32, String>,
+}
+
+impl MemberCall for MoveBatch {
+    const NAME: &'static str = "balancing.move";
+    type Response = u64;
+}
+
+/// Looks up sessions in their home shards.
+#[derive(Serialize, Deserialize)]
+pub(super) struct FindSessions(pub(super) Vec<String>);
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct FoundSession {
+    pub(super) connected_to: Option<u32>,
+    pub(super) has_qos0_subscription: bool,
+}
+
+impl ShardRead for FindSessions {
+    const NAME: &'static str = "balancing.sessions";
+    type Output = BTreeMap<String, FoundSession>;
+}
+
+impl FindSessions {
+    pub(super) fn run(self, browser: &Browser<'_>) -> BTreeMap<String, FoundSession> {
+        let find = |client: String| {
+            let (session, subscriptions) = browser.session(&client)?;
+            let found = FoundSession {
+                connected_to: session.connected_to.map(|node| node.0),
+                has_qos0_subscription: subscriptions
+                    .iter()
+                    .any(|(_, options)| options.qos == QoS::AtMostOnce),
+            };
+            Some((client, found))
+        };
+        self.0.into_iter().filter_map(find).collect_btree()
+    }
+}

@@ -1,0 +1,108 @@
+//! Balances clients over the members, in rounds.
+//!
+//! A round surveys all members, [plans](plan) the moves, and lets each overloaded [`member`]
+//! disconnect one batch. Every round plans anew, so there is no coordinator and no stored state.
+//! A member's [`tracker`] limits its rate, however many rounds run at once.
+
+mod calls;
+mod member;
+mod plan;
+#[cfg(test)]
+mod tests;
+mod tracker;
+
+pub(super) use calls::Declaration;
+pub use tracker::ROUND_INTERVAL;
+
+use super::state::Server;
+use broker_core::internal::base::collect::CollectBTree as _;
+use calls::{FindSessions, MoveBatch, Survey};
+use member::Member;
+use plan::Planner;
+use quorate_common::admin_types::v1::balancing::{BalanceReport, NodeBalance};
+use quorate_node::node::member_calls::MemberCall;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+/// The interval between checks for overload. Automatic balancing starts after two positive checks,
+/// so that load balancers have noticed a node that has just become ready.
+const CHECK_INTERVAL: Duration = Duration::from_secs(3);
+
+/// Registers the member's calls, and spawns its background task.
+pub(super) fn start(server: &Rc<Server>) {
+    let member = Rc::new(Member::new(server.clone()));
+    register(&member, async |call: Survey, member| Ok(member.survey(call).await));
+    register(&member, async |call: MoveBatch, member| Ok(member.move_batch(call).await));
+    super::member_handlers::register_shard_read(server.cluster.node(), |call: FindSessions, browser| {
+        Ok(call.run(browser))
+    });
+    spawn_local(watch(member));
+}
+
+fn register<C: MemberCall>(
+    member: &Rc<Member>,
+    handler: impl AsyncFn(C, Rc<Member>) -> Result<C::Response, String> + 'static,
+) {
+    // The node owns its handlers, so a strong reference would form a cycle.
+    let weak = Rc::downgrade(member);
+    let calls = member.server.cluster.node().borrow().member_calls();
+    calls.register(async move |call| handler(call, weak.upgrade().ok_or("the node has stopped")?).await);
+}
+
+/// Runs one round on all members.
+pub(super) async fn run_round(server: &Server, declaration: Declaration, is_dry_run: bool) -> BalanceReport {
+    let nodes = survey(server, Some(declaration.clone())).await;
+    let batch = next_batch(&nodes, declaration);
+    let moved = match is_dry_run || batch.plan.is_empty() {
+        true => 0,
+        false => server.cluster.call_all(&batch).await.into_values().flatten().sum(),
+    };
+    BalanceReport { is_balanced: Planner::new(&nodes).is_balanced(), nodes, plan: batch.plan, moved }
+}
+
+/// Follows the member's moved clients and, if configured, moves clients while it is overloaded.
+async fn watch(member: Rc<Member>) {
+    let server = &*member.server;
+    let mut was_overloaded = false;
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if member.has_pending_moves() {
+            member.observe_moves().await;
+        }
+        if !server.extra.balancing.automatic || server.cluster.is_federated() {
+            continue;
+        }
+        let is_overloaded = Planner::new(&survey(server, None).await).is_overloaded(member.own);
+        if was_overloaded && is_overloaded {
+            shed(&member).await;
+        }
+        was_overloaded = is_overloaded && !was_overloaded;
+    }
+}
+
+/// Runs rounds on this member alone, until the plan has no move for it.
+async fn shed(member: &Member) {
+    loop {
+        let nodes = survey(&member.server, Some(Declaration::default())).await;
+        let batch = next_batch(&nodes, Declaration::default());
+        if !batch.plan.iter().any(|moves| moves.from == member.own) {
+            return;
+        }
+        member.move_batch(batch).await;
+        sleep(ROUND_INTERVAL).await;
+    }
+}
+
+/// The loads of all members. A member that does not respond is not ready.
+async fn survey(server: &Server, declaration: Option<Declaration>) -> Vec<NodeBalance> {
+    let responses = server.cluster.call_all(&Survey(declaration)).await.into_iter();
+    let unready = |node, why| NodeBalance { node, unready: Some(why), ..NodeBalance::default() };
+    responses.map(|(node, response)| response.unwrap_or_else(|why| unready(node.0, why))).collect()
+}
+
+fn next_batch(nodes: &[NodeBalance], declaration: Declaration) -> MoveBatch {
+    let references = nodes.iter().filter_map(|node| Some((node.node, node.server_reference.clone()?)));
+    MoveBatch { declaration, plan: Planner::new(nodes).plan(), server_references: references.collect_btree() }
+}

@@ -1,0 +1,70 @@
+//! Decides how many clients move between which nodes. Sans-IO.
+
+use quorate_common::admin_types::v1::balancing::{ClientMoves, NodeBalance};
+use std::collections::BTreeMap;
+
+/// The accepted difference between two nodes, in percent of the mean number of clients.
+const TOLERANCE_PERCENT: u64 = 10;
+
+/// The loads of the ready nodes, with clients in transit counted at their intended nodes.
+pub(super) struct Planner {
+    loads: BTreeMap<u32, Load>,
+    tolerance: u64,
+}
+
+#[derive(Clone, Copy)]
+struct Load {
+    clients: u64,
+    clients_max: u64,
+    movable: u64,
+}
+
+impl Planner {
+    pub(super) fn new(nodes: &[NodeBalance]) -> Self {
+        let mut loads = BTreeMap::new();
+        for node in nodes.iter().filter(|node| node.unready.is_none()) {
+            let movable = if node.missing.is_empty() { node.movable } else { 0 };
+            loads.insert(node.node, Load { clients: node.clients, clients_max: node.clients_max, movable });
+        }
+        for target in nodes.iter().flat_map(|node| &node.in_transit) {
+            loads.entry(*target).and_modify(|load| load.clients += 1);
+        }
+        let mean = loads.values().map(|load| load.clients).sum::<u64>() / loads.len().max(1) as u64;
+        Planner { loads, tolerance: (mean * TOLERANCE_PERCENT / 100).max(1) }
+    }
+
+    /// Whether `node` is ready, and exceeds another ready node by more than the tolerance.
+    pub(super) fn is_overloaded(&self, node: u32) -> bool {
+        let exceeds =
+            |own: &Load| self.loads.values().any(|load| own.clients > load.clients + self.tolerance);
+        self.loads.get(&node).is_some_and(exceeds)
+    }
+
+    pub(super) fn is_balanced(&self) -> bool {
+        !self.loads.keys().any(|node| self.is_overloaded(*node))
+    }
+
+    /// All moves that reduce the imbalance. Each lowers the sum of the squared loads, so there are
+    /// finitely many.
+    pub(super) fn plan(mut self) -> Vec<ClientMoves> {
+        let mut moves = BTreeMap::new();
+        while let Some(pair) = self.next_move() {
+            *moves.entry(pair).or_default() += 1;
+        }
+        moves.into_iter().map(|((from, to), clients)| ClientMoves { from, to, clients }).collect()
+    }
+
+    /// Moves one client from the fullest node that can give one to the emptiest that can take one.
+    fn next_move(&mut self) -> Option<(u32, u32)> {
+        let sources = self.loads.iter().filter(|(_, load)| load.movable > 0);
+        let targets = self.loads.iter().filter(|(_, load)| load.clients < load.clients_max);
+        let (&from, &source) = sources.max_by_key(|(_, load)| load.clients)?;
+        let (&to, &target) = targets.min_by_key(|(_, load)| load.clients)?;
+        if source.clients <= target.clients + self.tolerance {
+            return None;
+        }
+        self.loads.insert(from, Load { clients: source.clients - 1, movable: source.movable - 1, ..source });
+        self.loads.insert(to, Load { clients: target.clients + 1, ..target });
+        Some((from, to))
+    }
+}

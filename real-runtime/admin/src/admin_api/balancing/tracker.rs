@@ -1,0 +1,99 @@
+//! Paces the moves of one node, and learns from their outcomes. Sans-IO.
+//!
+//! ```text
+//!   in transit ─┬─ connects to the intended node ─► forgotten
+//!               ├─ connects to this node ─────────► pinned while it stays, and for `PIN_TIME` after
+//!               ├─ connects to a third node ──────► pinned if it is back within `PIN_TIME`
+//!               └─ stays away ────────────────────► missing: suspends all moves
+//! ```
+
+use broker_core::internal::admin::browse::RECONNECT_TIME_S;
+use quorate_common::admin_types::v1::balancing::PinReason;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// The minimum interval between two batches of moves.
+pub const ROUND_INTERVAL: Duration = Duration::from_secs(1);
+/// A moved client counts as missing after this time.
+pub(super) const RECONNECT_TIME: Duration = Duration::from_secs(RECONNECT_TIME_S as u64);
+/// The time for which a pinned or missing client is remembered.
+pub(super) const PIN_TIME: Duration = Duration::from_secs(3_600);
+/// Maximum number of batches in transit. It bounds the harm if declared clients do not reconnect.
+const BATCHES_IN_TRANSIT_MAX: usize = 3;
+
+/// The moves of one node, by client identifier.
+#[derive(Default)]
+pub(super) struct Tracker {
+    last_batch: Option<Instant>,
+    pending: BTreeMap<String, PendingMove>,
+    /// The reason for each pin, and the time of its last use.
+    pins: BTreeMap<String, (PinReason, Instant)>,
+}
+
+struct PendingMove {
+    target: u32,
+    since: Instant,
+    is_missing: bool,
+}
+
+impl Tracker {
+    /// Starts a batch if one is due, and returns the number of clients that it may move.
+    pub(super) fn start_batch(&mut self, now: Instant, batch_max: usize) -> usize {
+        if self.last_batch.is_some_and(|last| now < last + ROUND_INTERVAL) {
+            return 0;
+        }
+        self.last_batch = Some(now);
+        batch_max.min((batch_max * BATCHES_IN_TRANSIT_MAX).saturating_sub(self.pending.len()))
+    }
+
+    pub(super) fn on_moved(&mut self, now: Instant, client: String, target: u32) {
+        self.pending.insert(client, PendingMove { target, since: now, is_missing: false });
+    }
+
+    /// Records that `client` is connected to `node`.
+    pub(super) fn on_seen(&mut self, now: Instant, client: &str, node: u32) {
+        if self.pending.remove(client).is_some_and(|pending| pending.target != node) {
+            self.pin(now, client, PinReason::Returned);
+        }
+    }
+
+    pub(super) fn pin(&mut self, now: Instant, client: &str, reason: PinReason) {
+        self.pins.insert(client.to_owned(), (reason, now));
+    }
+
+    /// Why a connected client is pinned. Renews the pin.
+    pub(super) fn check_pin(&mut self, now: Instant, client: &str) -> Option<PinReason> {
+        let (reason, used) = self.pins.get_mut(client)?;
+        *used = now;
+        Some(*reason)
+    }
+
+    /// Forgets old entries, and returns the clients that have just become missing.
+    pub(super) fn expire(&mut self, now: Instant) -> Vec<String> {
+        self.pins.retain(|_, (_, used)| now < *used + PIN_TIME);
+        self.pending.retain(|_, pending| now < pending.since + PIN_TIME);
+        let mut missing = Vec::new();
+        for (client, pending) in &mut self.pending {
+            if !pending.is_missing && now >= pending.since + RECONNECT_TIME {
+                pending.is_missing = true;
+                missing.push(client.clone());
+            }
+        }
+        missing
+    }
+
+    /// The clients that are in transit or missing.
+    pub(super) fn pending(&self) -> Vec<String> {
+        self.pending.keys().cloned().collect()
+    }
+
+    /// The intended node of each client in transit.
+    pub(super) fn in_transit(&self) -> Vec<u32> {
+        self.pending.values().filter(|pending| !pending.is_missing).map(|pending| pending.target).collect()
+    }
+
+    pub(super) fn missing(&self) -> Vec<String> {
+        let missing = self.pending.iter().filter(|(_, pending)| pending.is_missing);
+        missing.map(|(client, _)| client.clone()).collect()
+    }
+}

@@ -1,0 +1,32 @@
+//! The HTTP server of a node: a dashboard, a JSON API, Prometheus metrics, and
+//! health checks.
+//!
+//! ```text
+//!   browser, `quorate top` ──► routes ──► cluster ──┬─► this node: `Node::inspect`
+//!   Prometheus ──────────────► routes ──► metrics   └─► other members, via the admin protocol
+//! ```
+//! Only the routes of [`v1`] can change anything. The server listens on the `[monitoring]` addresses
+//! and on the admin [`socket`]. [`quorate_common::admin_types`] defines the JSON.
+
+mod access;
+mod access_control;
+mod balancing;
+pub mod client;
+mod cluster;
+mod member_handlers;
+mod member_responses;
+mod merge;
+mod overview;
+mod response;
+mod routes;
+mod server;
+mod shard_read;
+pub mod socket;
+mod state;
+mod trace_stream;
+mod v1;
+
+pub use access::calls::ReloadFiles;
+pub use access_control::{Guard, SharedGuard};
+pub use balancing::ROUND_INTERVAL;
+pub use server::start;

@@ -1,0 +1,91 @@
+//! The HTTP routes outside `/api/v1`. `docs/reference/http-api.md` describes their parameters.
+
+use super::access_control::Peer;
+use super::cluster::QueryError;
+use super::response::{Body, respond, text, with_headers};
+use super::state::Server;
+use super::trace_stream;
+use crate::dashboard;
+use crate::metrics::{self, AlertMetrics};
+use broker_core::internal::base::collect::CollectBTree as _;
+use bytes::Bytes;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::header::WWW_AUTHENTICATE;
+use hyper::http::{HeaderValue, Method, Response, StatusCode};
+use quorate_common::admin_types::to_json;
+use quorate_node::node::inspect::request::Query;
+use quorate_node::observability::alert_tracker::AlertHost as _;
+use std::rc::Rc;
+use std::time::SystemTime;
+
+impl Server {
+    /// Dispatches a request to its route.
+    pub(super) async fn route(self: &Rc<Self>, request: &Request<Incoming>, peer: Peer) -> Response<Body> {
+        if !matches!(*request.method(), Method::GET | Method::HEAD) {
+            return text(StatusCode::METHOD_NOT_ALLOWED, "this route is read-only; use GET");
+        }
+        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
+        // Health checks and static files reveal nothing sensitive, so they need no token.
+        match path {
+            "/health" => return text(StatusCode::OK, "ok"),
+            "/ready" => return self.ready(),
+            _ => {}
+        }
+        if let Some((media_type, content)) = dashboard::asset(path) {
+            return respond(StatusCode::OK, media_type, Bytes::from_static(content.as_bytes()));
+        }
+        if let Err(error) = self.guard.borrow().role(request.headers(), peer) {
+            let mut refusal = text(StatusCode::UNAUTHORIZED, &error.to_string());
+            refusal.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+            return refusal;
+        }
+        let response = match path {
+            "/metrics" => Ok(self.metrics()),
+            "/api/trace" => trace_stream::start(self.clone(), &Query::parse(query))
+                .map(|body| with_headers(StatusCode::OK, "application/x-ndjson", body)),
+            _ if path.starts_with("/api") => self.route_json(path, query).await,
+            _ => Ok(text(StatusCode::NOT_FOUND, "not found; the dashboard is at /")),
+        };
+        response.unwrap_or_else(|error| text(StatusCode::BAD_REQUEST, &error.to_string()))
+    }
+
+    /// The routes that query the cluster and respond with one JSON object.
+    async fn route_json(&self, path: &str, query: &str) -> Result<Response<Body>, QueryError> {
+        let parameters = Query::parse(query);
+        let limit = parameters.list_query()?.limit;
+        let parameter = |name| parameters.get(name).unwrap_or_default();
+        let json = match path {
+            "/api/cluster" => to_json(&self.cluster.overview().await?),
+            "/api/clients" => to_json(&self.cluster.clients(query, parameter("sort"), limit).await?),
+            "/api/sessions" => to_json(&self.cluster.sessions(query, limit).await?),
+            "/api/topics" => to_json(&self.cluster.topics(query, limit).await?),
+            "/api/events" => to_json(&self.cluster.events(parameter("after")).await?),
+            _ => return Err(QueryError::UnknownRoute(path.to_owned())),
+        };
+        Ok(respond(StatusCode::OK, "application/json", json.to_string().into()))
+    }
+
+    fn ready(&self) -> Response<Body> {
+        match self.cluster.node().borrow().health().why_unready() {
+            None => text(StatusCode::OK, "ready"),
+            Some(reason) => text(StatusCode::SERVICE_UNAVAILABLE, &reason),
+        }
+    }
+
+    fn metrics(&self) -> Response<Body> {
+        let mut node = self.cluster.node().borrow_mut();
+        let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect_btree();
+        let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };
+        let text = metrics::text(node.metrics(), node.health(), node.bridge_statuses(), alert_metrics);
+        respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
+    }
+
+    /// The path of each server certificate and its expiry time, in seconds since the Unix epoch.
+    fn certificates(&self) -> Vec<(String, u64)> {
+        let seconds =
+            |time: SystemTime| time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let files = self.keys.valid_until().into_iter();
+        files.map(|(file, until)| (file.display().to_string(), seconds(until))).collect()
+    }
+}

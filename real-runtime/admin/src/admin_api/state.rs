@@ -1,0 +1,25 @@
+//! The state that all HTTP handlers share.
+
+use super::access_control::SharedGuard;
+use super::cluster::Cluster;
+use quorate_common::config::{Config, ExtraOptions, Listeners};
+use quorate_node::production::ProductionNet;
+use quorate_node::transport::tls::Keys;
+
+/// The state shared by all HTTP connections of a node.
+pub(super) struct Server {
+    pub(super) cluster: Cluster<ProductionNet>,
+    pub(super) guard: SharedGuard,
+    /// The TLS certificates in use.
+    pub(super) keys: Keys,
+    /// The configuration with which the node started.
+    pub(super) config: Config,
+    pub(super) extra: ExtraOptions,
+}
+
+impl Server {
+    /// The client listeners with which the node started.
+    pub(super) fn listeners(&self) -> Listeners {
+        Listeners::new(&self.config, &self.extra.listener)
+    }
+}

@@ -1,0 +1,57 @@
+//! The context that a handler receives.
+
+use crate::admin_api::cluster::Cluster;
+use crate::admin_api::state::Server;
+use quorate_common::admin_types::v1::Role;
+use quorate_common::config::{Config, ExtraOptions};
+use quorate_node::production::{ProductionNet, ProductionNode};
+use serde_json::{Map, Value};
+use std::cell::RefCell;
+use std::rc::Rc;
+
+/// One authorized request.
+#[derive(Clone)]
+pub(super) struct Call {
+    pub(super) server: Rc<Server>,
+    pub(super) role: Role,
+    audit_details: Rc<RefCell<Map<String, Value>>>,
+}
+
+impl Call {
+    pub(super) fn new(server: Rc<Server>, role: Role) -> Self {
+        Call { server, role, audit_details: Rc::default() }
+    }
+
+    /// The local node. Do not hold a borrow of it across an `await`.
+    pub(super) fn node(&self) -> &ProductionNode {
+        self.server.cluster.node()
+    }
+
+    /// Runs requests on all members.
+    pub(super) fn cluster(&self) -> &Cluster<ProductionNet> {
+        &self.server.cluster
+    }
+
+    /// The configuration with which the node started.
+    pub(super) fn config(&self) -> &Config {
+        &self.server.config
+    }
+
+    /// The further sections of that configuration.
+    pub(super) fn extra_options(&self) -> &ExtraOptions {
+        &self.server.extra
+    }
+
+    /// Adds the fields of the object `details` to the request's record in the audit log and the
+    /// node's log. The record has the route, the client and the outcome, but neither the query nor
+    /// the body. Never pass passwords, tokens or payloads.
+    pub(super) fn audit(&self, details: Value) {
+        if let Value::Object(details) = details {
+            self.audit_details.borrow_mut().extend(details.into_iter().filter(|(_, value)| !value.is_null()));
+        }
+    }
+
+    pub(super) fn take_audit_details(&self) -> Map<String, Value> {
+        self.audit_details.take()
+    }
+}

@@ -1,0 +1,184 @@
+//! The routes for access rules.
+
+use super::commit::{check_string, commit};
+use crate::admin_api::v1::body::Json;
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use broker_core::auth::{Action, Permissions};
+use broker_core::internal::admin::Settings;
+use broker_core::{TopicFilter, TopicName};
+use quorate_common::admin_types::to_json;
+use quorate_common::admin_types::v1::PageQuery;
+use quorate_common::admin_types::v1::access::{
+    AclDecision, AclTest, AclTestQuery, NewRule, Rule, RuleAccess, RuleAction, RulePage, RuleQuery,
+    SettingSource, SettingsChanged,
+};
+use quorate_common::config::{self, ANONYMOUS, AclAccess, AclAction, AclRule};
+use quorate_node::access::bans::BanIndex;
+use quorate_node::access::rules::{self, RuleList};
+use quorate_node::access::{FileAccess, users};
+use quorate_node::queries::page::Pager;
+use quorate_node::util::clock;
+use serde_json::json;
+
+type Changed = Result<Json<SettingsChanged>, ApiError>;
+
+pub(in crate::admin_api::v1) async fn list(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<RulePage>, ApiError> {
+    let pager = Pager::new(query.limit, query.cursor.as_deref())?;
+    let node = call.node().borrow();
+    let rules = listed(node.file_access(), &node.settings()).into_iter().map(|(_, rule)| rule).collect();
+    let default = if node.has_rules() { RuleAccess::Deny } else { RuleAccess::Allow };
+    Ok(Json(RulePage { list: pager.page(rules, |rule: &Rule| rule.position), default }))
+}
+
+pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<NewRule>) -> Changed {
+    let rule = parse(&request)?;
+    call.audit(json!({ "rule": rule, "position": request.position }));
+    let changed = commit(&call, |files, settings, changed| {
+        let mut list = RuleList::read(settings).unwrap_or_default();
+        let last = list.rules.len() + 1;
+        let position = request.position.unwrap_or(last);
+        if !(1..=last).contains(&position) {
+            return Err(ApiError::bad_request(format!(
+                "`position` must be from 1 to {last}, because replicated rules precede those of the file"
+            )));
+        }
+        let before = rules::effective(files, settings);
+        if before.is_empty() {
+            changed
+                .warnings
+                .push("this is the first rule, so access that no rule allows is now denied".to_owned());
+        }
+        changed.id = Some(list.insert(position - 1, rule.clone()).to_string());
+        let after: Vec<AclRule> =
+            list.rules.iter().map(|stored| &stored.rule).chain(&*files.acl).cloned().collect();
+        changed.warnings.extend(config::shadow_warning(&after, position - 1));
+        changed.warnings.extend(config::overridden_denial_warning(&after, position - 1));
+        Ok(vec![list.entry()])
+    });
+    changed.await.map(Json)
+}
+
+pub(in crate::admin_api::v1) async fn remove(call: Call, RuleQuery { id }: RuleQuery, (): ()) -> Changed {
+    call.audit(json!({ "id": id }));
+    let changed = commit(&call, |files, settings, changed| {
+        let mut list = RuleList::read(settings).unwrap_or_default();
+        let index = list.rules.iter().position(|stored| stored.id == id).ok_or_else(|| {
+            ApiError::not_found(format!("no replicated rule has the identifier {id}; see `quorate acl list`"))
+        })?;
+        call.audit(json!({ "rule": list.rules.remove(index).rule }));
+        if list.rules.is_empty() && files.acl.is_empty() {
+            changed.warnings.push("no rule is left, so all access is denied until you add one".to_owned());
+        }
+        Ok(vec![list.entry()])
+    });
+    changed.await.map(Json)
+}
+
+pub(in crate::admin_api::v1) async fn test(
+    call: Call,
+    query: AclTestQuery,
+    (): (),
+) -> Result<Json<AclTest>, ApiError> {
+    let filter = TopicFilter::parse(&query.topic.as_str().into())
+        .map_err(|error| ApiError::bad_request(format!("`topic` is invalid: {error}")))?;
+    let node = call.node().borrow();
+    let (files, settings) = (node.file_access(), node.settings());
+    let client = query.client.as_deref().unwrap_or_default();
+    let mut user = query.user.as_deref().filter(|user| !user.is_empty());
+    let mut warnings = Vec::new();
+    if BanIndex::read(&settings).matches(client, user, "", clock::wall().as_millis()) {
+        warnings.push("this client is banned, so it cannot connect");
+    }
+    if !call.server.listeners().have_certificate_users() {
+        if !users::are_required(files, &settings) && user.take().is_some() {
+            warnings.push("passwords are not checked, so every client counts as anonymous");
+        } else if user.is_some_and(|user| !users::exists(files, &settings, user)) {
+            warnings.push("this user does not exist, so the client cannot connect");
+        }
+    }
+    let rules = listed(files, &settings);
+    if client.is_empty() && rules.iter().any(|(rule, _)| rule.client.is_some() || rule.filter.contains("%c"))
+    {
+        warnings.push("some rules depend on the client identifier, which was not given");
+    }
+    let mut expanded = Vec::new();
+    for (rule, listed) in &rules {
+        let permissions = config::permissions(std::slice::from_ref(rule), client, user).map_err(|_| {
+            ApiError::bad_request(format!(
+                "this client cannot connect, because its name would change the meaning of the filter of rule \
+                 {}; choose a name without `+`, `#` and `$`",
+                listed.position
+            ))
+        })?;
+        expanded.push((permissions, listed));
+    }
+    let decide = |allows: &dyn Fn(&Permissions) -> bool| {
+        // A rule matches if its verdict does not depend on the default.
+        let matching = expanded.iter().find(|(permissions, _)| {
+            allows(permissions) == allows(&Permissions { otherwise: true, ..permissions.clone() })
+        });
+        AclDecision {
+            allowed: matching.map_or(!node.has_rules(), |(permissions, _)| allows(permissions)),
+            rule: matching.map(|(_, rule)| (*rule).clone()),
+        }
+    };
+    let topic = TopicName::parse(query.topic.as_str().into()).ok().filter(|_| filter.share().is_none());
+    let publish = topic.map(|topic| decide(&|permissions| permissions.allows(Action::Publish, &topic)));
+    let subscribe = decide(&|permissions| permissions.allows_filter(&filter));
+    if !subscribe.allowed && call.config().wide_subscriptions {
+        warnings
+            .push("`wide_subscriptions` may accept the subscription, but only allowed topics are delivered");
+    }
+    Ok(Json(AclTest { publish, subscribe, warnings: warnings.into_iter().map(str::to_owned).collect() }))
+}
+
+/// Validates a rule in the same way as an `[[acl]]` table.
+fn parse(request: &NewRule) -> Result<AclRule, ApiError> {
+    let NewRule { user, anonymous, client, access, action, filter, position: _ } = request;
+    for (field, value) in [("user", user.as_ref()), ("client", client.as_ref()), ("filter", Some(filter))] {
+        value.map_or(Ok(()), |value| check_string(field, value))?;
+    }
+    let table = json!({
+        "user": user, "anonymous": anonymous, "client": client,
+        "access": to_json(access), "action": to_json(action), "filter": filter,
+    });
+    let rule: AclRule =
+        serde_json::from_value(table).map_err(|error| ApiError::bad_request(error.to_string()))?;
+    rule.check().map_err(|error| ApiError::bad_request(format!("`filter` is invalid: {error}")))?;
+    Ok(rule)
+}
+
+/// The replicated rules and those of the file, each with its form in responses.
+fn listed(files: &FileAccess, settings: &Settings) -> Vec<(AclRule, Rule)> {
+    let replicated = RuleList::read(settings).unwrap_or_default().rules;
+    let replicated = replicated.into_iter().map(|stored| (Some(stored.id), stored.rule));
+    let all = replicated.chain(files.acl.iter().map(|rule| (None, rule.clone())));
+    all.zip(1..).map(|((id, rule), position)| (rule.clone(), describe(rule, id, position))).collect()
+}
+
+fn describe(rule: AclRule, id: Option<u64>, position: usize) -> Rule {
+    let anonymous = rule.user.as_deref() == Some(ANONYMOUS);
+    Rule {
+        position,
+        id,
+        source: if id.is_some() { SettingSource::Cluster } else { SettingSource::File },
+        user: rule.user.filter(|_| !anonymous),
+        anonymous,
+        client: rule.client,
+        access: match rule.access {
+            AclAccess::Allow => RuleAccess::Allow,
+            AclAccess::Deny => RuleAccess::Deny,
+        },
+        action: match rule.action {
+            AclAction::Publish => RuleAction::Publish,
+            AclAction::Subscribe => RuleAction::Subscribe,
+            AclAction::All => RuleAction::All,
+        },
+        filter: rule.filter,
+    }
+}

@@ -1,0 +1,49 @@
+//! Commits a change of the replicated settings, and validates the strings that go into it.
+
+use crate::admin_api::access::calls::{AwaitRevision, REVISION_TIMEOUT};
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use broker_core::internal::admin::Settings;
+use quorate_common::admin_types::v1::access::SettingsChanged;
+use quorate_node::access::{Entry, FileAccess};
+use quorate_node::node::Node;
+
+/// Commits the entries that `plan` returns, and waits until the connected members have them. `plan`
+/// can add details to the result, and runs again after a concurrent change.
+pub(super) async fn commit(
+    call: &Call,
+    plan: impl Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError>,
+) -> Result<SettingsChanged, ApiError> {
+    commit_dyn(call, &plan).await
+}
+
+type Plan<'a> = dyn Fn(&FileAccess, &Settings, &mut SettingsChanged) -> Result<Vec<Entry>, ApiError> + 'a;
+
+/// The body of [`commit`], compiled once for all routes.
+async fn commit_dyn(call: &Call, plan: &Plan<'_>) -> Result<SettingsChanged, ApiError> {
+    let mut changed = Node::update_settings::<_, ApiError>(call.node(), |files, settings| {
+        let mut changed = SettingsChanged::default();
+        Ok((plan(files, settings, &mut changed)?, changed))
+    })
+    .await?;
+    if call.config().cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some()) {
+        let warning = "this architecture does not replicate settings; repeat the change at every node";
+        changed.warnings.push(warning.to_owned());
+        return Ok(changed);
+    }
+    let revision = AwaitRevision(call.node().borrow().settings().revision());
+    let responses = call.cluster().call_all_within(&revision, REVISION_TIMEOUT).await;
+    let behind = responses.iter().filter(|(_, response)| **response != Ok(true));
+    changed.warnings.extend(behind.map(|(node, _)| {
+        format!("node {node} has not confirmed the change, and applies it when it has caught up")
+    }));
+    Ok(changed)
+}
+
+/// Checks that the value of `field` is not empty, and that a client could send it as an MQTT string.
+pub(super) fn check_string(field: &str, value: &str) -> Result<(), ApiError> {
+    if value.is_empty() || value.len() > usize::from(u16::MAX) || value.contains('\0') {
+        return Err(ApiError::bad_request(format!("`{field}` must have 1 to 65535 bytes, and no U+0000")));
+    }
+    Ok(())
+}

@@ -1,0 +1,174 @@
+//! The routes for users. No response contains a password hash.
+
+use super::commit::{check_string, commit};
+use crate::admin_api::access::calls::FindUsers;
+use crate::admin_api::access::session_cleanup;
+use crate::admin_api::v1::body::Json;
+use crate::admin_api::v1::call::Call;
+use crate::admin_api::v1::error::ApiError;
+use broker_core::internal::base::collect::CollectBTree as _;
+use hyper::StatusCode;
+use quorate_common::admin_types::v1::PageQuery;
+use quorate_common::admin_types::v1::access::{
+    SettingSource, SettingsChanged, User, UserPage, UserPassword, UserQuery,
+};
+use quorate_node::access::users::{self, User as Stored};
+use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name};
+use quorate_node::queries::page::Pager;
+use serde_json::json;
+use std::collections::BTreeMap;
+use tokio::task::spawn_blocking;
+
+type Changed = Result<Json<SettingsChanged>, ApiError>;
+
+pub(in crate::admin_api::v1) async fn list(
+    call: Call,
+    query: PageQuery,
+    (): (),
+) -> Result<Json<UserPage>, ApiError> {
+    let pager = Pager::new(query.limit, query.cursor.as_deref())?;
+    let node = call.node().borrow();
+    let (files, settings) = (node.file_access(), node.settings());
+    let user = |name: &str, source, hash: Option<&str>| User {
+        name: name.to_owned(),
+        source,
+        scram: hash.is_some_and(is_scram),
+        overrides_file: source == SettingSource::Cluster && files.hash_of(name).is_some(),
+        is_removed: hash.is_none(),
+    };
+    let in_file = files.passwords.iter().flat_map(|file| file.entries());
+    let mut all: BTreeMap<&str, User> =
+        in_file.map(|(name, hash)| (name, user(name, SettingSource::File, Some(hash)))).collect_btree();
+    for (name, stored) in users::all(&settings) {
+        if stored.hash().is_some() || all.contains_key(name) {
+            all.insert(name, user(name, SettingSource::Cluster, stored.hash()));
+        }
+    }
+    let list = pager.page(all.into_values().collect(), |user| user.name.clone());
+    Ok(Json(UserPage { list, passwords_required: users::are_required(files, &settings) }))
+}
+
+pub(in crate::admin_api::v1) async fn add(call: Call, (): (), Json(request): Json<UserPassword>) -> Changed {
+    let UserPassword { name, password, scram } = request;
+    check_user(&call, &name)?;
+    let hash = hash(password, scram.unwrap_or(false)).await?;
+    let config = call.config();
+    let changed = commit(&call, |files, settings, changed| {
+        if users::exists(files, settings, &name) {
+            let message =
+                format!("the user {name:?} already exists; `quorate users passwd` changes a password");
+            return Err(ApiError::new(StatusCode::CONFLICT, message));
+        }
+        if !users::are_required(files, settings) && !config.allow_anonymous {
+            let warning =
+                "passwords are now checked; clients without a user name need `allow_anonymous = true`";
+            changed.warnings.push(warning.to_owned());
+        }
+        if config.needs_certificates() {
+            let warning = "TLS listeners still require a client certificate; to accept passwords there, set \
+                           `password_file` to a file, which may be empty, and restart the nodes";
+            changed.warnings.push(warning.to_owned());
+        }
+        Ok(users::set(&name, &hash))
+    });
+    changed.await.map(Json)
+}
+
+pub(in crate::admin_api::v1) async fn set_password(
+    call: Call,
+    (): (),
+    Json(request): Json<UserPassword>,
+) -> Changed {
+    let UserPassword { name, password, scram } = request;
+    check_user(&call, &name)?;
+    let uses_scram = {
+        let node = call.node().borrow();
+        match users::get(&node.settings(), &name) {
+            Some(stored) => stored.hash().is_some_and(is_scram),
+            None => node.file_access().hash_of(&name).is_some_and(is_scram),
+        }
+    };
+    let hash = hash(password, scram.unwrap_or(uses_scram)).await?;
+    let changed = commit(&call, |files, settings, changed| {
+        if !users::exists(files, settings, &name) {
+            return Err(no_such_user(&name));
+        }
+        if users::get(settings, &name).is_none() {
+            changed.warnings.push(format!(
+                "the entry of {name:?} in the password file has no effect now; `quorate users unset` undoes this"
+            ));
+        }
+        Ok(users::set(&name, &hash))
+    });
+    changed.await.map(Json)
+}
+
+pub(in crate::admin_api::v1) async fn remove(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
+    check_user(&call, &name)?;
+    let is_local = {
+        let node = call.node().borrow();
+        users::exists(node.file_access(), &node.settings(), &name)
+    };
+    // The user may exist only in another member's password file.
+    let is_known = is_local || {
+        let responses = call.cluster().call_all(&FindUsers([name.clone()].into())).await;
+        responses.values().flatten().any(|found| found.with_password.contains(&name))
+    };
+    let mut changed = commit(&call, |_, settings, _| match users::get(settings, &name) {
+        Some(Stored::Hash(_)) => Ok(users::remove(settings, &name)),
+        None if is_known => Ok(users::remove(settings, &name)),
+        _ => Err(no_such_user(&name)),
+    })
+    .await?;
+    if call.server.listeners().have_certificate_users() {
+        let warning = "a client certificate of this user stays valid; if there is one, use \
+                       `quorate revocations add` or `quorate bans add --user`";
+        changed.warnings.push(warning.to_owned());
+    }
+    match session_cleanup::purge(call.node(), &name).await {
+        Ok(sessions) => changed.deleted_sessions = Some(sessions),
+        Err(error) => changed.warnings.push(format!("the user's sessions will be deleted later: {error}")),
+    }
+    Ok(Json(changed))
+}
+
+/// Removes the replicated password or tombstone, so that the password files apply.
+pub(in crate::admin_api::v1) async fn unset(call: Call, UserQuery { name }: UserQuery, (): ()) -> Changed {
+    check_user(&call, &name)?;
+    let changed = commit(&call, |files, settings, _| match users::get(settings, &name) {
+        None => Err(ApiError::not_found(format!(
+            "the replicated settings have no entry for {name:?}, so the password file already applies"
+        ))),
+        Some(Stored::Hash(_)) if files.hash_of(&name).is_none() => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            format!("the password file has no entry for {name:?}; add one, or use `quorate users remove`"),
+        )),
+        Some(_) => Ok(users::unset(&name)),
+    });
+    changed.await.map(Json)
+}
+
+fn check_user(call: &Call, name: &str) -> Result<(), ApiError> {
+    check_string("name", name)?;
+    check_name(name).map_err(|error| ApiError::bad_request(PasswordFileError::BadName(error).to_string()))?;
+    call.audit(json!({ "user": name }));
+    Ok(())
+}
+
+fn no_such_user(name: &str) -> ApiError {
+    ApiError::not_found(format!("there is no user {name:?} with a password; see `quorate users list`"))
+}
+
+fn is_scram(hash: &str) -> bool {
+    hash.starts_with(SCRAM)
+}
+
+/// Hashes on a blocking thread, so that the node keeps serving.
+async fn hash(password: String, for_scram: bool) -> Result<String, ApiError> {
+    if password.is_empty() || password.len() > usize::from(u16::MAX) {
+        return Err(ApiError::bad_request("`password` must have 1 to 65535 bytes"));
+    }
+    let failed = |error: String| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error);
+    let hashed = spawn_blocking(move || Passwords::hash(password.as_bytes(), for_scram)).await;
+    hashed.map_err(|error| failed(error.to_string()))?.map_err(|error| failed(error.to_string()))
+}

@@ -1,0 +1,23 @@
+//! The part of a route that runs on every member, as a member call. Each member reports its own
+//! connections and the shards that it leads, and the handler merges the responses.
+
+pub(super) mod bridges;
+pub(super) mod history;
+
+use crate::admin_api::member_handlers::{register, register_read, register_shard_read};
+use quorate_node::production::ProductionNode;
+use quorate_node::queries::{clients, sessions, topics};
+
+/// Registers the calls on `node`, whose ID is `own`, and starts to record its history.
+pub(in crate::admin_api) fn start(node: &ProductionNode, own: u32) {
+    register_read(node, move |call: clients::ListClients, browser| call.run(browser, own));
+    register_shard_read(node, move |call: sessions::Lookup, browser| Ok(call.run(browser, own)));
+    register_shard_read(node, move |call: sessions::ListSessions, browser| Ok(call.run(browser, own)));
+    register_shard_read(node, |call: sessions::QueueSizes, browser| Ok(call.run(browser)));
+    register_shard_read(node, |call: topics::ListRetained, browser| call.run(browser));
+    register_shard_read(node, |call: topics::CountFilters, browser| Ok(call.run(browser)));
+    register(node, async |call: clients::Kick, node| call.run(&node));
+    register(node, sessions::DeleteSession::run);
+    register(node, bridges::ListBridges::run);
+    history::start(node);
+}

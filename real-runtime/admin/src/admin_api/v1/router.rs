@@ -1,0 +1,196 @@
+//! Dispatches a request to its route: authorizes it, reads its body, and records the outcome.
+
+use super::body::{Json, ResponseBody as _};
+use super::call::Call;
+use super::error::ApiError;
+use super::refusal_limiter::RefusalLimiter;
+use super::route::{PREFIX, Route};
+use super::table;
+use crate::admin_api::access_control::{Peer, is_cross_origin};
+use crate::admin_api::response::Body;
+use crate::admin_api::state::Server;
+use bytes::{BufMut as _, Bytes, BytesMut};
+use http_body_util::BodyExt as _;
+use hyper::body::{Body as _, Incoming};
+use hyper::header::{ALLOW, HeaderMap, HeaderValue, WWW_AUTHENTICATE};
+use hyper::{Method, Request, Response, StatusCode};
+use quorate_common::admin_types::v1::{ErrorBody, Role};
+use quorate_common::escape::{escape_json, plain};
+use serde_json::{Map, Value, json};
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+use tokio::task::spawn_local;
+use tokio::time::timeout;
+
+/// A request fails if its body makes no progress for this long.
+const BODY_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum length of a client's method and path in a log line, in characters.
+const LOGGED_CHARS_MAX: usize = 100;
+
+/// Serves the routes below `/api/v1`.
+pub(in crate::admin_api) struct Router {
+    server: Rc<Server>,
+    routes: Vec<Route>,
+    refusals: RefCell<RefusalLimiter>,
+}
+
+impl Router {
+    pub(in crate::admin_api) fn new(server: Rc<Server>) -> Self {
+        Router { server, routes: table::routes(), refusals: RefCell::default() }
+    }
+
+    /// Whether `path` belongs to this version of the API.
+    pub(in crate::admin_api) fn serves(path: &str) -> bool {
+        path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    }
+
+    /// Answers a request whose path this router [serves](Self::serves).
+    pub(in crate::admin_api) async fn dispatch(
+        self: Rc<Self>,
+        request: Request<Incoming>,
+        peer: Peer,
+    ) -> Response<Body> {
+        // hyper drops this future if the client disconnects. A change must still run to its end and
+        // be recorded, so it gets its own task.
+        spawn_local(async move { self.respond(request, peer).await }).await.unwrap_or_else(|error| {
+            let message = format!("the handler failed: {error}; this is a bug in Quorate, please report it");
+            error_response(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
+        })
+    }
+
+    async fn respond(&self, request: Request<Incoming>, peer: Peer) -> Response<Body> {
+        let (head, body) = request.into_parts();
+        let path = &head.uri.path()[PREFIX.len()..];
+        let method = if head.method == Method::HEAD { &Method::GET } else { &head.method };
+        let same_path = || self.routes.iter().filter(|route| route.path == path);
+        let route = same_path().find(|route| route.method == method);
+        let allowed = same_path().map(|route| route.method.as_str()).collect::<Vec<_>>().join(", ");
+        let (mut details, mut is_admin) = (Map::new(), false);
+        let result = async {
+            let role =
+                self.authorize(&head.headers, peer, route.map_or(Role::Monitor, |route| route.role))?;
+            is_admin = role == Role::Admin;
+            let route = route.ok_or_else(|| no_route(&allowed))?;
+            let body = read_body(body, (route.body_bytes_max)(&self.server.config)).await?;
+            let call = Call::new(self.server.clone(), role);
+            let query = head.uri.query().unwrap_or_default().to_owned();
+            let result = (route.handler)(call.clone(), query, body).await;
+            details = call.take_audit_details();
+            result
+        }
+        .await;
+        let is_recorded = match route {
+            Some(route) if route.is_bulk => result.is_err() || !details.is_empty(),
+            Some(route) => route.role == Role::Admin,
+            None => !method.is_safe(),
+        };
+        let admit_refusal = || match peer {
+            Peer::Network(from) => self.refusals.borrow_mut().admit(Instant::now(), from.ip()),
+            Peer::Socket { .. } => true,
+        };
+        if is_recorded && (is_admin || admit_refusal()) {
+            let name = format!("{method} {}", head.uri.path()).chars().take(LOGGED_CHARS_MAX).collect();
+            self.record(name, peer, details, result.as_ref().err());
+        }
+        let mut response = result.unwrap_or_else(error_response);
+        if response.status() == StatusCode::METHOD_NOT_ALLOWED {
+            response.headers_mut().extend(HeaderValue::from_str(&allowed).map(|value| (ALLOW, value)));
+        }
+        response
+    }
+
+    /// Returns the role of a request, if it is at least `required`.
+    fn authorize(&self, headers: &HeaderMap, peer: Peer, required: Role) -> Result<Role, ApiError> {
+        let forbidden = |message| Err(ApiError::new(StatusCode::FORBIDDEN, message));
+        if is_cross_origin(headers) {
+            return forbidden("requests from pages of another origin are refused; use this node's dashboard");
+        }
+        let guard = self.server.guard.borrow();
+        match (guard.role(headers, peer), required) {
+            (Ok(role), _) if role >= required => Ok(role),
+            (Err(error), Role::Monitor) => Err(ApiError::new(StatusCode::UNAUTHORIZED, error.to_string())),
+            _ if !guard.has_admin_token() => forbidden(
+                "this node has no admin token, so it refuses changes over the network; set `token_file` in \
+                 the [admin] section and restart the node, or run the command on its machine with --config",
+            ),
+            _ if guard.has_monitoring_token(headers) => {
+                forbidden("the monitoring token is read-only; use the token in `admin.token_file`")
+            }
+            _ => Err(ApiError::new(
+                StatusCode::UNAUTHORIZED,
+                "the admin token is missing or wrong; send the token in `admin.token_file` as \
+                 `Authorization: Bearer TOKEN`",
+            )),
+        }
+    }
+
+    /// Writes a request's outcome to the audit log and the node's log.
+    fn record(&self, request: String, peer: Peer, details: Map<String, Value>, error: Option<&ApiError>) {
+        let status = error.map_or(StatusCode::OK, |error| error.status).as_u16();
+        let why = error.map(|error| if error.quotes_body { "invalid JSON body" } else { &error.message });
+        let details = (!details.is_empty()).then_some(Value::Object(details));
+        let details_text = details.as_ref().map(|details| escape_json(&details.to_string()).into_owned());
+        let suppressed = self.refusals.borrow_mut().take_suppressed();
+        match why {
+            None => tracing::info!(
+                name: "admin_request", target: "monitoring",
+                request = %plain(&request), from = %peer, suppressed,
+                details = details_text.map(tracing::field::display),
+                "an admin request succeeded"
+            ),
+            Some(why) => tracing::warn!(
+                name: "admin_request_failed", target: "monitoring",
+                request = %plain(&request), from = %peer, status, suppressed,
+                details = details_text.map(tracing::field::display),
+                "an admin request failed: {}", plain(why)
+            ),
+        }
+        let mut record =
+            json!({ "address": peer.to_string(), "status": status, "why": why, "details": details });
+        record["request"] = request.into();
+        if let Some(count) = suppressed {
+            record["suppressed"] = count.into();
+        }
+        self.server.cluster.node().borrow_mut().record_audit("admin_request", record);
+    }
+}
+
+/// The error for a request without a route. `allowed` lists the methods of its path.
+fn no_route(allowed: &str) -> ApiError {
+    match allowed {
+        "" => ApiError::not_found(format!("unknown route; {PREFIX}/openapi.json lists all routes")),
+        _ => ApiError::new(StatusCode::METHOD_NOT_ALLOWED, format!("this route allows only {allowed}")),
+    }
+}
+
+fn error_response(error: ApiError) -> Response<Body> {
+    let mut response = Json(ErrorBody { error: error.message }).encode();
+    *response.status_mut() = error.status;
+    if error.status == StatusCode::UNAUTHORIZED {
+        response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    }
+    response
+}
+
+async fn read_body(mut body: Incoming, bytes_max: usize) -> Result<Bytes, ApiError> {
+    let mut content = BytesMut::new();
+    loop {
+        // The hint is the rest of `Content-Length`, so an oversized body is refused before it is read.
+        if (content.len() as u64).saturating_add(body.size_hint().lower()) > bytes_max as u64 {
+            let message = format!("the request body is too large; send at most {bytes_max} bytes");
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
+        let frame = timeout(BODY_READ_TIMEOUT, body.frame()).await.map_err(|_| {
+            let message = format!("the request body stalled for {} s", BODY_READ_TIMEOUT.as_secs());
+            ApiError::new(StatusCode::REQUEST_TIMEOUT, message)
+        })?;
+        match frame {
+            None => return Ok(content.freeze()),
+            Some(Ok(frame)) => content.put(frame.into_data().unwrap_or_default()),
+            Some(Err(error)) => {
+                return Err(ApiError::bad_request(format!("cannot read the request body: {error}")));
+            }
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The route table.
+
+use super::body::Json;
+use super::call::Call;
+use super::error::ApiError;
+use super::route::Route;
+use super::{handlers, openapi};
+use hyper::Method;
+use serde_json::Value;
+
+/// All routes below `/api/v1`.
+#[rustfmt::skip]
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/openapi.json", "Get this document", openapi_document),
+        Route::new(Method::GET, "/whoami", "Get the role of the caller", handlers::status::whoami),
+        Route::new(Method::GET, "/cluster", "Get the nodes, shards, health and alerts", handlers::status::cluster),
+        Route::new(Method::GET, "/events", "Get the latest log lines of all nodes", handlers::status::events),
+        Route::new(Method::GET, "/trace", "Stream the packets of a client or topic filter", handlers::status::trace),
+        Route::new(Method::GET, "/history", "Get the statistics of the last hour", handlers::status::history),
+        Route::new(Method::GET, "/bridges", "List the bridges and their backlogs", handlers::status::bridges),
+        Route::new(Method::GET, "/clients", "List the connected clients", handlers::clients::list),
+        Route::new(Method::GET, "/client", "Get a connected client", handlers::clients::show),
+        Route::new(Method::POST, "/clients/kick", "Disconnect clients, keeping their sessions", handlers::clients::kick),
+        Route::new(Method::POST, "/clients/balance", "Run a round of balancing", handlers::clients::balance)
+            .bulk(),
+        Route::new(Method::GET, "/sessions", "List the sessions", handlers::sessions::list),
+        Route::new(Method::GET, "/session", "Get a session and its first queued messages", handlers::sessions::show),
+        Route::new(Method::DELETE, "/session", "Delete a session and its queue, and disconnect its client", handlers::sessions::delete),
+        Route::new(Method::GET, "/subscriptions", "List the topic filters, most subscribers first", handlers::messages::list_subscriptions),
+        Route::new(Method::GET, "/retained", "List the retained messages, with 100 bytes of each text", handlers::messages::list_retained),
+        Route::new(Method::GET, "/retained/message", "Get a retained message; the admin role gets up to 1 MiB of its payload", handlers::messages::show_retained),
+        Route::new(Method::DELETE, "/retained", "Delete up to 10,000 retained messages", handlers::messages::delete_retained),
+        Route::new(Method::POST, "/publish", "Publish a message", handlers::messages::publish)
+            .with_body_limit(handlers::messages::publish_bytes_max),
+        Route::new(Method::POST, "/alerts/test", "Send a test alert to this node's destinations", handlers::alerts::test),
+        Route::new(Method::POST, "/backup", "Run a step of `quorate backup`", handlers::backup::backup).bulk(),
+        Route::new(Method::POST, "/restore", "Run a step of `quorate restore`", handlers::backup::restore)
+            .bulk()
+            .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
+        Route::new(Method::GET, "/users", "List the users with passwords", handlers::access::users::list),
+        Route::new(Method::POST, "/users", "Add a user", handlers::access::users::add),
+        Route::new(Method::PUT, "/user/password", "Change a password, and end the user's connections", handlers::access::users::set_password),
+        Route::new(Method::DELETE, "/user", "Remove a user, and delete the user's sessions", handlers::access::users::remove),
+        Route::new(Method::DELETE, "/user/override", "Remove a user's override, so that the password files apply", handlers::access::users::unset),
+        Route::new(Method::GET, "/acl", "List the access rules", handlers::access::acl::list),
+        Route::new(Method::POST, "/acl", "Add an access rule", handlers::access::acl::add),
+        Route::new(Method::DELETE, "/acl", "Remove a replicated access rule", handlers::access::acl::remove),
+        Route::new(Method::GET, "/acl/test", "Find the rules that decide for a user and a topic", handlers::access::acl::test),
+        Route::new(Method::GET, "/bans", "List the active bans", handlers::access::bans::list),
+        Route::new(Method::POST, "/bans", "Ban and disconnect clients", handlers::access::bans::add),
+        Route::new(Method::DELETE, "/bans", "Lift a ban", handlers::access::bans::remove),
+        Route::new(Method::GET, "/revocations", "List the revoked keys", handlers::access::revocations::list),
+        Route::new(Method::POST, "/revocations", "Revoke a certificate's key", handlers::access::revocations::add),
+        Route::new(Method::DELETE, "/revocations", "Withdraw a revocation", handlers::access::revocations::remove),
+        Route::new(Method::GET, "/limits", "List the limits that can change at run time", handlers::access::limits::list),
+        Route::new(Method::PUT, "/limits", "Set or unset a limit for all nodes", handlers::access::limits::set),
+        Route::new(Method::POST, "/config/reload", "Make every member reload its files", handlers::access::reload::reload),
+        Route::new(Method::GET, "/backup/settings", "Export users and rules for `quorate backup`", handlers::access::transfer::export)
+            .admin_only(),
+        Route::new(Method::POST, "/restore/settings", "Import users and rules for `quorate restore`", handlers::access::transfer::import)
+            .with_body_limit(|_| handlers::backup::RESTORE_BYTES_MAX),
+    ]
+}
+
+async fn openapi_document(_: Call, (): (), (): ()) -> Result<Json<Value>, ApiError> {
+    Ok(Json(openapi::document(&routes())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{openapi, routes};
+    use std::collections::BTreeSet;
+    use std::path::Path;
+    use std::{env, fs};
+
+    #[test]
+    fn routes_are_unique() {
+        let unique: BTreeSet<_> =
+            routes().iter().map(|route| (route.path, route.method.to_string())).collect();
+        assert_eq!(unique.len(), routes().len());
+    }
+
+    #[test]
+    fn openapi_document_is_up_to_date() {
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/openapi.json");
+        let generated = format!("{:#}\n", openapi::document(&routes()));
+        if env::var_os("UPDATE_DOCS").is_some() {
+            fs::write(&path, &generated).expect("the document is writable");
+        }
+        assert!(
+            fs::read_to_string(path).is_ok_and(|stored| stored == generated),
+            "docs/reference/openapi.json is out of date; rerun this test with UPDATE_DOCS=1"
+        );
+    }
+}

@@ -1,0 +1,475 @@
+//! The admin client for a cluster. It tries the members in turn until one responds.
+
+use broker_core::ids::NodeId;
+use broker_core::membership::{Change, Directory, Refusal, ReplicaCountError};
+use quorate_common::address::Address;
+use quorate_common::config::ClusterOptions;
+use quorate_common::error::Failure;
+use quorate_common::secret::Secret;
+use quorate_node::node::member_calls::UNKNOWN_CALL;
+use quorate_node::peer::address_overrides;
+use quorate_node::peer::admin_protocol::{
+    AdminRequest, AdminResponse, DIRECTORY_PATH, decode, encode, uses_host_name,
+};
+use quorate_node::peer::frames::read_frame;
+use quorate_node::peer::handshake::{
+    ANY_NODE, HandshakeError, Identity, OPERATOR, dial, nonce, with_timeout,
+};
+use quorate_node::transport::{Net, connect_to_any};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The peers to which a member has no link, each with the seconds since the link was lost, or
+/// `None` if there never was one.
+pub type Lost = BTreeMap<NodeId, Option<u64>>;
+
+/// Response timeout. It is longer than a member's own timeout for a membership change.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to retry a membership change that is neither committed nor rejected, and how long to
+/// tolerate unresponsive members while waiting for replicas to move.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a change waits while no member can be reached, as during a restart of the whole
+/// cluster.
+const RESTART_GRACE: Duration = Duration::from_secs(10);
+/// Polling interval for progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Number of retries, and the delay between them, for a membership change that needs a feature that
+/// the cluster has not enabled yet. The cluster raises its feature level, which enables such
+/// features, shortly after the last member has started.
+const FEATURE_LEVEL_RETRIES: u32 = 4;
+const FEATURE_LEVEL_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// A client for admin requests, connected to one member at a time.
+pub struct OperatorClient<N: Net> {
+    net: N,
+    identity: Identity,
+    /// The cluster members to try in turn. Requests go to the member at index `current`.
+    members: Vec<(NodeId, Address)>,
+    current: usize,
+    connection: Option<N::Stream>,
+    configured: BTreeMap<NodeId, Address>,
+    /// How long to retry a request while no member can be reached.
+    grace: Duration,
+}
+
+/// The reason why a request to a member failed.
+#[derive(Debug, thiserror::Error)]
+pub enum AdminError {
+    #[error("{}", describe_handshake_error(.0))]
+    Handshake(HandshakeError),
+    #[error(transparent)]
+    Lost(#[from] io::Error),
+    #[error("the member runs an incompatible version; use the `quorate` binary of that version")]
+    NotUnderstood,
+    #[error(
+        "some members run a version without support for host names; upgrade them first, or use an IP address"
+    )]
+    HostNamesUnsupported,
+    /// The member's version cannot change the replica count.
+    #[error("{}", ReplicaCountError::NotUpgraded)]
+    FixedReplicaCount,
+    /// The member's version cannot change an address.
+    #[error("{}", Refusal::FixedAddresses)]
+    FixedAddresses,
+    #[error("this node is not a member of the cluster; pass the configuration of a member with --config")]
+    NotMember,
+}
+
+/// Describes a failed handshake. Omits which side refused it, since the remedy is the same.
+fn describe_handshake_error(error: &HandshakeError) -> String {
+    match error {
+        HandshakeError::Lost(error) => error.to_string(),
+        HandshakeError::Refused { why, .. } | HandshakeError::RefusedByThem(Some(why)) => why.to_string(),
+        other => other.to_string(),
+    }
+}
+
+impl AdminError {
+    /// Whether the connection itself failed, which may only mean that the member is not running.
+    fn is_lost(&self) -> bool {
+        matches!(self, AdminError::Lost(_) | AdminError::Handshake(HandshakeError::Lost(_)))
+    }
+}
+
+impl<N: Net> OperatorClient<N> {
+    /// Creates an unconnected client. It will contact the members listed in `cluster`, and the node
+    /// that this configuration belongs to.
+    pub fn new(net: N, cluster: &ClusterOptions, secret: Secret) -> Self {
+        let identity = Identity { cluster: cluster.handshake_name(), node: OPERATOR, life: 0, secret };
+        let mut members = cluster.member_addresses();
+        members.entry(NodeId(cluster.node)).or_insert_with(|| cluster.listen_address());
+        let (members, configured) = (members.into_iter().collect(), cluster.member_addresses());
+        OperatorClient {
+            net,
+            identity,
+            members,
+            current: 0,
+            connection: None,
+            configured,
+            grace: Duration::ZERO,
+        }
+    }
+
+    /// Makes all further requests retry for [`RESTART_GRACE`] while no member can be reached.
+    pub fn wait_for_restarts(&mut self) {
+        self.grace = RESTART_GRACE;
+    }
+
+    /// The members' addresses in the configuration that override those in `directory`.
+    pub fn configured(&self, directory: &Directory) -> BTreeMap<NodeId, Address> {
+        address_overrides(&self.configured, directory)
+    }
+
+    /// Stops sending requests to `node`, unless it is the only known member.
+    pub fn avoid(&mut self, node: NodeId) {
+        if self.members.iter().any(|(other, _)| *other != node) {
+            self.members.retain(|(other, _)| *other != node);
+            (self.current, self.connection) = (0, None);
+        }
+    }
+
+    /// A client with the same credentials that contacts only `node`.
+    pub fn for_one(&self, node: NodeId, address: Address) -> Self
+    where
+        N: Clone,
+    {
+        let (net, identity) = (self.net.clone(), self.identity.clone());
+        let (members, configured) = (vec![(node, address)], BTreeMap::new());
+        OperatorClient {
+            net,
+            identity,
+            members,
+            current: 0,
+            connection: None,
+            configured,
+            grace: Duration::ZERO,
+        }
+    }
+
+    /// Asks the current member which peers it has no link to. `None` if its version does not report
+    /// that.
+    ///
+    /// # Errors
+    /// If the member does not respond.
+    pub async fn links(&mut self) -> Result<Option<Lost>, Failure> {
+        let (node, address) = self.members[self.current].clone();
+        match self.request_from(node, &address, &AdminRequest::Links).await {
+            Ok(AdminResponse::Links(lost)) => Ok(Some(lost)),
+            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
+            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
+        }
+    }
+
+    /// Fetches the JSON view at `path` from the current member. `None` if its version has no such
+    /// views.
+    ///
+    /// # Errors
+    /// If the member does not respond, or rejects the request.
+    pub async fn inspect(&mut self, path: &str) -> Result<Option<String>, Failure> {
+        let (node, address) = self.members[self.current].clone();
+        match self.request_from(node, &address, &AdminRequest::Look(path.to_owned())).await {
+            Ok(AdminResponse::Seen(json)) => json.map(Some).map_err(Failure::run),
+            Ok(_) | Err(AdminError::NotUnderstood | AdminError::NotMember) => Ok(None),
+            Err(error) => Err(unreachable_failure(&[(node, address, error)])),
+        }
+    }
+
+    /// Runs the member call `name` on the current member, and returns its JSON response.
+    ///
+    /// # Errors
+    /// If the member does not respond, does not know the call, or reports an error.
+    pub(crate) async fn call(&mut self, name: &str, json: String) -> Result<String, String> {
+        let (node, address) = self.members[self.current].clone();
+        match self.request_from(node, &address, &AdminRequest::Call { name: name.to_owned(), json }).await {
+            Ok(AdminResponse::Seen(response)) => response,
+            Ok(_) | Err(AdminError::NotUnderstood) => Err(UNKNOWN_CALL.to_owned()),
+            Err(error) => Err(format!("no response from {address}: {error}")),
+        }
+    }
+
+    /// Fetches the cluster directory from the first member that responds.
+    ///
+    /// # Errors
+    /// If no member responds.
+    pub async fn directory(&mut self) -> Result<Directory, Failure> {
+        match self.request_from_any_member(&AdminRequest::Members).await? {
+            (_, AdminResponse::Members(directory)) => Ok(self.with_former_addresses(*directory).await),
+            (node, _) => Err(unexpected_response(node)),
+        }
+    }
+
+    /// The response to `Members` omits former addresses. They matter only if the configuration
+    /// disagrees with `directory`, so only then is the whole directory fetched. A member that cannot
+    /// send it is too old to have former addresses.
+    async fn with_former_addresses(&mut self, directory: Directory) -> Directory {
+        let differs = |(node, listed): (&NodeId, &Address)| {
+            directory
+                .members()
+                .get(node)
+                .is_some_and(|member| member.address.parse::<Address>().ok().as_ref() != Some(listed))
+        };
+        if !self.configured.iter().any(differs) {
+            return directory;
+        }
+        let (node, address) = self.members[self.current].clone();
+        let response =
+            self.request_from(node, &address, &AdminRequest::Look(DIRECTORY_PATH.to_owned())).await;
+        let Ok(AdminResponse::Seen(Ok(json))) = response else { return directory };
+        let bytes = serde_json::from_str::<Vec<u8>>(&json).ok();
+        bytes.and_then(|bytes| Directory::decode(&bytes).ok()).unwrap_or(directory)
+    }
+
+    /// Polls until a member returns a cluster directory of at least `version`.
+    ///
+    /// # Errors
+    /// If no member returns that version within a minute.
+    pub async fn directory_since(&mut self, version: u64) -> Result<Directory, Failure> {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        loop {
+            let failure = match self.directory().await {
+                Ok(directory) if directory.version() >= version => return Ok(directory),
+                Ok(_) => Failure::run(
+                    "no reachable member has applied the change; make sure that a majority of the members is running",
+                ),
+                Err(failure) => failure,
+            };
+            if Instant::now() >= end {
+                return Err(failure);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Submits `change` and retries for up to a minute until it is decided. Returns the version of
+    /// the cluster directory that contains the change. Calls `report` with a message on each retry
+    /// of an undecided change.
+    ///
+    /// # Errors
+    /// If the change is rejected or not decided in time, or if no member responds.
+    pub async fn decide(
+        &mut self,
+        change: &Change,
+        mut report: impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<u64, Failure> {
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let mut level_retries = FEATURE_LEVEL_RETRIES;
+        loop {
+            let (node, response) =
+                self.request_from_any_member(&AdminRequest::Change(change.clone())).await?;
+            match response {
+                AdminResponse::Changed(Ok(version)) => return Ok(version),
+                AdminResponse::Changed(Err(
+                    Refusal::ReplicaCount(ReplicaCountError::NotUpgraded) | Refusal::FixedAddresses,
+                )) if level_retries > 0 => {
+                    level_retries -= 1;
+                    self.advance_to_next_member();
+                    sleep(FEATURE_LEVEL_RETRY_DELAY).await;
+                }
+                AdminResponse::Changed(Err(refusal)) => return Err(Failure::run(refusal.to_string())),
+                AdminResponse::Undecided if Instant::now() < end => {
+                    report(&format!(
+                        "node {node} does not know yet whether the change is committed; retrying"
+                    ))?;
+                    self.advance_to_next_member();
+                }
+                AdminResponse::Undecided => {
+                    return Err(Failure::run(format!(
+                        "the cluster has not committed the change within {} s, but may do so later; make sure \
+                         that a majority of the members is running, and repeat the command",
+                        RETRY_TIMEOUT.as_secs()
+                    )));
+                }
+                AdminResponse::Members(_)
+                | AdminResponse::Links(_)
+                | AdminResponse::Seen(_)
+                | AdminResponse::Papers(_)
+                | AdminResponse::NotUnderstood => {
+                    return Err(unexpected_response(node));
+                }
+            }
+        }
+    }
+
+    /// Waits without a time limit until a cluster directory of at least `version` shows that
+    /// rebalancing has finished. Calls `report` whenever the number of replicas left to move
+    /// changes.
+    ///
+    /// # Errors
+    /// If no member responds for a minute.
+    pub async fn settled(
+        &mut self,
+        version: u64,
+        mut report: impl FnMut(&str) -> Result<(), Failure>,
+    ) -> Result<Directory, Failure> {
+        let mut reported = None;
+        loop {
+            let directory = self.directory_since(version).await?;
+            if directory.is_at_rest() {
+                return Ok(directory);
+            }
+            let left = directory.to_move();
+            if reported.replace(left) != Some(left) {
+                report(&progress(&directory))?;
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Tries the members in turn. Returns the first response and the member that sent it.
+    async fn request_from_any_member(
+        &mut self,
+        request: &AdminRequest,
+    ) -> Result<(NodeId, AdminResponse), Failure> {
+        let end = Instant::now() + self.grace;
+        loop {
+            match self.try_each_member(request).await {
+                Ok(response) => return Ok(response),
+                Err(errors) if Instant::now() < end && errors.iter().all(|(.., error)| error.is_lost()) => {
+                    sleep(POLL_INTERVAL).await;
+                }
+                Err(errors) => return Err(unreachable_failure(&errors)),
+            }
+        }
+    }
+
+    async fn try_each_member(
+        &mut self,
+        request: &AdminRequest,
+    ) -> Result<(NodeId, AdminResponse), Vec<(NodeId, Address, AdminError)>> {
+        let mut errors = Vec::new();
+        for _ in 0..self.members.len() {
+            let (node, address) = self.members[self.current].clone();
+            match self.request_from(node, &address, request).await {
+                Ok(response) => return Ok((node, response)),
+                Err(AdminError::NotUnderstood)
+                    if matches!(request, AdminRequest::Change(Change::Address { .. })) =>
+                {
+                    errors.push((node, address, AdminError::FixedAddresses));
+                }
+                Err(AdminError::NotUnderstood) if matches!(request, AdminRequest::Change(change) if uses_host_name(change)) =>
+                {
+                    errors.push((node, address, AdminError::HostNamesUnsupported));
+                }
+                Err(AdminError::NotUnderstood)
+                    if matches!(request, AdminRequest::Change(Change::Replicas(_))) =>
+                {
+                    errors.push((node, address, AdminError::FixedReplicaCount));
+                }
+                Err(error) => errors.push((node, address, error)),
+            }
+            self.advance_to_next_member();
+        }
+        Err(errors)
+    }
+
+    fn advance_to_next_member(&mut self) {
+        self.connection = None;
+        self.current = (self.current + 1) % self.members.len();
+    }
+
+    async fn request_from(
+        &mut self,
+        node: NodeId,
+        address: &Address,
+        request: &AdminRequest,
+    ) -> Result<AdminResponse, AdminError> {
+        if let Some(mut stream) = self.connection.take()
+            && let Ok(response) = round_trip(&mut stream, node, request).await
+        {
+            self.connection = Some(stream);
+            return Ok(response);
+        }
+        // There is no usable connection: this is the first request, or the member has restarted.
+        let resolved = self.net.look_up(address).await?;
+        let handshake = async {
+            let mut stream = connect_to_any(&self.net, address, &resolved).await?;
+            dial(&mut stream, &self.identity, node, nonce()?, 0).await?;
+            Ok(stream)
+        };
+        let mut stream = with_timeout(handshake).await.map_err(AdminError::Handshake)?;
+        let response = round_trip(&mut stream, node, request).await?;
+        self.connection = Some(stream);
+        Ok(response)
+    }
+}
+
+/// Sends `request` to the member at `socket_addr`, regardless of its node ID. `socket_addr` is a
+/// socket address that `address` resolves to.
+///
+/// # Errors
+/// If no member responds at that address.
+pub async fn request_from_any_node<N: Net>(
+    net: &N,
+    identity: &Identity,
+    address: &Address,
+    socket_addr: SocketAddr,
+    request: &AdminRequest,
+) -> Result<AdminResponse, AdminError> {
+    let handshake = async {
+        let mut stream = net.connect_to(address, socket_addr).await?;
+        dial(&mut stream, identity, ANY_NODE, nonce()?, 0).await?;
+        Ok(stream)
+    };
+    let mut stream = with_timeout(handshake).await.map_err(AdminError::Handshake)?;
+    round_trip(&mut stream, ANY_NODE, request).await
+}
+
+async fn round_trip<S>(
+    stream: &mut S,
+    node: NodeId,
+    request: &AdminRequest,
+) -> Result<AdminResponse, AdminError>
+where
+    S: quorate_node::transport::Stream,
+{
+    let exchange = async {
+        stream.write_all(&encode(request)).await?;
+        stream.flush().await?;
+        read_frame(stream).await?.ok_or_else(|| io::Error::from(io::ErrorKind::UnexpectedEof))
+    };
+    let frame =
+        timeout(RESPONSE_TIMEOUT, exchange).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
+    match decode(&frame) {
+        None | Some(AdminResponse::NotUnderstood) => Err(AdminError::NotUnderstood),
+        // Reject the cluster directory (members and replica placement) of a non-member: it is empty
+        // if the node has not joined yet, and stale if the node has left.
+        Some(AdminResponse::Members(directory))
+            if directory.version() == 0 || (node != ANY_NODE && !directory.members().contains_key(&node)) =>
+        {
+            Err(AdminError::NotMember)
+        }
+        Some(response) => Ok(response),
+    }
+}
+
+/// Builds the error for the case that no member responded. Actionable errors take precedence over
+/// connection failures, which may only mean that a member is not running.
+fn unreachable_failure(errors: &[(NodeId, Address, AdminError)]) -> Failure {
+    if let Some((node, address, error)) = errors.iter().find(|(.., error)| !error.is_lost()) {
+        return Failure::run(format!("node {node} at {address}: {error}"));
+    }
+    let each: Vec<String> =
+        errors.iter().map(|(node, address, error)| format!("node {node} at {address}: {error}")).collect();
+    Failure::run(format!(
+        "no member answers ({}); start one of them, or pass the configuration of a running member with --config",
+        each.join("; ")
+    ))
+}
+
+fn unexpected_response(node: NodeId) -> Failure {
+    Failure::run(format!("node {node}: {}", AdminError::NotUnderstood))
+}
+
+/// Describes the progress of rebalancing.
+pub fn progress(directory: &Directory) -> String {
+    match directory.to_move() {
+        0 if directory.is_at_rest() => "everything is where it should be".to_owned(),
+        0 => "all replicas have moved; waiting for the departing member to be removed".to_owned(),
+        1 => "1 replica is still to move".to_owned(),
+        moves => format!("{moves} replicas are still to move"),
+    }
+}

@@ -1,0 +1,166 @@
+//! Delivers notifications to one destination, one attempt at a time, and retries failed attempts.
+
+mod queue;
+
+use super::destination::Destination;
+use super::notification::SendError;
+use queue::{Delivery, Queue};
+use quorate_common::admin_types::node::Alert;
+use quorate_common::admin_types::to_json;
+use std::cell::RefCell;
+use std::rc::Rc;
+use tokio::sync::Notify;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, timeout_at};
+
+/// A destination and its queue of undelivered notifications.
+pub(super) struct Notifier {
+    destination: Destination,
+    queue: RefCell<Queue<Alert>>,
+    /// Wakes the delivery task while it waits for a retry.
+    enqueued: Notify,
+}
+
+impl Notifier {
+    /// Starts no task and opens no connection.
+    pub(super) fn new(destination: Destination) -> Rc<Self> {
+        Rc::new(Notifier { destination, queue: RefCell::new(Queue::new()), enqueued: Notify::new() })
+    }
+
+    /// Queues a notification.
+    pub(super) fn notify(self: &Rc<Self>, alert: &Alert) {
+        let mut queue = self.queue.borrow_mut();
+        // The delivery task exits when the queue becomes empty, so start it again for the first new
+        // entry.
+        if queue.is_empty() {
+            spawn_local(self.clone().deliver_all());
+        }
+        if !queue.push(key(alert), alert.clone(), Instant::now()) {
+            let destination = self.destination.name();
+            tracing::error!(
+                name: "alert_not_posted", target: "alerts",
+                alert = alert.alert, "dropped an alert notification: the queue is full; check that `{destination}` is reachable"
+            );
+        }
+        self.enqueued.notify_one();
+    }
+
+    /// Resends an active alert if the destination would otherwise let it expire. A notification of
+    /// that alert that awaits a retry is attempted now instead.
+    pub(super) fn refresh(self: &Rc<Self>, alert: &Alert) {
+        if !self.destination.expires_alerts() {
+            return;
+        }
+        let was_queued = self.queue.borrow_mut().expedite(&key(alert), Instant::now());
+        if was_queued { self.enqueued.notify_one() } else { self.notify(alert) }
+    }
+
+    async fn deliver_all(self: Rc<Self>) {
+        loop {
+            let Some(delivery) = self.queue.borrow().next() else { return };
+            if delivery.due <= Instant::now() {
+                self.attempt(&delivery).await;
+            } else {
+                // Wait until the delivery is due or a new alert is queued. In both cases the loop
+                // then selects the next delivery again.
+                let _ = timeout_at(delivery.due, self.enqueued.notified()).await;
+            }
+        }
+    }
+
+    async fn attempt(&self, delivery: &Delivery<Alert>) {
+        let sent = self.destination.send(&delivery.body).await;
+        let (mut queue, destination) = (self.queue.borrow_mut(), self.destination.name());
+        let cause = match sent {
+            Ok(()) => return queue.remove(delivery),
+            Err(SendError::Permanent(cause)) => cause,
+            Err(SendError::Temporary { cause, retry_after }) => {
+                if let Some(pause) = queue.retry(delivery, retry_after, Instant::now()) {
+                    let again_in_s = pause.as_secs();
+                    if destination == "email" {
+                        tracing::warn!(
+                            name: "email_fails", target: "alerts",
+                            again_in_s, "cannot send an alert by e-mail: {cause}; retrying"
+                        );
+                    } else {
+                        tracing::warn!(
+                            name: "webhook_fails", target: "alerts",
+                            again_in_s, "cannot post an alert to `{destination}`: {cause}; retrying"
+                        );
+                    }
+                    return;
+                }
+                cause
+            }
+        };
+        queue.remove(delivery);
+        tracing::error!(
+            name: "alert_not_posted", target: "alerts",
+            alert = to_json(&delivery.body).to_string(), "dropped an alert notification that cannot be delivered to `{destination}`: {cause}"
+        );
+    }
+}
+
+/// Identifies an alert across its state changes.
+fn key(alert: &Alert) -> String {
+    format!("{} {}", alert.alert, alert.about)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Alert, Destination, Notifier, Rc};
+    use crate::alerts::webhook::tests::server;
+    use quorate_common::config::Source;
+    use std::path::Path;
+    use std::time::Duration;
+    use tokio::runtime::LocalRuntime;
+
+    fn notifier(config: String) -> Rc<Notifier> {
+        let (config, extra) = Source::from_text(Path::new("q.toml"), config).checked_all().expect("valid");
+        Notifier::new(Destination::all(&config, &extra).expect("usable").remove(0))
+    }
+
+    fn alert(name: &str) -> Alert {
+        Alert { alert: name.to_owned(), ..Alert::default() }
+    }
+
+    async fn drained(notifier: &Notifier) {
+        let delivered = async {
+            while !notifier.queue.borrow().is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), delivered).await.expect("the queue drains");
+    }
+
+    #[test]
+    fn a_refused_alert_is_posted_once_and_a_failing_one_delays_no_other() {
+        let (address, requests) = server(&["400 No", "503 Later", "200 OK", "200 OK"]);
+        LocalRuntime::new().expect("a runtime").block_on(async {
+            let notifier = notifier(format!("alerts.webhook = 'http://{address}/'"));
+            ["refused", "failing", "accepted"].iter().for_each(|name| notifier.notify(&alert(name)));
+            drained(&notifier).await;
+            notifier.refresh(&alert("accepted"));
+            assert!(notifier.queue.borrow().is_empty(), "only Alertmanager needs resends");
+        });
+        let requests: Vec<String> = requests.try_iter().collect();
+        assert_eq!(requests.len(), 4);
+        for (request, alert) in requests.iter().zip(["refused", "failing", "accepted", "failing"]) {
+            assert!(request.contains(&format!("\"alert\":\"{alert}\"")), "{alert}: {requests:?}");
+        }
+    }
+
+    #[test]
+    fn alertmanager_gets_resends_but_no_duplicate_of_a_queued_alert() {
+        let (address, requests) = server(&["200 OK"; 3]);
+        LocalRuntime::new().expect("a runtime").block_on(async {
+            let notifier = notifier(format!("webhooks.alertmanager = 'http://{address}/api/v2/alerts'"));
+            notifier.notify(&alert("disk"));
+            for _ in 0..2 {
+                notifier.refresh(&alert("disk"));
+                drained(&notifier).await;
+            }
+        });
+        assert_eq!(requests.try_iter().count(), 2);
+    }
+}

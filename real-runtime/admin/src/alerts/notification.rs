@@ -1,0 +1,64 @@
+//! The types that all destinations share: a notification's origin and text, and a failed attempt.
+
+use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::{Config, host_name};
+use std::fmt;
+use std::time::Duration;
+
+/// The node that sends notifications.
+#[derive(Clone, Debug)]
+pub(super) struct Origin {
+    /// The cluster's name and this node's ID. `None` for a standalone node.
+    pub(super) member: Option<(String, u32)>,
+    /// The host name, if the operating system provides one.
+    pub(super) host: Option<String>,
+}
+
+impl Origin {
+    pub(super) fn new(config: &Config) -> Self {
+        let member = config.cluster.as_ref().map(|cluster| (cluster.name.clone(), cluster.node));
+        Origin { member, host: host_name().ok() }
+    }
+
+    /// A one-line summary of `alert`. It is ASCII and contains no text from clients, so it is safe
+    /// in HTTP and mail headers.
+    pub(super) fn title(&self, alert: &Alert) -> String {
+        let state = match alert.state {
+            AlertState::Active => "FIRING",
+            AlertState::Resolved => "RESOLVED",
+        };
+        let about = if alert.about.is_empty() { String::new() } else { format!(" ({})", alert.about) };
+        let title = format!("[{state}] {self}: {}{about}", alert.alert);
+        title.chars().map(|character| if matches!(character, ' '..='~') { character } else { '?' }).collect()
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.member {
+            Some((cluster, node)) => write!(f, "quorate {cluster}, node {node}"),
+            None => f.write_str("quorate"),
+        }
+    }
+}
+
+/// Why a destination has not accepted a notification.
+#[derive(Debug)]
+pub(super) enum SendError<E> {
+    /// A permanent failure: a retry would fail in the same way.
+    Permanent(E),
+    /// A later attempt may succeed. `retry_after` is zero unless the server asks for a pause.
+    Temporary { cause: E, retry_after: Duration },
+}
+
+impl<E: fmt::Display> SendError<E> {
+    /// Replaces the cause with its message.
+    pub(super) fn into_message(self) -> SendError<String> {
+        match self {
+            SendError::Permanent(cause) => SendError::Permanent(cause.to_string()),
+            SendError::Temporary { cause, retry_after } => {
+                SendError::Temporary { cause: cause.to_string(), retry_after }
+            }
+        }
+    }
+}

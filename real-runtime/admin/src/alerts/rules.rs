@@ -1,0 +1,343 @@
+//! The alert rules: derives the current alert conditions from a node's state.
+
+use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
+use broker_core::internal::bridge::{BridgeState, BridgeStatus};
+use broker_core::internal::message::node_of;
+use broker_core::time::Duration;
+use broker_core::view::NodeView;
+use broker_core::view::health::{GroupHealth, Health};
+use quorate_common::config::AlertOptions;
+use quorate_node::observability::alert_tracker::Condition;
+use quorate_node::os::host_stats::HostStats;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+/// The node state from which the alert rules derive their conditions.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RuleInput {
+    pub(super) health: Health,
+    /// Messages dropped at full queues in the last minute.
+    pub(super) queue_drops: u64,
+    pub(super) view: NodeView,
+    pub(super) host: HostStats,
+    /// The file of the server certificate that expires first, and the time until then.
+    pub(super) certificate: Option<(PathBuf, Duration)>,
+    /// Connections refused for bad credentials or missing authorization in the last minute.
+    pub(super) failed_logins: u64,
+    /// The damaged snapshots that a recent startup has skipped.
+    pub(super) damaged_snapshots: Vec<String>,
+    /// The number of files with queued messages that cannot be read.
+    pub(super) damaged_segments: usize,
+    /// The files and security settings in which the members differ.
+    pub(super) member_differences: Vec<String>,
+    pub(super) bridges: Vec<BridgeStatus>,
+    /// Messages that bridges have dropped in the last minute.
+    pub(super) bridge_drops: u64,
+}
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// How long an outage must last before its alert fires. A normal restart is shorter.
+const OUTAGE_ALERT_DELAY: Duration = Duration::from_secs(10);
+/// How long replica lag must last before its alert fires, so that message bursts are ignored.
+const LAG_ALERT_DELAY: Duration = Duration::from_secs(30);
+/// How long members must differ before the alert fires, so that a script can update them in turn.
+const DIFFERENCE_ALERT_DELAY: Duration = Duration::from_secs(10);
+/// Maximum number of characters of a client identifier that an alert shows.
+const CLIENT_CHARACTERS_MAX: usize = 64;
+
+/// Evaluates all rules on node `own`, and returns the conditions that hold. They may concern `own`,
+/// another node or the whole cluster.
+pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -> Vec<Condition> {
+    let mut conditions = Vec::new();
+    let here = || format!("node {own}");
+    let mut add = |alert, about: String, text: String, delay, is_shared| {
+        conditions.push(Condition { alert, about, text, delay, is_shared });
+    };
+    let health = &input.health;
+    let broken: BTreeSet<NodeId> = health.problems.iter().map(|problem| problem.node).collect_btree();
+    for node in &broken {
+        let problems: Vec<String> = health.problems_of(*node).map(ToString::to_string).collect();
+        add("node_problem", format!("node {node}"), problems.join(". "), Duration::ZERO, false);
+    }
+    // A node that has not joined yet, or has left, does not report outages.
+    if health.is_member() {
+        for node in health.unreachable().filter(|node| !broken.contains(node) && !broken.contains(&own)) {
+            let text = format!("node {node} is unreachable; check its host and its network");
+            add("node_down", format!("node {node}"), text, OUTAGE_ALERT_DELAY, true);
+        }
+        if let Some(text) = leaderless_groups(health) {
+            add("no_quorum", String::new(), text, OUTAGE_ALERT_DELAY, true);
+        }
+    }
+    if input.queue_drops > 0 {
+        let queue = health
+            .queue_drops
+            .last_client
+            .as_deref()
+            .map_or_else(|| "a node's clean sessions".to_owned(), queue_owner);
+        let text = format!(
+            "acknowledged messages were dropped at full queues, {} in the last minute, most recently for {queue}; let the subscriber \
+             catch up, or raise `limits.queue_messages_max` and `limits.queue_bytes_max`",
+            input.queue_drops
+        );
+        add("messages_dropped", here(), text, Duration::ZERO, false);
+    }
+    let shards = &input.view.shards;
+    let led = || shards.iter().filter_map(|shard| shard.held.as_ref());
+    let mut behind: BTreeMap<NodeId, u64> = BTreeMap::new();
+    for (node, entries) in led().flat_map(|stats| &stats.behind) {
+        let max_lag = behind.entry(*node).or_default();
+        *max_lag = entries.unwrap_or_default().max(*max_lag);
+    }
+    // Raise one alert per lagging replica. A single alert for the slowest replica would never fire
+    // if two replicas took turns at being the slowest.
+    for (node, entries) in
+        behind.into_iter().filter(|(_, max_lag)| *max_lag > u64::from(options.replica_behind_max))
+    {
+        let text = format!(
+            "node {node} is {entries} log entries behind the leader; check the speed of its disk and its network"
+        );
+        add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
+    }
+    if let Some(queue) = led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
+        && queue.percent > options.queue_percent_max
+    {
+        let percent = queue.percent;
+        let text = match node_of(&queue.client) {
+            Some(node) => format!(
+                "the queue for node {node} is {percent} % full, and messages beyond its limit will be dropped; check that node and its network"
+            ),
+            None => format!(
+                "the queue of client {} is {percent} % full, and messages beyond its limit will be dropped; reconnect the client, or delete its session",
+                quoted(&queue.client)
+            ),
+        };
+        add("queue_nearly_full", here(), text, Duration::ZERO, false);
+    }
+    if let (Some(free), Some(total @ 1..)) = (input.host.disk_free_bytes, input.host.disk_total_bytes) {
+        let percent = free.saturating_mul(100) / total;
+        if percent < u64::from(options.disk_free_percent_min) {
+            let text =
+                format!("only {percent} % of the data disk is free ({} MiB); free some space", free >> 20);
+            add("disk_nearly_full", here(), text, Duration::ZERO, false);
+        }
+    }
+    if let Some((file, left)) = &input.certificate
+        && *left < DAY * u32::from(options.certificate_days_min)
+    {
+        let state = match left.is_zero() {
+            true => "is expired or not yet valid".to_owned(),
+            false => format!("expires in {} days", left.as_secs() / DAY.as_secs()),
+        };
+        let file = file.display();
+        let text =
+            format!("the node's certificate {state} ({file}); issue a new certificate and send SIGHUP");
+        add("certificate_expires", here(), text, Duration::ZERO, false);
+    }
+    if !input.damaged_snapshots.is_empty() {
+        let text = format!(
+            "startup skipped damaged snapshots ({}) and recovered the state from older files; no data is lost, but \
+             check the disk and take a backup with `quorate backup`",
+            input.damaged_snapshots.join(", ")
+        );
+        add("snapshot_damaged", here(), text, Duration::ZERO, false);
+    }
+    if input.damaged_segments > 0 {
+        let text = format!(
+            "files of queued messages are damaged or missing ({}), which can block delivery; the log \
+             names the files; check the disk, and see docs/guide/backlog.md",
+            input.damaged_segments
+        );
+        add("segment_damaged", here(), text, Duration::ZERO, false);
+    }
+    for BridgeStatus { name, state, address, .. } in &input.bridges {
+        // The error itself may quote the remote broker, whose text must not reach a chat service.
+        let problem = match (state, address) {
+            (BridgeState::Standby | BridgeState::Connected, _) => continue,
+            (BridgeState::Stopped, None) => format!(
+                "is not in this node's configuration and runs nowhere, but still queues messages; add its table, or run \
+                 `quorate sessions delete '$bridge/{name}'`"
+            ),
+            (BridgeState::Stopped, Some(_)) => {
+                "runs on no node; `quorate bridges` shows the cause".to_owned()
+            }
+            (BridgeState::Connecting | BridgeState::Degraded, _) => {
+                "cannot forward its messages; `quorate bridges` shows the cause and the backlog".to_owned()
+            }
+        };
+        add(
+            "bridge_down",
+            format!("bridge {name}"),
+            format!("the bridge {name} {problem}"),
+            OUTAGE_ALERT_DELAY,
+            false,
+        );
+    }
+    if input.bridge_drops > 0 {
+        let text = format!(
+            "bridges dropped {} messages in the last minute; see `bridge_dropped` in the log",
+            input.bridge_drops
+        );
+        add("bridge_messages_dropped", here(), text, Duration::ZERO, false);
+    }
+    if !input.member_differences.is_empty() {
+        let text = format!(
+            "the members differ in {}, so a client's access depends on its node; make the files equal and run \
+             `quorate config reload`",
+            input.member_differences.join(" and in ")
+        );
+        add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, true);
+    }
+    if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
+        let text = format!(
+            "{} connections were refused for bad credentials or missing authorization in the last minute; see the log for their addresses",
+            input.failed_logins
+        );
+        add("failed_logins", here(), text, Duration::ZERO, false);
+    }
+    conditions
+}
+
+/// Describes the Raft groups without a leader, if there are any.
+fn leaderless_groups(health: &Health) -> Option<String> {
+    let (leaderless, all) = (health.shards_without_leader(), health.shards().count());
+    if leaderless == 0 {
+        let text =
+            "the meta group has no leader, so the membership cannot change; start the nodes that are down";
+        return health.meta().is_some_and(GroupHealth::is_leaderless).then(|| text.to_owned());
+    }
+    Some(match health.shards_without_quorum() == leaderless {
+        true => format!(
+            "{leaderless} of {all} shards have no quorum, so their clients cannot publish or subscribe; start the nodes that are down"
+        ),
+        false => format!(
+            "{leaderless} of {all} shards have no leader, so their clients cannot publish or subscribe; `quorate members` shows which nodes and links are missing"
+        ),
+    })
+}
+
+/// The client or node that a queue belongs to.
+fn queue_owner(client: &str) -> String {
+    node_of(client).map_or_else(|| format!("client {}", quoted(client)), |node| format!("node {node}"))
+}
+
+/// Quotes, escapes and truncates a client identifier. Chat services turn special characters into
+/// links and mentions and reject long messages, so only harmless characters stay unescaped.
+fn quoted(client: &str) -> String {
+    let is_plain =
+        |character: &char| character.is_alphanumeric() || matches!(character, ' ' | '-' | '_' | '.' | ':');
+    let mut shown = String::new();
+    for character in client.chars().take(CLIENT_CHARACTERS_MAX) {
+        match is_plain(&character) {
+            true => shown.push(character),
+            false => shown.extend(character.escape_unicode()),
+        }
+    }
+    let rest = if client.chars().nth(CLIENT_CHARACTERS_MAX).is_some() { "..." } else { "" };
+    format!("\"{shown}\"{rest}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        AlertOptions, DAY, Duration, Health, HostStats, NodeId, NodeView, RuleInput, evaluate, quoted,
+    };
+    use broker_core::ids::ShardId;
+    use broker_core::view::{FullestQueue, ShardStats, ShardView};
+    use serde_json::{Value, json};
+
+    /// The health observed by node 1 of a two-node cluster, with the fields in `changes`
+    /// overridden.
+    fn health(changes: &Value) -> Health {
+        let mut health = json!({ "node": 1, "members": [1, 2], "reachable": [1, 2] });
+        for (name, value) in changes.as_object().expect("an object") {
+            health[name] = value.clone();
+        }
+        serde_json::from_value(health).expect("a valid health report")
+    }
+
+    fn alerts(input: &RuleInput) -> Vec<&'static str> {
+        evaluate(NodeId(1), input, &AlertOptions::default()).iter().map(|condition| condition.alert).collect()
+    }
+
+    #[test]
+    fn each_condition_triggers_only_its_own_alert() {
+        let shard = |leader: Option<u32>, held| ShardView {
+            shard: ShardId(0),
+            leader: leader.map(NodeId),
+            term: 1,
+            held,
+        };
+        let with = |shard| NodeView { shards: vec![shard], ..NodeView::default() };
+        let healthy = || RuleInput {
+            health: health(&json!({})),
+            view: with(shard(
+                Some(1),
+                Some(ShardStats { behind: [(NodeId(2), Some(10_000))].into(), ..ShardStats::default() }),
+            )),
+            host: HostStats {
+                disk_free_bytes: Some(10),
+                disk_total_bytes: Some(100),
+                ..HostStats::default()
+            },
+            certificate: Some(("a.crt".into(), DAY * 14)),
+            failed_logins: 30,
+            ..RuleInput::default()
+        };
+        assert_eq!(alerts(&healthy()), [""; 0]);
+        let behind = ShardStats { behind: [(NodeId(2), Some(10_001))].into(), ..ShardStats::default() };
+        let full = FullestQueue { client: "a".into(), percent: 81 };
+        let full = ShardStats { fullest: Some(full), ..ShardStats::default() };
+        let observing = |changes: Value| RuleInput { health: health(&changes), ..healthy() };
+        let cases = [
+            ("node_down", observing(json!({ "reachable": [1] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_quorum" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": 0, "state": "no_leader" }] }))),
+            ("no_quorum", observing(json!({ "groups": [{ "group": u16::MAX, "state": "no_quorum" }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 2 }] }))),
+            ("node_problem", observing(json!({ "reachable": [1], "problems": [{ "node": 1 }] }))),
+            ("messages_dropped", RuleInput { queue_drops: 1, ..healthy() }),
+            ("replica_behind", RuleInput { view: with(shard(Some(1), Some(behind))), ..healthy() }),
+            ("queue_nearly_full", RuleInput { view: with(shard(Some(1), Some(full))), ..healthy() }),
+            (
+                "disk_nearly_full",
+                RuleInput { host: HostStats { disk_free_bytes: Some(9), ..healthy().host }, ..healthy() },
+            ),
+            (
+                "certificate_expires",
+                RuleInput {
+                    certificate: Some(("a.crt".into(), DAY * 14 - Duration::from_secs(1))),
+                    ..healthy()
+                },
+            ),
+            ("snapshot_damaged", RuleInput { damaged_snapshots: vec!["snapshot-1".into()], ..healthy() }),
+            ("segment_damaged", RuleInput { damaged_segments: 1, ..healthy() }),
+            ("settings_differ", RuleInput { member_differences: vec!["rules".into()], ..healthy() }),
+            ("failed_logins", RuleInput { failed_logins: 31, ..healthy() }),
+        ];
+        for (alert, input) in cases {
+            assert_eq!(alerts(&input), [alert]);
+        }
+        let joining = observing(json!({ "members": [], "groups": [{ "group": 0, "state": "no_quorum" }] }));
+        assert_eq!(alerts(&joining), [""; 0], "a node that has not joined reports no outages");
+    }
+
+    #[test]
+    fn each_replica_that_is_behind_has_its_own_alert() {
+        let behind = [(NodeId(1), Some(0)), (NodeId(2), Some(20_000)), (NodeId(3), Some(30_000))].into();
+        let held = Some(ShardStats { behind, ..ShardStats::default() });
+        let shard = ShardView { shard: ShardId(0), leader: Some(NodeId(1)), term: 1, held };
+        let view = NodeView { shards: vec![shard], ..NodeView::default() };
+        let conditions =
+            evaluate(NodeId(1), &RuleInput { view, ..RuleInput::default() }, &AlertOptions::default());
+        assert_eq!(conditions.iter().map(|one| &*one.about).collect::<Vec<_>>(), ["node 2", "node 3"]);
+    }
+
+    #[test]
+    fn client_ids_are_escaped_and_truncated_in_alerts() {
+        assert_eq!(quoted("pump-1.a_b 00:1f"), "\"pump-1.a_b 00:1f\"");
+        assert_eq!(quoted("<!all>"), "\"\\u{3c}\\u{21}all\\u{3e}\"");
+        assert_eq!(quoted(&"é".repeat(65)), format!("\"{}\"...", "é".repeat(64)));
+    }
+}

@@ -1,0 +1,132 @@
+//! Evaluates the alert rules periodically and sends the notifications.
+
+use super::delivery::Notifier;
+use super::destination::{Destination, DestinationError};
+use super::rules::{RuleInput, evaluate};
+use broker_core::codec::ReasonCode;
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::admin_types::to_json;
+use quorate_common::config::{Config, ExtraOptions};
+use quorate_node::observability::alert_tracker::AlertHost;
+use quorate_node::os::host_stats::HostStats;
+use quorate_node::transport::tls::Keys;
+use quorate_node::util::clock;
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use tokio::time::sleep;
+
+/// The evaluation interval. An evaluation visits every queue, so it is not free.
+const EVALUATION_INTERVAL: Duration = Duration::from_secs(5);
+const MINUTE: Duration = Duration::from_secs(60);
+/// How long after startup the recovery from a damaged snapshot stays an active alert.
+const SNAPSHOT_ALERT_DURATION: Duration = Duration::from_secs(60 * 60);
+
+type Shared<H> = Rc<RefCell<H>>;
+
+/// Returns an async function that monitors a node for alerts and never returns. Its second argument
+/// lists the damaged snapshots that startup has skipped.
+///
+/// # Errors
+/// If a configured destination is unusable.
+pub fn watch<H: AlertHost>(
+    config: &Config,
+    extra: &ExtraOptions,
+    keys: Keys,
+) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
+    let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
+    let (options, data) = (config.alerts.clone(), config.data.clone());
+    let notifiers: Vec<_> = Destination::all(config, extra)?.into_iter().map(Notifier::new).collect();
+    Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
+        let started = node.borrow().now();
+        let mut refreshed = started;
+        let (mut refusals, mut drops, mut bridge_drops) =
+            (RecentCount::new(), RecentCount::new(), RecentCount::new());
+        loop {
+            sleep(EVALUATION_INTERVAL).await;
+            let mut node = node.borrow_mut();
+            let (view, health) = node.alert_metrics();
+            let now = node.now();
+            let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
+            let refused = codes.iter().filter_map(|code| view.counters.refused.get(&code.code()));
+            if now.saturating_since(started) >= SNAPSHOT_ALERT_DURATION {
+                damaged_snapshots.clear();
+            }
+            let bridges = node.bridges();
+            let input = RuleInput {
+                bridge_drops: bridge_drops
+                    .in_last_minute(bridges.iter().map(|bridge| bridge.counters.dropped).sum(), now),
+                bridges,
+                damaged_snapshots: damaged_snapshots.clone(),
+                damaged_segments: node.damaged_segments(),
+                member_differences: node.member_differences(),
+                queue_drops: drops.in_last_minute(health.queue_drops.count, now),
+                host: HostStats::sample_disk(&data),
+                certificate: keys.next_expiry(),
+                failed_logins: refusals.in_last_minute(refused.sum(), now),
+                view,
+                health,
+            };
+            let up = &input.health.reachable;
+            let times = (now, clock::wall().as_millis());
+            let changes = node.alert_tracker().update(evaluate(own, &input, &options), own, up, times);
+            for alert in &changes {
+                log_alert(alert);
+                node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
+                notifiers.iter().for_each(|notifier| notifier.notify(alert));
+            }
+            if now.saturating_since(refreshed) >= MINUTE {
+                refreshed = now;
+                for alert in node.alert_tracker().reported_by(own) {
+                    notifiers.iter().for_each(|notifier| notifier.refresh(&alert));
+                }
+            }
+        }
+    })
+}
+
+fn log_alert(alert: &Alert) {
+    let Alert { alert, text, state, .. } = alert;
+    match state {
+        AlertState::Active => tracing::warn!(name: "alert", target: "alerts", alert, "{text}"),
+        AlertState::Resolved => tracing::info!(name: "alert_over", target: "alerts", alert, "{text}"),
+    }
+}
+
+/// Samples of a counter over the last minute.
+#[derive(Debug)]
+struct RecentCount(VecDeque<(Instant, u64)>);
+
+impl RecentCount {
+    /// Counters start at zero, so events before the first sample count too.
+    fn new() -> Self {
+        RecentCount([(Instant::ZERO, 0)].into())
+    }
+
+    fn in_last_minute(&mut self, total: u64, now: Instant) -> u64 {
+        self.0.push_back((now, total));
+        // Keep the newest sample that is at least a minute old, as the baseline.
+        while self.0.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= MINUTE) {
+            self.0.pop_front();
+        }
+        total - self.0.front().map_or(total, |(_, before)| *before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Instant, RecentCount};
+
+    #[test]
+    fn events_count_for_a_minute_from_the_first_one() {
+        let mut recent = RecentCount::new();
+        let mut at =
+            |seconds: u64, total| recent.in_last_minute(total, Instant::from_millis(seconds * 1_000));
+        assert_eq!(
+            [at(5, 1), at(7, 9), at(45, 10), at(66, 10), at(67, 10), at(105, 10)],
+            [1, 9, 10, 9, 1, 0]
+        );
+    }
+}

@@ -1,0 +1,12 @@
+//! The services around a running node: admin API, dashboard, metrics, alerts and discovery.
+//!
+//! **Internal to Quorate,** and not covered by the compatibility promise.
+
+#![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
+
+pub mod admin_api;
+pub mod admin_client;
+pub mod alerts;
+mod dashboard;
+pub mod discovery;
+mod metrics;

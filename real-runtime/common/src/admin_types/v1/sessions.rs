@@ -1,0 +1,91 @@
+//! The types of the routes for sessions.
+
+use super::messages::MessageDetails;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// Selects a page of the sessions.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SessionsQuery {
+    /// A part of the client identifier, in any case.
+    pub search: Option<String>,
+    /// The exact name of the owner.
+    pub user: Option<String>,
+    /// By default `messages`: the longest queue first. A session whose queue changes between two
+    /// pages may then be skipped or repeated.
+    pub sort: Option<SessionSort>,
+    /// The maximum number of items: 1 to 1000, by default 100.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// The field by which sessions are sorted.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SessionSort {
+    Client,
+    #[default]
+    Messages,
+}
+
+/// A session, with its queues summed over all shards.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SessionSummary {
+    /// The client identifier.
+    pub client: String,
+    /// The owner; null for an anonymous client.
+    pub user: Option<String>,
+    /// The shard that stores the session.
+    pub shard: u16,
+    /// The node that the client is connected to; null if the client is offline.
+    pub connected_to: Option<u32>,
+    /// Whether the session ends with the connection.
+    pub clean: bool,
+    /// When the client disconnected, in milliseconds since the Unix epoch. Null if it is connected,
+    /// or if the time is unknown: for a session that never expires, it is lost when the shard's
+    /// leader starts from a snapshot.
+    pub offline_since_ms: Option<u64>,
+    /// The session expiry interval; null if the session never expires.
+    pub expiry_s: Option<u32>,
+    /// Seconds until the session expires; null if it never expires or its client is connected.
+    pub expires_in_s: Option<u64>,
+    /// The number of subscriptions. In a list, a clean session counts only its shared ones.
+    pub subscriptions: u64,
+    /// The number of queued messages.
+    pub messages: u64,
+    /// The total size of the queued messages.
+    pub bytes: u64,
+}
+
+/// A session with its subscriptions and the first of its queued messages.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SessionDetails {
+    #[serde(flatten)]
+    pub session: SessionSummary,
+    /// The subscriptions.
+    pub filters: Vec<SubscriptionDetails>,
+    /// Up to 20 queued messages: shard by shard, and oldest first within a shard. Only the admin
+    /// role gets payloads, up to 4 KiB of each.
+    pub queued: Vec<MessageDetails>,
+    /// False if a node did not respond, so that messages may be missing.
+    pub is_complete: bool,
+}
+
+/// A subscription of one session.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SubscriptionDetails {
+    pub filter: String,
+    /// The granted QoS.
+    pub qos: u8,
+    pub no_local: bool,
+    pub retain_as_published: bool,
+}
+
+/// The result of deleting a session.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SessionDeleted {
+    /// The number of deleted sessions. Only federated nodes can have several with one identifier.
+    pub deleted: u64,
+}

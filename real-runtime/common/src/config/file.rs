@@ -1,0 +1,316 @@
+//! Reads the configuration file. Every error names the file, the line, the key and the remedy.
+
+use super::extra::ExtraOptions;
+use super::host_names::{HostNames, InvalidValue};
+use super::hostname_node_id::HostnameNodeId;
+use super::invalid_option::InvalidOption;
+use super::{Config, options, paths};
+use crate::error::Failure;
+use crate::{mosquitto_conf, text_file};
+use serde::de::Deserialize as _;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+/// Maximum edit distance at which an option is suggested for an unknown key.
+const TYPO_DISTANCE_MAX: usize = 3;
+
+/// The text of a configuration file, kept so that errors can name the line.
+#[derive(Debug)]
+pub struct Source {
+    path: PathBuf,
+    text: String,
+    /// Whether [`Source::parse`] consults the file system to resolve relative paths.
+    resolves_paths: bool,
+}
+
+/// Maximum size of a configuration file, in bytes.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+impl Source {
+    /// Reads the file at `path`.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+            Failure::usage(format!(
+                "cannot read the configuration file {}: {error}; check the path and its permissions, or \
+                 omit the file to use the defaults (`quorate config` prints them)",
+                path.display()
+            ))
+        })?;
+        Ok(Source { path: path.to_owned(), text, resolves_paths: true })
+    }
+
+    /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
+    #[doc(hidden)]
+    pub fn from_text(path: &Path, text: String) -> Self {
+        Source { path: path.to_owned(), text, resolves_paths: false }
+    }
+
+    /// Disables path resolution, so that parsing leaves relative paths as they are written.
+    #[doc(hidden)]
+    pub fn without_resolving_paths(self) -> Self {
+        Source { resolves_paths: false, ..self }
+    }
+
+    /// Parses the file without validating it. Relative paths are resolved against the working
+    /// directory if the files exist there, and against the directory of this file otherwise.
+    ///
+    /// # Errors
+    /// On a syntax error, an unknown key or a malformed value. The message gives file, line, key
+    /// and remedy.
+    pub fn parse(&self) -> Result<Config, Failure> {
+        self.parse_all().map(|(config, _)| config)
+    }
+
+    /// Like [`Source::parse`], and also returns the sections that are not part of `Config`.
+    #[doc(hidden)]
+    pub fn parse_all(&self) -> Result<(Config, ExtraOptions), Failure> {
+        let table = DeTable::parse(&self.text).map_err(|error| self.toml_failure(&error, None))?;
+        self.reject_unknown_keys(table.get_ref())?;
+        let value_failure =
+            |InvalidValue { key, offset, reason }| self.invalid_value(offset, Some(key), &reason);
+        let mut preprocessed = table.clone();
+        let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
+        let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
+        let extra = Spanned::new(table.span(), ExtraOptions::extract(preprocessed.get_mut()));
+        let mut extra = ExtraOptions::deserialize(toml::Deserializer::from(extra))
+            .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
+        let mut config = Config::deserialize(toml::Deserializer::from(preprocessed))
+            .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
+        node_id.apply(&mut config);
+        names.apply(&mut config);
+        if !extra.listener.is_empty() {
+            remove_default_addresses(&mut config, table.get_ref());
+        }
+        if self.resolves_paths {
+            paths::resolve(&mut config, &mut extra, &self.path);
+        }
+        Ok((config, extra))
+    }
+
+    /// Parses and validates the file.
+    ///
+    /// # Errors
+    /// If parsing fails, or values are contradictory or unsafe. The message gives file, line, key
+    /// and remedy.
+    pub fn checked(&self) -> Result<Config, Failure> {
+        self.checked_all().map(|(config, _)| config)
+    }
+
+    /// Like [`Source::checked`], and also returns the sections that are not part of `Config`.
+    #[doc(hidden)]
+    pub fn checked_all(&self) -> Result<(Config, ExtraOptions), Failure> {
+        let (config, extra) = self.parse_all()?;
+        config.check_with(&extra).map_err(|error| self.failure(&error))?;
+        Ok((config, extra))
+    }
+
+    /// Converts `error` to a `Failure` that names the file and, if the file sets the key, its
+    /// line.
+    pub fn failure(&self, error: &InvalidOption) -> Failure {
+        let line = DeTable::parse(&self.text)
+            .ok()
+            .and_then(|table| span_of(table.get_ref(), &error.key))
+            .map_or_else(String::new, |span| format!(":{}", self.line(span.start)));
+        Failure::usage(format!("{}{line}: {}", self.path.display(), error.sentence))
+    }
+
+    fn reject_unknown_keys(&self, table: &DeTable<'_>) -> Result<(), Failure> {
+        for (key, value) in table {
+            let name = key.get_ref().as_ref();
+            if !options::names("").contains(&name) {
+                return Err(self.unknown_key("", key));
+            }
+            if options::is_repeated(name) && value.get_ref().is_table() {
+                let location = self.location(key.span().start);
+                return Err(Failure::usage(format!(
+                    "{location}: `{name}` is a list of tables; write [[{name}]], with double brackets"
+                )));
+            }
+            for (section_key, _) in tables_in(value.get_ref()).flatten() {
+                if !options::names(name).contains(&section_key.get_ref().as_ref()) {
+                    return Err(self.unknown_key(name, section_key));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn unknown_key(&self, section: &str, key: &Spanned<std::borrow::Cow<'_, str>>) -> Failure {
+        let name = key.get_ref().as_ref();
+        let location = self.location(key.span().start);
+        let full_key = if section.is_empty() { format!("`{name}`") } else { format!("`{section}.{name}`") };
+        let remedy = suggestion(section, name).map_or_else(
+            || "remove it".to_owned(),
+            |(other_section, other_name)| {
+                let shown = match other_section {
+                    same if same == section => format!("`{other_name}`"),
+                    "" => format!("`{other_name}` at the top of the file"),
+                    other => format!("`{other_name}` in the section [{other}]"),
+                };
+                format!("did you mean {shown}?")
+            },
+        );
+        Failure::usage(format!(
+            "{location}: unknown option {full_key}; {remedy} (`quorate config` lists every option)"
+        ))
+    }
+
+    fn toml_failure(&self, error: &toml::de::Error, table: Option<&DeTable<'_>>) -> Failure {
+        if table.is_none() && mosquitto_conf::is_recognized(&self.text) {
+            return Failure::usage(format!("{}: {}", self.path.display(), mosquitto_conf::ADVICE));
+        }
+        let offset = error.span().map_or(0, |span| span.start);
+        let key = table.and_then(|table| key_at(table, offset));
+        // The parser's message may span several lines, but a `Failure` is a single line.
+        let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
+        self.invalid_value(offset, key.as_deref(), &message)
+    }
+
+    fn invalid_value(&self, offset: usize, key: Option<&str>, reason: &str) -> Failure {
+        let key = key.map_or_else(String::new, |key| format!("`{key}`: "));
+        Failure::usage(format!(
+            "{}: {key}{reason}; correct the line (`quorate config` shows every option with its default)",
+            self.location(offset)
+        ))
+    }
+
+    fn location(&self, offset: usize) -> String {
+        format!("{}:{}", self.path.display(), self.line(offset))
+    }
+
+    fn line(&self, offset: usize) -> usize {
+        self.text.bytes().take(offset).filter(|&byte| byte == b'\n').count() + 1
+    }
+}
+
+/// Empties the listen addresses that `file` does not set. Beside `[[listener]]` tables, they would
+/// open ports with a policy that the file does not show.
+fn remove_default_addresses(config: &mut Config, file: &DeTable<'_>) {
+    if span_of(file, "listen").is_none() {
+        config.listen.clear();
+    }
+    if let Some(tls) = config.tls.as_mut().filter(|_| span_of(file, "tls.listen").is_none()) {
+        tls.listen.clear();
+    }
+}
+
+/// The tables directly in a value: the value itself if it is a table, or the elements of an array
+/// of tables.
+fn tables_in<'a, 'i>(value: &'a DeValue<'i>) -> impl Iterator<Item = &'a DeTable<'i>> {
+    let own = value.as_table();
+    let listed = value.as_array().into_iter().flat_map(|array| array.iter());
+    own.into_iter().chain(listed.filter_map(|item| item.get_ref().as_table()))
+}
+
+/// The dotted key of the entry that contains the byte at `offset`.
+fn key_at(table: &DeTable<'_>, offset: usize) -> Option<String> {
+    for (key, value) in table {
+        for (inner, inner_value) in tables_in(value.get_ref()).flatten() {
+            if inner_value.span().contains(&offset) || inner.span().contains(&offset) {
+                return Some(format!("{}.{}", key.get_ref(), inner.get_ref()));
+            }
+        }
+        if value.span().contains(&offset) || key.span().contains(&offset) {
+            return Some(key.get_ref().to_string());
+        }
+    }
+    None
+}
+
+/// The byte range in the file where `key` is set. A number, as in `listener.2.key`, selects a table
+/// of an array, counted from 1. If that table omits the key, the range is that of its header.
+fn span_of(table: &DeTable<'_>, key: &str) -> Option<Range<usize>> {
+    let (first, rest) = key.split_once('.').map_or((key, None), |(first, rest)| (first, Some(rest)));
+    let (name, value) = table.iter().find(|(name, _)| name.get_ref().as_ref() == first)?;
+    if let Some((number, rest)) = rest.and_then(|rest| rest.split_once('.'))
+        && let Ok(number) = number.parse::<usize>()
+    {
+        let item = value.get_ref().as_array()?.get(number.checked_sub(1)?)?;
+        return span_of(item.get_ref().as_table()?, rest).or(Some(item.span()));
+    }
+    match rest {
+        None => Some(name.span()),
+        Some(rest) => tables_in(value.get_ref()).find_map(|inner| span_of(inner, rest)),
+    }
+}
+
+/// The section and name of the option that is closest to `name`, if it is close enough. Ties go to
+/// options in the same section.
+fn suggestion(section: &str, name: &str) -> Option<(&'static str, &'static str)> {
+    let distance = |other_name| strsim::damerau_levenshtein(other_name, name);
+    let nearest = options::all()
+        .min_by_key(|&(other_section, other_name)| (distance(other_name), other_section != section))?;
+    (distance(nearest.1) <= TYPO_DISTANCE_MAX.min(name.len() / 2)).then_some(nearest)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Config, InvalidOption, Source};
+    use std::path::Path;
+
+    fn source(text: &str) -> Source {
+        Source::from_text(Path::new("q.toml"), text.to_owned())
+    }
+
+    fn rejection(text: &str) -> String {
+        source(text).parse().expect_err("the input is invalid").to_string()
+    }
+
+    #[test]
+    fn an_empty_file_is_the_default() {
+        assert_eq!(source("").parse(), Ok(Config::default()));
+    }
+
+    #[test]
+    fn an_unknown_key_is_refused_with_the_nearest_one() {
+        let cases = [
+            ("\nlisen = []\n", "q.toml:2: unknown option `lisen`; did you mean `listen`?"),
+            (
+                "[limits]\nrecieve_max = 1\n",
+                "q.toml:2: unknown option `limits.recieve_max`; did you mean `receive_max`?",
+            ),
+            (
+                "receive_max = 1\n",
+                "unknown option `receive_max`; did you mean `receive_max` in the section [limits]?",
+            ),
+            ("[log]\ndata = \"x\"\n", "`log.data`; did you mean `data` at the top of the file?"),
+            ("colour = 1\n", "unknown option `colour`; remove it"),
+            ("[[acl]]\nfilters = \"a\"\n", "`acl.filters`; did you mean `filter`?"),
+        ];
+        for (text, expected) in cases {
+            let rejection = rejection(text);
+            assert!(rejection.contains(expected), "{text:?}: {rejection}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_value_is_refused_with_its_line_and_key() {
+        let cases = [
+            ("\n\n[limits]\nreceive_max = \"many\"\n", "q.toml:4: `limits.receive_max`: "),
+            ("[limits]\nreceive_max = 70000\n", "q.toml:2: `limits.receive_max`: "),
+            ("durability = \"never\"\n", "q.toml:1: `durability`: "),
+            ("listen = [\"here\"]\n", "q.toml:1: `listen`: "),
+            ("data = \"a\"\ndata = \"b\"\n", "q.toml:2: "),
+            ("data = \n", "q.toml:1: "),
+            ("[[acl]]\naccess = \"allow\"\n", "q.toml:1: `acl`: missing field"),
+        ];
+        for (text, expected) in cases {
+            let rejection = rejection(text);
+            assert!(rejection.starts_with(expected), "{text:?}: {rejection}");
+            assert!(!rejection.contains('\n'), "{text:?}: one line: {rejection:?}");
+        }
+    }
+
+    #[test]
+    fn validation_error_points_at_the_line_that_sets_the_key() {
+        let source = source("data = \"x\"\n[limits]\n# more\nreceive_max = 0\n");
+        let invalid = |key: &str| InvalidOption { key: key.to_owned(), sentence: "no".to_owned() };
+        assert_eq!(source.failure(&invalid("limits.receive_max")).to_string(), "q.toml:4: no");
+        assert_eq!(source.failure(&invalid("listen")).to_string(), "q.toml: no");
+    }
+}

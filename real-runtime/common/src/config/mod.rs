@@ -1,0 +1,264 @@
+//! The TOML configuration file. Every option is documented, and unknown options are rejected.
+//!
+//! [`Config`] has a field for every option. Each option is declared once, with its description and
+//! its default; `quorate config` and `docs/reference/configuration.md` are generated from these
+//! declarations. [`Source`] reads the file, and its errors give file, line, key and remedy.
+//! [`Config::check`] rejects contradictory or unsafe values.
+
+mod acl;
+mod architecture;
+mod check;
+mod discovery;
+mod during_partition;
+mod extra;
+mod file;
+mod host_names;
+mod hostname_node_id;
+mod invalid_option;
+mod listen_conflicts;
+mod listeners;
+mod options;
+mod paths;
+#[doc(hidden)]
+pub mod replica_count;
+mod schema;
+mod sections;
+#[doc(hidden)]
+pub mod webhook_url;
+
+#[doc(hidden)]
+pub use acl::{
+    ANONYMOUS, InvalidFilter, explain_names, overridden_denial_warning, permissions, shadow_warning,
+    shadowed_rules,
+};
+pub use acl::{AclAccess, AclAction, AclRule};
+pub use architecture::ArchitectureOption;
+pub use discovery::{Discovery, ParseDiscoveryError};
+#[doc(hidden)]
+pub use extra::ExtraOptions;
+pub use file::Source;
+pub use host_names::MemberNames;
+#[doc(hidden)]
+pub use hostname_node_id::host_name;
+pub use invalid_option::InvalidOption;
+#[doc(hidden)]
+pub use listeners::{ListenerConfig, ListenerSource, Listeners, TlsFiles};
+pub use options::{markdown, template};
+pub use sections::alerts::AlertOptions;
+pub use sections::auth::AuthOptions;
+#[doc(hidden)]
+pub use sections::bridge::{BridgeOptions, bridge_configs};
+pub use sections::cluster::{ClusterOptions, MemberOption};
+#[doc(hidden)]
+pub use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};
+pub use sections::log::{AreaLevels, LOG_AREAS, LogFormat, LogLevel, LogOptions};
+pub use sections::monitoring::{MONITORING_PORT, MonitoringOptions};
+pub use sections::net::NetOptions;
+#[doc(hidden)]
+pub use sections::notifications::{EmailOptions, Encryption};
+pub use sections::protection::{AdmissionLimits, ProtectionOptions};
+pub use sections::proxy::{Network, ParseNetworkError, ProxyOptions};
+pub use sections::storage::StorageOptions;
+pub use sections::tls::TlsOptions;
+pub use sections::websocket::WebSocketOptions;
+
+use crate::address::Address;
+use broker_core::Durability;
+use broker_core::auth::ClientIds;
+use broker_core::limits::Limits;
+use schema::section;
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+#[doc(hidden)]
+pub use crate::compat::names::config::*;
+
+/// The path of the password file in the template's example.
+const PASSWORDS: &str = "./passwords";
+
+/// Returns the [`template`], with `password_file` enabled if the example's password file already
+/// exists in `folder`.
+pub fn template_in(folder: &Path) -> String {
+    let template = template();
+    if folder.join(PASSWORDS).is_file() {
+        // The first match is the top-level option. `[email]` has one of the same name.
+        template.replacen("# password_file = ", "password_file = ", 1)
+    } else {
+        template
+    }
+}
+
+section! {
+    name = "";
+
+    /// The complete configuration of a node.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct Config {
+        /// The MQTT listen addresses, IPv4 and IPv6, each "ADDRESS:PORT", "\[ADDRESS\]:PORT" or
+        /// "NAME:PORT". A name resolves to its addresses that are local to this host. `0.0.0.0` is
+        /// every IPv4 address, and `[::]` every IPv6 address; for both, list both. If the host does
+        /// not have an address yet, Quorate waits for it. Without `password_file` or
+        /// `allow_anonymous` only loopback addresses are accepted.
+        ///
+        /// This field holds the IP addresses. Host names are in `listen_names`.
+        pub listen: Vec<SocketAddr> = vec![
+            SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 1883),
+            SocketAddr::new(IpAddr::V6(Ipv6Addr::LOCALHOST), 1883),
+        ],
+        /// The directory for the write-ahead log and its snapshots, relative to the working
+        /// directory, or to this file's directory if the data or the other files are there. It is
+        /// created if it does not exist. Only one process at a time can use it.
+        pub data: PathBuf = PathBuf::from("./quorate-data"),
+        /// When a message is acknowledged. "sync": after it is on disk (fdatasync). "async":
+        /// without waiting for the disk; the message is written in the background, and a crash may
+        /// lose recently acknowledged messages.
+        pub durability: DurabilityOption = DurabilityOption::Sync,
+        /// The interval at which the node publishes its counters, in seconds: retained under
+        /// `$SYS/brokers/NODE/`, and under `$SYS/broker/` for mosquitto monitoring tools. 0
+        /// disables publishing. The values expire after three intervals without an update.
+        pub sys_interval_s: u32 = 10,
+        /// Whether clients may connect without a user name. Without a `password_file` any client
+        /// may connect, but only on loopback addresses unless this option is true. Each
+        /// `[[listener]]` has its own option.
+        pub allow_anonymous: bool = false,
+        /// The file of users and password hashes (Argon2id), created by `quorate passwd FILE USER`.
+        /// A `mosquitto_passwd` file also works. Quorate reads it at startup and on SIGHUP. If a
+        /// reload fails, nothing changes and the reason is logged. Existing connections stay open,
+        /// except those of removed users, whose sessions are deleted. Users of `quorate users` override
+        /// the entries of the same name.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./passwords\""]
+        pub password_file: Option<PathBuf> = None,
+        /// Whether the user name replaces the client identifier, so that each user has exactly one
+        /// session. Requires `password_file`. A client without a user name is refused with 0x85
+        /// (v3.1.1: 0x02).
+        pub user_name_as_client_id: bool = false,
+        /// If not empty, client identifiers must begin with one of these prefixes. `%u` expands to
+        /// the user name and requires `password_file`. Other identifiers are refused with 0x85
+        /// (v3.1.1: 0x02). With `%u:` only alice can use `alice:1`, because user names cannot
+        /// contain a colon.
+        pub client_id_prefixes: Vec<String> = Vec::new(),
+        /// The audit log: one line of JSON for each client connect, refusal and disconnect, and for
+        /// each change to users, rules and members. It contains no passwords or payloads. If
+        /// `logrotate` renames the file, Quorate creates a new one.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./audit.log\""]
+        pub audit_file: Option<PathBuf> = None,
+        /// Whether clients may subscribe to filters wider than their `[[acl]]` rules allow. If
+        /// true, they receive only the messages they may read, as in mosquitto. Otherwise such a
+        /// SUBSCRIBE is refused with 0x87 (v3.1.1: 0x80).
+        pub wide_subscriptions: bool = false,
+    }
+    other_fields {
+        /// The MQTT listen addresses that are given as host names. In the file they are part of
+        /// `listen`.
+        #[serde(skip)]
+        pub listen_names: Vec<Address> = Vec::new(),
+        /// The access rules for publishing and subscribing. The first matching rule wins.
+        pub acl: Vec<AclRule> = Vec::new(),
+        /// TLS for clients. Without it, their connections are not encrypted.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub tls: Option<TlsOptions> = None,
+        /// Listeners for MQTT over WebSocket.
+        pub websocket: WebSocketOptions = WebSocketOptions::default(),
+        /// The HTTP endpoints for the dashboard, metrics and health checks. Disabled if `None`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub monitoring: Option<MonitoringOptions> = None,
+        /// Alert thresholds and the webhook.
+        pub alerts: AlertOptions = AlertOptions::default(),
+        /// Log level and format.
+        pub log: LogOptions = LogOptions::default(),
+        /// Limits on concurrent password checks.
+        pub auth: AuthOptions = AuthOptions::default(),
+        /// Socket timeouts and I/O threads.
+        pub net: NetOptions = NetOptions::default(),
+        /// Settings of the write-ahead log.
+        pub storage: StorageOptions = StorageOptions::default(),
+        /// Protocol and resource limits of the broker.
+        #[serde(deserialize_with = "sections::limits::deserialize")]
+        pub limits: Limits = sections::limits::defaults(),
+        /// Memory, connection and rate limits that protect the node from overload.
+        pub protection: ProtectionOptions = ProtectionOptions::default(),
+        /// Load balancers in front of this node.
+        pub proxy: ProxyOptions = ProxyOptions::default(),
+        /// The cluster that this node belongs to. `None` for a standalone node.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub cluster: Option<ClusterOptions> = None,
+    }
+}
+
+/// The value of `durability`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DurabilityOption {
+    /// A message is fsynced before it is acknowledged.
+    #[default]
+    Sync,
+    /// A message is acknowledged immediately and written in the background.
+    Async,
+}
+
+impl Config {
+    /// Validates the configuration.
+    ///
+    /// # Errors
+    /// If values are contradictory or unsafe. The error gives the key and a remedy.
+    pub fn check(&self) -> Result<(), InvalidOption> {
+        check::check(self, &[])
+    }
+
+    /// Validates the configuration together with the other sections of its file.
+    #[doc(hidden)]
+    pub fn check_with(&self, extra: &ExtraOptions) -> Result<(), InvalidOption> {
+        check::check(self, &extra.listener).and_then(|()| extra.check())?;
+        if !extra.bridge.is_empty()
+            && self.cluster.as_ref().is_some_and(|cluster| cluster.federation().is_some())
+        {
+            let message =
+                "a federated architecture cannot run bridges; use the default `cluster.architecture`";
+            return Err(invalid_option::invalid("bridge", message.to_owned()));
+        }
+        bridge_configs(&extra.bridge, &self.limits).map(drop)
+    }
+
+    /// Whether no client identifier is available to a client without a user name.
+    fn client_ids_need_user_name(&self) -> bool {
+        let prefixes = &self.client_id_prefixes;
+        self.user_name_as_client_id
+            || (!prefixes.is_empty() && prefixes.iter().all(|prefix| prefix.contains("%u")))
+    }
+
+    /// All plaintext MQTT listen addresses, with IP addresses first and host names after them.
+    pub fn plaintext_addresses(&self) -> Vec<Address> {
+        let numbers = self.listen.iter().copied().map(Address::from);
+        numbers.chain(self.listen_names.iter().cloned()).collect()
+    }
+
+    /// Validates only the access rules.
+    ///
+    /// # Errors
+    /// If a rule has an invalid topic filter.
+    pub fn check_acl(&self) -> Result<(), InvalidOption> {
+        check::check_acl(self)
+    }
+
+    /// The policy for client identifiers.
+    pub fn client_ids(&self) -> ClientIds {
+        match &self.client_id_prefixes[..] {
+            _ if self.user_name_as_client_id => ClientIds::UserName,
+            [] => ClientIds::Any,
+            prefixes => ClientIds::Prefixed(prefixes.to_vec()),
+        }
+    }
+}
+
+impl From<DurabilityOption> for Durability {
+    fn from(option: DurabilityOption) -> Self {
+        match option {
+            DurabilityOption::Sync => Durability::Sync,
+            DurabilityOption::Async => Durability::Async,
+        }
+    }
+}

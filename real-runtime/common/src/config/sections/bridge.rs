@@ -1,0 +1,344 @@
+//! The `[[bridge]]` tables: connections to other brokers.
+
+use crate::address::{Address, Host};
+use crate::config::invalid_option::{InvalidOption, invalid};
+use crate::config::schema::section;
+use broker_core::TopicName;
+use broker_core::codec::{PACKET_BYTES_MAX, QoS};
+use broker_core::internal::bridge::{BridgeConfig, Protocol, RULES_MAX, Rule};
+use broker_core::limits::Limits;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+const BRIDGES_MAX: usize = 100;
+const NAME_BYTES_MAX: usize = 64;
+
+section! {
+    name = "bridge";
+
+    /// Forwards messages to and from another MQTT broker (docs/guide/bridges.md). Repeat the table for each
+    /// bridge. Give all members of a cluster the same tables; one member at a time runs each bridge.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct BridgeOptions {
+        /// The name of the bridge. Its outgoing messages wait in the session `$bridge/NAME`. Required.
+        #[example = "\"central\""]
+        pub name: String = String::new(),
+        /// The remote broker, "NAME:PORT" or "ADDRESS:PORT". Required.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"central.example:8883\""]
+        pub(crate) address: Option<Address> = None,
+        /// The addresses to try in turn if `address` fails, such as the other members of a remote cluster.
+        pub(crate) fallback_addresses: Vec<Address> = Vec::new(),
+        /// The topic filters of the messages to send. An entry may be a table with `filter` and its own `qos`,
+        /// `local_prefix` and `remote_prefix`. The first matching entry maps the topic.
+        #[example = "[\"lab/#\"]"]
+        pub out: Vec<RuleOption> = Vec::new(),
+        /// Like `out`, for the messages to receive.
+        #[example = "[{ filter = \"commands/#\", qos = 2 }]"]
+        pub r#in: Vec<RuleOption> = Vec::new(),
+        /// The highest QoS of forwarded messages. QoS 0 messages do not wait for a connection.
+        pub qos: u8 = 1,
+        /// The text that precedes each filter and topic on this broker.
+        pub local_prefix: String = String::new(),
+        /// The text that replaces `local_prefix` on the remote broker.
+        pub remote_prefix: String = String::new(),
+        /// The MQTT version: "5.0", "3.1.1" or "3.1".
+        pub(crate) protocol: ProtocolOption = ProtocolOption::V5,
+        /// The client identifier at the remote broker, where it must be unique. The default is `name` with a
+        /// suffix that identifies this cluster or data directory.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"north-lab\""]
+        pub client_id: Option<String> = None,
+        /// The user name at the remote broker.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"north-lab\""]
+        pub(crate) user: Option<String> = None,
+        /// A file whose first line is the password. All files of a bridge are read for each connection.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./central-password\""]
+        pub password_file: Option<PathBuf> = None,
+        /// Whether to use TLS. By default, TLS is used if `ca`, `certificate`, `server_name` or `alpn` is set.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "true"]
+        pub(crate) tls: Option<bool> = None,
+        /// The certificate authorities for the remote broker's certificate, instead of the system's.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./central-ca.crt\""]
+        pub ca: Option<PathBuf> = None,
+        /// The client certificate, in PEM.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./north-lab.crt\""]
+        pub certificate: Option<PathBuf> = None,
+        /// The private key of `certificate`, in PEM.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"./north-lab.key\""]
+        pub key: Option<PathBuf> = None,
+        /// The name that the remote broker's certificate must have, instead of the dialled host.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"central.example\""]
+        pub server_name: Option<String> = None,
+        /// The application protocol to request in the TLS handshake.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"mqtt\""]
+        pub alpn: Option<String> = None,
+        /// The keep alive. The bridge reconnects after 1.5 times this interval without a response.
+        pub(crate) keep_alive_s: u16 = 30,
+        /// The delay before the first retry. It doubles after each round through all addresses.
+        pub(crate) backoff_min_ms: u32 = 500,
+        /// The longest delay between two attempts.
+        pub(crate) backoff_max_ms: u32 = 10_000,
+        /// Whether to identify as a bridge in MQTT 3, so that the remote broker does not echo messages.
+        pub(crate) try_private: bool = true,
+        /// Whether outgoing messages keep their RETAIN flag.
+        pub(crate) retain: bool = true,
+        /// Whether to use no durable session at the remote broker. Incoming messages are then lost while the
+        /// bridge is disconnected, and outgoing QoS 2 messages in flight can be lost or repeated.
+        pub(crate) clean_start: bool = false,
+        /// A topic of the remote broker that retains "1" while the bridge is connected, and "0" otherwise.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"north-lab/online\""]
+        pub(crate) status_topic: Option<String> = None,
+        /// The remote broker's packet size limit, if it announces none. Larger messages are dropped.
+        pub(crate) packet_bytes_max: u32 = PACKET_BYTES_MAX,
+    }
+}
+
+/// The value of `protocol`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum ProtocolOption {
+    #[serde(rename = "5.0", alias = "5")]
+    V5,
+    #[serde(rename = "3.1.1")]
+    V311,
+    #[serde(rename = "3.1")]
+    V31,
+}
+
+/// An entry of `out` or `in`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged, deny_unknown_fields)]
+#[serde(
+    expecting = "expected a topic filter, or a table of `filter`, `qos`, `local_prefix` and `remote_prefix`"
+)]
+pub enum RuleOption {
+    Filter(String),
+    Table { filter: String, qos: Option<u8>, local_prefix: Option<String>, remote_prefix: Option<String> },
+}
+
+/// An invalid key of one table, with the problem and its remedy.
+type Problem = (&'static str, String);
+
+/// Validates all tables, and converts them for the core.
+pub fn bridge_configs(tables: &[BridgeOptions], limits: &Limits) -> Result<Vec<BridgeConfig>, InvalidOption> {
+    if tables.len() > BRIDGES_MAX {
+        return Err(invalid(
+            "bridge",
+            format!("there are {} bridges; use at most {BRIDGES_MAX}", tables.len()),
+        ));
+    }
+    let convert = |(index, table): (usize, &BridgeOptions)| {
+        table.check(&tables[..index]).and_then(|()| table.to_config(limits)).map_err(|(key, problem)| {
+            invalid(&format!("bridge.{}.{key}", index + 1), format!("`bridge.{key}` {problem}"))
+        })
+    };
+    tables.iter().enumerate().map(convert).collect()
+}
+
+impl BridgeOptions {
+    pub fn addresses(&self) -> impl Iterator<Item = &Address> {
+        self.address.iter().chain(&self.fallback_addresses)
+    }
+
+    pub fn uses_tls(&self) -> bool {
+        self.tls.unwrap_or(
+            self.ca.is_some()
+                || self.certificate.is_some()
+                || self.server_name.is_some()
+                || self.alpn.is_some(),
+        )
+    }
+
+    pub(in crate::config) fn input_files(&mut self) -> [(&'static str, Option<&mut PathBuf>); 4] {
+        [
+            ("bridge.password_file", self.password_file.as_mut()),
+            ("bridge.ca", self.ca.as_mut()),
+            ("bridge.certificate", self.certificate.as_mut()),
+            ("bridge.key", self.key.as_mut()),
+        ]
+    }
+
+    fn check(&self, earlier: &[BridgeOptions]) -> Result<(), Problem> {
+        let require = |is_valid: bool, key, problem: &str| {
+            is_valid.then_some(()).ok_or_else(|| (key, problem.to_owned()))
+        };
+        let is_name = (1..=NAME_BYTES_MAX).contains(&self.name.len())
+            && self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        require(is_name, "name", "is missing or invalid; use 1 to 64 letters, digits, '-', '_' and '.'")?;
+        require(
+            earlier.iter().all(|other| other.name != self.name),
+            "name",
+            "is used twice; rename one bridge",
+        )?;
+        require(
+            self.address.is_some(),
+            "address",
+            "is missing; set it to the remote broker's \"HOST:PORT\"",
+        )?;
+        require(
+            self.addresses().all(|address| address.port() != 0),
+            "address",
+            "cannot have port 0; correct the port",
+        )?;
+        require(
+            self.out.len() + self.r#in.len() > 0,
+            "out",
+            "and `bridge.in` are both empty; add a topic filter",
+        )?;
+        for (key, text) in [("client_id", &self.client_id), ("user", &self.user)] {
+            let is_valid =
+                |text: &String| (1..=65_535).contains(&text.len()) && !text.contains(char::is_control);
+            require(
+                text.as_ref().is_none_or(is_valid),
+                key,
+                "is invalid; use 1 to 65535 bytes without control characters",
+            )?;
+        }
+        let is_unique =
+            |other: &BridgeOptions| (&other.client_id, &other.address) != (&self.client_id, &self.address);
+        let is_unique = self.client_id.is_none() || earlier.iter().all(is_unique);
+        require(is_unique, "client_id", "is used by another bridge to this address; choose another")?;
+        let has_user =
+            self.user.is_some() || self.password_file.is_none() || self.protocol == ProtocolOption::V5;
+        require(has_user, "password_file", "needs `bridge.user` in MQTT 3; set it")?;
+        require(
+            self.certificate.is_some() == self.key.is_some(),
+            "key",
+            "and `bridge.certificate` belong together; set both",
+        )?;
+        let needs_tls = BridgeOptions { tls: None, ..self.clone() }.uses_tls();
+        require(
+            self.uses_tls() || !needs_tls,
+            "tls",
+            "is false, but TLS options are set; remove it or them",
+        )?;
+        let is_host = self.server_name.as_ref().is_none_or(|name| name.parse::<Host>().is_ok());
+        require(is_host, "server_name", "is invalid; use a host name or an IP address")?;
+        require(
+            self.alpn.as_ref().is_none_or(|name| (1..=255).contains(&name.len())),
+            "alpn",
+            "is invalid; use 1 to 255 bytes",
+        )?;
+        require(self.keep_alive_s > 0, "keep_alive_s", "cannot be 0; set it to 1 or more")?;
+        require(self.packet_bytes_max > 0, "packet_bytes_max", "cannot be 0; remove it for no limit")?;
+        let is_ordered = (1..=self.backoff_max_ms).contains(&self.backoff_min_ms);
+        require(
+            is_ordered,
+            "backoff_min_ms",
+            "is out of range; use a value from 1 to `bridge.backoff_max_ms`",
+        )
+    }
+
+    fn to_config(&self, limits: &Limits) -> Result<BridgeConfig, Problem> {
+        let status_topic =
+            self.status_topic.as_deref().map(|topic| TopicName::parse(topic.into())).transpose();
+        let outgoing = self.rules("out", &self.out)?;
+        if outgoing.iter().any(|rule| rule.filter().share().is_some()) {
+            return Err(("out", "cannot have a shared subscription; remove `$share/NAME/`".to_owned()));
+        }
+        if outgoing.len() > limits.subscriptions_max as usize
+            || !outgoing.iter().all(|rule| limits.allow_topic(rule.filter().as_str()))
+        {
+            return Err(("out", "exceeds the `[limits]` on subscriptions or topics; raise them".to_owned()));
+        }
+        Ok(BridgeConfig {
+            name: self.name.clone(),
+            addresses: self.addresses().map(ToString::to_string).collect(),
+            protocol: match self.protocol {
+                ProtocolOption::V5 => Protocol::V5,
+                ProtocolOption::V311 => Protocol::V311,
+                ProtocolOption::V31 => Protocol::V31,
+            },
+            client_id: self.client_id.as_deref().map(Into::into),
+            user: self.user.as_deref().map(Into::into),
+            outgoing,
+            incoming: self.rules("in", &self.r#in)?,
+            keep_alive_s: self.keep_alive_s,
+            backoff_min: Duration::from_millis(self.backoff_min_ms.into()),
+            backoff_max: Duration::from_millis(self.backoff_max_ms.into()),
+            try_private: self.try_private,
+            retain: self.retain,
+            clean_start: self.clean_start,
+            status_topic: status_topic
+                .map_err(|error| ("status_topic", format!("is invalid: {error}; correct it")))?,
+            packet_bytes_max: self.packet_bytes_max,
+        })
+    }
+
+    fn rules(&self, key: &'static str, entries: &[RuleOption]) -> Result<Vec<Rule>, Problem> {
+        if entries.len() > RULES_MAX {
+            return Err((key, format!("has {} entries; use at most {RULES_MAX}", entries.len())));
+        }
+        let mut filters = BTreeSet::new();
+        let convert = |entry: &RuleOption| {
+            let (filter, qos, local, remote) = match entry {
+                RuleOption::Filter(filter) => (filter, None, None, None),
+                RuleOption::Table { filter, qos, local_prefix, remote_prefix } => {
+                    (filter, *qos, local_prefix.as_ref(), remote_prefix.as_ref())
+                }
+            };
+            let qos = QoS::try_from(qos.unwrap_or(self.qos)).map_err(|_| {
+                (if qos.is_some() { key } else { "qos" }, "has an invalid QoS; use 0, 1 or 2".to_owned())
+            })?;
+            let (local, remote) =
+                (local.unwrap_or(&self.local_prefix), remote.unwrap_or(&self.remote_prefix));
+            let (source, target) = if key == "out" { (local, remote) } else { (remote, local) };
+            let rule = Rule::new(filter, qos, source, target).map_err(|error| {
+                (
+                    key,
+                    format!(
+                        "cannot map {:?} to {:?}: {error}; correct the filter or its prefixes",
+                        source.clone() + filter,
+                        target.clone() + filter
+                    ),
+                )
+            })?;
+            match filters.insert(rule.filter().clone()) {
+                true => Ok(rule),
+                false => Err((key, format!("has {:?} twice; remove one entry", rule.filter().to_string()))),
+            }
+        };
+        entries.iter().map(convert).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::config::Source;
+    use std::path::Path;
+
+    #[test]
+    fn errors_name_the_line_and_the_option() {
+        let first = "[[bridge]]\nname = 'a'\naddress = 'localhost:1'\nout = ['#']\n[[bridge]]\naddress = 'localhost:1'\n";
+        for (rest, expected) in [
+            ("out = ['#']", "q.toml:5: `bridge.name` is missing"),
+            ("name = 'a'", "q.toml:7: `bridge.name` is used twice"),
+            ("name = 'b'", "q.toml:5: `bridge.out` and `bridge.in` are both empty"),
+            (
+                "name = 'b'\nin = ['#']\nremote_prefix = 'x'",
+                "q.toml:8: `bridge.in` cannot map \"x#\" to \"#\"",
+            ),
+            ("name = 'b'\nin = ['a', { filter = 'a', qos = 2 }]", "q.toml:8: `bridge.in` has \"a\" twice"),
+            ("name = 'b'\nin = [{ topic = 'a' }]", "q.toml:8: `bridge.in`: expected a topic filter"),
+            ("name = 'b'\nin = ['a']\nqos = 3", "q.toml:9: `bridge.qos` has an invalid QoS"),
+            ("name = 'b'\nin = ['a']\ntls = false\nca = 'ca'", "q.toml:9: `bridge.tls` is false"),
+            ("name = 'b'\nout = ['$share/g/a']", "q.toml:8: `bridge.out` cannot have a shared"),
+        ] {
+            let source = Source::from_text(Path::new("q.toml"), format!("{first}{rest}"));
+            let error = source.checked().expect_err("the table is invalid").to_string();
+            assert!(error.starts_with(expected), "{rest}: {error}");
+        }
+    }
+}

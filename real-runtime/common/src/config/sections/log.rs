@@ -1,0 +1,214 @@
+//! The `[log]` section: log level and format.
+
+use crate::config::schema::section;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use std::fmt;
+use tracing::level_filters::LevelFilter;
+
+/// The log areas, each of which can have its own level. `docs/reference/events.md` lists the area
+/// of every event.
+pub const LOG_AREAS: [&str; 9] =
+    ["alerts", "auth", "clients", "monitoring", "node", "peers", "shards", "storage", "tls"];
+
+section! {
+    name = "log";
+
+    /// Logging. Quorate reads this section at startup and on SIGHUP.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct LogOptions {
+        /// The minimum level logged to standard error: "off", "error", "warn", "info", "debug"
+        /// (every connection, every undelivered message) or "trace". Each area can have its own
+        /// level, as in "info,peers=debug"; `docs/reference/events.md` lists the area of each
+        /// event.
+        pub level: LogLevel,
+        /// "text" for human-readable lines, "json" for one JSON object per line.
+        pub format: LogFormat,
+    }
+}
+
+/// The value of `log.level`: a default level with optional per-area overrides, such as
+/// `info,peers=debug`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(into = "String")]
+pub enum LogLevel {
+    /// Logging is disabled.
+    Off,
+    /// Serious failures, including those that stop the broker.
+    Error,
+    /// Problems that an operator should investigate.
+    Warn,
+    /// Also logs node startup, shutdown and refused clients.
+    #[default]
+    Info,
+    /// Also logs every connection and every message that was not delivered.
+    Debug,
+    /// Also logs every disk write.
+    Trace,
+    /// A default level with per-area overrides.
+    ByArea(AreaLevels),
+}
+
+/// A default log level with per-area overrides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AreaLevels {
+    rest: LevelFilter,
+    /// The overrides, indexed like [`LOG_AREAS`].
+    areas: [Option<LevelFilter>; LOG_AREAS.len()],
+}
+
+/// The value of `log.format`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LogFormat {
+    /// Human-readable text.
+    #[default]
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+const LEVELS: [(&str, LogLevel, LevelFilter); 6] = [
+    ("off", LogLevel::Off, LevelFilter::OFF),
+    ("error", LogLevel::Error, LevelFilter::ERROR),
+    ("warn", LogLevel::Warn, LevelFilter::WARN),
+    ("info", LogLevel::Info, LevelFilter::INFO),
+    ("debug", LogLevel::Debug, LevelFilter::DEBUG),
+    ("trace", LogLevel::Trace, LevelFilter::TRACE),
+];
+
+impl LogLevel {
+    /// Parses a value of `log.level`.
+    pub(crate) fn parse(text: &str) -> Result<Self, ParseLogLevelError> {
+        let (mut rest, mut areas) = (None, [None; LOG_AREAS.len()]);
+        for part in text.split(',').map(str::trim) {
+            let (slot, name) = match part.split_once('=') {
+                None => (&mut rest, part),
+                Some((area, name)) => (&mut areas[area_index(area.trim())?], name.trim()),
+            };
+            if slot.replace(level(name)?).is_some() {
+                return Err(ParseLogLevelError::Duplicate(part.to_owned()));
+            }
+        }
+        let rest = rest.unwrap_or(LevelFilter::INFO);
+        let plain = LEVELS.into_iter().find(|(_, _, filter)| *filter == rest).map(|(_, level, _)| level);
+        Ok(match plain {
+            Some(plain) if areas.iter().all(Option::is_none) => plain,
+            _ => LogLevel::ByArea(AreaLevels { rest, areas }),
+        })
+    }
+
+    /// The default log level, which applies to the log areas that have no level of their own.
+    #[doc(hidden)]
+    pub fn rest(self) -> LevelFilter {
+        match self {
+            LogLevel::ByArea(levels) => levels.rest,
+            plain => {
+                let known = LEVELS.into_iter().find(|(_, level, _)| *level == plain);
+                known.expect("LEVELS lists every plain level").2
+            }
+        }
+    }
+
+    /// The areas that have an override, with their levels.
+    #[doc(hidden)]
+    pub fn areas(self) -> impl Iterator<Item = (&'static str, LevelFilter)> {
+        let areas = match self {
+            LogLevel::ByArea(levels) => levels.areas,
+            _ => Default::default(),
+        };
+        LOG_AREAS.into_iter().zip(areas).filter_map(|(area, level)| Some((area, level?)))
+    }
+}
+
+/// The error returned when a value of `log.level` is invalid.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ParseLogLevelError {
+    UnknownLevel(String),
+    UnknownArea(String),
+    /// The given part of the comma-separated value sets the default level, or the level of an area,
+    /// a second time.
+    Duplicate(String),
+}
+
+impl fmt::Display for ParseLogLevelError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UnknownLevel(name) => write!(
+                f,
+                "`{name}` is not a log level; the levels are {}, and an area can have its own, as in \
+                 \"info,peers=debug\"",
+                LEVELS.map(|(name, ..)| name).join(", ")
+            ),
+            Self::UnknownArea(area) => {
+                write!(f, "`{area}` is not a log area; the areas are {}", LOG_AREAS.join(", "))
+            }
+            Self::Duplicate(part) => {
+                write!(f, "`{part}` sets a level that is already set; remove one of the two")
+            }
+        }
+    }
+}
+
+impl std::error::Error for ParseLogLevelError {}
+
+fn level(name: &str) -> Result<LevelFilter, ParseLogLevelError> {
+    let known = LEVELS.into_iter().find(|(known, ..)| *known == name);
+    known.map(|(.., filter)| filter).ok_or_else(|| ParseLogLevelError::UnknownLevel(name.to_owned()))
+}
+
+fn area_index(area: &str) -> Result<usize, ParseLogLevelError> {
+    let index = LOG_AREAS.iter().position(|known| *known == area);
+    index.ok_or_else(|| ParseLogLevelError::UnknownArea(area.to_owned()))
+}
+
+impl<'de> Deserialize<'de> for LogLevel {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        LogLevel::parse(&String::deserialize(deserializer)?).map_err(D::Error::custom)
+    }
+}
+
+impl From<LogLevel> for String {
+    fn from(level: LogLevel) -> Self {
+        level.to_string()
+    }
+}
+
+impl fmt::Display for LogLevel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name =
+            |filter| LEVELS.into_iter().find(|(.., known)| *known == filter).map_or("", |(name, ..)| name);
+        f.write_str(name(self.rest()))?;
+        self.areas().try_for_each(|(area, level)| write!(f, ",{area}={}", name(level)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LevelFilter, LogLevel};
+
+    #[test]
+    fn parses_default_and_per_area_levels() {
+        let read = |text: &str| LogLevel::parse(text);
+        assert_eq!(read("warn"), Ok(LogLevel::Warn));
+        let peers = read("info,peers=debug").expect("a level");
+        assert_eq!(
+            (peers.rest(), peers.areas().collect()),
+            (LevelFilter::INFO, vec![("peers", LevelFilter::DEBUG)])
+        );
+        assert_eq!(read(" peers = debug "), Ok(peers), "other areas default to info");
+        assert_eq!(read(&peers.to_string()), Ok(peers));
+        for (wrong, why) in [
+            ("", "`` is not a log level"),
+            ("loud", "`loud` is not a log level; the levels are off, error, warn, info, debug, trace"),
+            ("peers=loud", "`loud` is not a log level"),
+            ("sockets=info", "`sockets` is not a log area; the areas are alerts, auth, clients"),
+            ("info,warn", "`warn` sets a level that is already set"),
+            ("auth=info,auth=off", "`auth=off` sets a level that is already set"),
+        ] {
+            let message = read(wrong).expect_err(wrong).to_string();
+            assert!(message.starts_with(why), "{message}");
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! The `[webhooks]` and `[email]` sections: the destinations of alert notifications.
+
+use crate::address::Address;
+use crate::config::invalid_option::{InvalidOption, invalid};
+use crate::config::schema::section;
+use crate::config::webhook_url::WebhookUrl;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// The registered port of SMTP submission with implicit TLS (RFC 8314).
+const IMPLICIT_TLS_PORT: u16 = 465;
+
+section! {
+    name = "webhooks";
+
+    /// Services that receive each alert in their own format, in addition to `alerts.webhook`.
+    /// `quorate alerts test` sends a test alert to each of them.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    pub struct WebhookOptions {
+        /// The URL of a Slack incoming webhook.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"https://slack.example/services/T0/B0/SECRET\""]
+        pub slack: Option<String> = None,
+        /// The URL of a Discord webhook.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"https://discord.example/api/webhooks/1/SECRET\""]
+        pub discord: Option<String> = None,
+        /// The URL of a Microsoft Teams workflow that posts webhook requests to a channel.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"https://teams.example/workflows/1/invoke?sig=SECRET\""]
+        pub teams: Option<String> = None,
+        /// The URL of an ntfy topic. For a protected topic, put `USER:PASSWORD@` or `:TOKEN@`
+        /// before the host.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"https://ntfy.example/lab-alerts\""]
+        pub ntfy: Option<String> = None,
+        /// The URL of an Alertmanager's `/api/v2/alerts`. Active alerts are resent every minute.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"http://alertmanager.example:9093/api/v2/alerts\""]
+        pub alertmanager: Option<String> = None,
+    }
+}
+
+section! {
+    name = "email";
+
+    /// Sends each alert by e-mail through an SMTP server.
+    #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    pub struct EmailOptions {
+        /// The SMTP server, "NAME:PORT" or "ADDRESS:PORT".
+        #[example = "\"smtp.lab.example:587\""]
+        pub server: Address,
+        /// "starttls": upgrade the connection, and fail if the server cannot (usually port 587).
+        /// "tls": TLS from the start (port 465). "none": no encryption.
+        #[serde(default)]
+        pub encryption: Encryption,
+        /// The certificate authorities for the server's certificate, instead of the system's.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"./smtp-ca.crt\""]
+        pub ca: Option<PathBuf>,
+        /// The user name for authentication (PLAIN or LOGIN). Requires `password_file`, and
+        /// encryption unless `server` is a loopback IP address.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"quorate\""]
+        pub user: Option<String>,
+        /// A file whose first line is the password. It is read for each e-mail.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        #[example = "\"./smtp-password\""]
+        pub password_file: Option<PathBuf>,
+        /// The sender's address, optionally as `NAME <ADDRESS>`.
+        #[example = "\"quorate@lab.example\""]
+        pub from: String,
+        /// The recipients' addresses.
+        #[example = "[\"admin@lab.example\"]"]
+        pub to: Vec<String>,
+    }
+}
+
+/// The value of `email.encryption`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Encryption {
+    #[default]
+    StartTls,
+    Tls,
+    None,
+}
+
+impl WebhookOptions {
+    /// Validates the section.
+    pub(in crate::config) fn check(&self) -> Result<(), InvalidOption> {
+        let WebhookOptions { slack, discord, teams, ntfy, alertmanager } = self;
+        for (key, url) in [
+            ("webhooks.slack", slack),
+            ("webhooks.discord", discord),
+            ("webhooks.teams", teams),
+            ("webhooks.ntfy", ntfy),
+            ("webhooks.alertmanager", alertmanager),
+        ] {
+            let Some(url) = url else { continue };
+            let url =
+                WebhookUrl::from_named_option(key, url).map_err(|error| invalid(key, error.to_string()))?;
+            let remedy = match key {
+                "webhooks.ntfy" if url.uri().path() == "/" => "the topic",
+                "webhooks.alertmanager" if !url.uri().path().ends_with("/api/v2/alerts") => "/api/v2/alerts",
+                _ => continue,
+            };
+            return Err(invalid(key, format!("`{key}` is incomplete; end the URL's path with {remedy}")));
+        }
+        Ok(())
+    }
+}
+
+impl EmailOptions {
+    /// Validates the section, except for the syntax of the e-mail addresses.
+    pub(in crate::config) fn check(&self) -> Result<(), InvalidOption> {
+        let refuse = |key, message: &str| Err(invalid(key, message.to_owned()));
+        // A name is not enough, because the resolver may map it to another host.
+        let is_local = self.server.socket_addr().is_some_and(|address| address.ip().is_loopback());
+        if self.to.is_empty() {
+            return refuse("email.to", "`email.to` is empty; list at least one recipient");
+        }
+        if self.user.is_some() != self.password_file.is_some() {
+            return refuse(
+                "email",
+                "`email.user` and `email.password_file` belong together; set both or neither",
+            );
+        }
+        if self.user.is_some() && self.encryption == Encryption::None && !is_local {
+            return refuse(
+                "email.encryption",
+                "refusing to send the SMTP password unencrypted; set `email.encryption` to \"starttls\" or \"tls\"",
+            );
+        }
+        if self.server.port() == IMPLICIT_TLS_PORT && self.encryption != Encryption::Tls {
+            return refuse(
+                "email.server",
+                "port 465 expects TLS from the start; set `email.encryption = \"tls\"`",
+            );
+        }
+        Ok(())
+    }
+}

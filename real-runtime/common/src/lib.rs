@@ -1,0 +1,19 @@
+//! The configuration, the types of the admin API and the text formats that the node and the commands
+//! share. No code here runs for each message.
+//!
+//! **Internal to Quorate.** Only the items that `real-runtime` re-exports and documents are covered by the
+//! compatibility promise.
+
+#![allow(missing_docs, reason = "most items are public only for the other crates of the workspace")]
+
+pub mod address;
+pub mod admin_types;
+pub mod chart;
+pub mod config;
+pub mod error;
+pub mod escape;
+pub mod mosquitto_conf;
+pub mod secret;
+pub mod text_file;
+
+mod compat;

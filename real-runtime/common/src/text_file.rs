@@ -1,0 +1,133 @@
+//! Reads user-edited text files, detecting common encoding problems, and replaces such files
+//! atomically.
+
+use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
+use std::path::Path;
+
+/// The byte-order mark that some editors put at the start of a file.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// Reads the file at `path` as UTF-8 and strips a leading byte-order mark.
+///
+/// # Errors
+/// If the file cannot be read, is larger than `bytes_max` bytes (`FileTooLarge`), or is not UTF-8.
+/// Encoding errors include advice for the user.
+pub fn read(path: &Path, bytes_max: u64) -> io::Result<String> {
+    decode(read_bytes(path, bytes_max)?)
+}
+
+/// Like [`read`], but `#` comment lines may have any 8-bit encoding, as in mosquitto's files.
+pub fn read_ignoring_comments(path: &Path, bytes_max: u64) -> io::Result<String> {
+    let mut bytes = read_bytes(path, bytes_max)?;
+    for line in bytes.split_mut(|byte| matches!(byte, b'\n' | b'\r')) {
+        if line.trim_ascii_start().starts_with(b"#") && str::from_utf8(line).is_err() {
+            line.iter_mut().filter(|byte| !byte.is_ascii()).for_each(|byte| *byte = b'?');
+        }
+    }
+    decode(bytes)
+}
+
+fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(ErrorKind::FileTooLarge.into());
+    }
+    Ok(bytes)
+}
+
+/// Splits `text` at LF or CRLF, or at CR if no LF separates its lines. Otherwise a stray CR could
+/// turn the rest of a comment into a line.
+pub fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let separator = if has_cr_endings(text) { '\r' } else { '\n' };
+    text.split_terminator(separator).map(|line| line.trim_end_matches(['\r', '\n']))
+}
+
+/// Whether `text` has several lines, and only CR separates them.
+pub fn has_cr_endings(text: &str) -> bool {
+    let body = text.trim_end_matches(['\r', '\n']);
+    body.contains('\r') && !body.contains('\n')
+}
+
+/// Atomically replaces the file at `path` with `text`: writes a temporary file in the same
+/// directory, fsyncs it, and renames it over the old one. Neither a crash nor a concurrent reader
+/// can observe a partial file.
+///
+/// The new file keeps the owner and the mode of the old one, because the broker may run as another
+/// user. If there is no old file, the new one gets `mode`.
+///
+/// # Errors
+/// If the file cannot be written. The old file is then unchanged, unless only the final fsync of
+/// the directory failed.
+pub fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    // If `path` is a symbolic link, keep the link and replace its target.
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+    let dir = match path.parent() {
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
+        _ => Path::new("."),
+    };
+    let temporary = dir.join(format!(".{name}.{}", std::process::id()));
+    let old = fs::metadata(&path).ok();
+    let result = write_new(&temporary, text, mode, old.as_ref()).and_then(|()| fs::rename(&temporary, &path));
+    if let Err(error) = result {
+        // Remove the temporary file. If that fails too, report the original error.
+        let _ = fs::remove_file(&temporary);
+        return Err(error);
+    }
+    File::open(dir).and_then(|dir| dir.sync_all())
+}
+
+fn write_new(path: &Path, text: &str, mode: u32, old: Option<&Metadata>) -> io::Result<()> {
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
+    if let Some(old) = old {
+        let new = file.metadata()?;
+        if (new.uid(), new.gid()) != (old.uid(), old.gid()) {
+            fchown(&file, Some(old.uid()), Some(old.gid()))?;
+        }
+        file.set_permissions(Permissions::from_mode(old.mode() & 0o777))?;
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
+}
+
+fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    if is_utf16(&bytes) {
+        return Err(invalid_data("the file is UTF-16; save it as UTF-8".to_owned()));
+    }
+    let text = String::from_utf8(bytes).map_err(|error| {
+        let line = error.as_bytes()[..error.utf8_error().valid_up_to()].split(|byte| *byte == b'\n').count();
+        invalid_data(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
+    })?;
+    Ok(text.strip_prefix(BYTE_ORDER_MARK).map(str::to_owned).unwrap_or(text))
+}
+
+/// Whether `bytes` look like UTF-16: they begin with its byte-order mark, or with an ASCII byte
+/// next to a NUL byte.
+pub fn is_utf16(bytes: &[u8]) -> bool {
+    matches!(bytes, [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] | [0, 1..=0x7F, ..] | [1..=0x7F, 0, ..])
+}
+
+fn invalid_data(why: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::decode;
+
+    #[test]
+    fn strips_the_bom_and_rejects_other_encodings() {
+        let read = |bytes: &[u8]| decode(bytes.to_vec()).map_err(|error| error.to_string());
+        assert_eq!(read(b"a = 1\n"), Ok("a = 1\n".to_owned()));
+        assert_eq!(read("\u{feff}é".as_bytes()), Ok("é".to_owned()));
+        assert_eq!(read(b""), Ok(String::new()));
+        for utf16 in [b"\xff\xfea\0".as_slice(), b"\xfe\xff\0a", b"a\0=\0", b"\0a\0="] {
+            assert_eq!(read(utf16), Err("the file is UTF-16; save it as UTF-8".to_owned()));
+        }
+        let latin = "line 2 is not valid UTF-8; save the file as UTF-8";
+        assert_eq!(read(b"a\nM\xfcller"), Err(latin.to_owned()));
+    }
+}

@@ -1,0 +1,215 @@
+//! A load-generating MQTT client: the core's codec over a socket, with batched reads and writes.
+
+use super::endpoint::Endpoint;
+use broker_core::codec::packet::{
+    Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
+};
+use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version, decode, encode};
+use broker_core::ids::PacketId;
+use bytes::BytesMut;
+use bytestring::ByteString;
+use quorate_node::transport::SecureStream;
+use std::fmt;
+use std::io;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+/// The initial read size, in bytes. It grows up to `READ_BYTES_MAX` for busy clients, so that idle
+/// clients use little memory.
+const READ_BYTES_MIN: usize = 4 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
+/// Timeout for connecting and receiving CONNACK.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for the broker to close the connection after DISCONNECT.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A connected MQTT 3.1.1 client.
+#[derive(Debug)]
+pub struct BenchClient {
+    stream: SecureStream<TcpStream>,
+    framer: Framer,
+    buffer: BytesMut,
+    out: BytesMut,
+    read_bytes: usize,
+    session_present: bool,
+    /// Packets that were read together with a CONNACK or SUBACK, such as the messages of a resumed
+    /// session.
+    read_ahead: Vec<Packet>,
+}
+
+/// A request that the broker refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refusal {
+    /// CONNECT was refused with this reason code.
+    Connect(ReasonCode),
+    /// SUBSCRIBE was refused.
+    Subscribe,
+    /// The broker granted a lower QoS than requested. Holds the requested QoS.
+    Qos(QoS),
+}
+
+impl BenchClient {
+    /// Connects and waits for CONNACK. If `clean`, the session ends with the connection.
+    ///
+    /// # Errors
+    /// If the broker is unreachable or refuses the connection.
+    pub async fn connect(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
+        timeout(CONNECT_TIMEOUT, BenchClient::handshake(endpoint, id, clean)).await?
+    }
+
+    async fn handshake(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
+        let mut client = BenchClient {
+            stream: endpoint.open().await?,
+            framer: Framer::new(PACKET_BYTES_MAX),
+            buffer: BytesMut::new(),
+            out: BytesMut::new(),
+            read_bytes: READ_BYTES_MIN,
+            session_present: false,
+            read_ahead: Vec::new(),
+        };
+        client.queue(&Packet::Connect(Box::new(endpoint.connect_packet(id, clean))));
+        client.send().await?;
+        match client.next_packet().await? {
+            Packet::ConnAck(reply) if reply.reason.is_error() => {
+                Err(io::Error::other(Refusal::Connect(reply.reason)))
+            }
+            Packet::ConnAck(reply) => Ok(BenchClient { session_present: reply.session_present, ..client }),
+            other => Err(unexpected("CONNACK", &other)),
+        }
+    }
+
+    /// The Session Present flag of the CONNACK.
+    pub(crate) fn session_present(&self) -> bool {
+        self.session_present
+    }
+
+    /// Subscribes and waits for SUBACK.
+    ///
+    /// # Errors
+    /// If the broker refuses the subscription or grants a lower QoS, or the connection is lost.
+    pub async fn subscribe(&mut self, filter: &str, qos: QoS) -> io::Result<()> {
+        self.queue(&subscribe_packet([filter], qos));
+        self.send().await?;
+        let reply = match self.next_packet().await? {
+            Packet::SubAck(reply) => reply.reasons.first().copied(),
+            other => return Err(unexpected("SUBACK", &other)),
+        };
+        match reply {
+            Some(reason) if reason.is_error() => Err(io::Error::other(Refusal::Subscribe)),
+            Some(granted) if (granted as u8) < qos as u8 => Err(io::Error::other(Refusal::Qos(qos))),
+            Some(_) => Ok(()),
+            None => Err(io::Error::other("the SUBACK has no return code")),
+        }
+    }
+
+    /// Encodes a packet into the buffer that [`BenchClient::send`] writes.
+    pub fn queue(&mut self, packet: &Packet) {
+        encode(Version::V3, packet, &mut self.out);
+    }
+
+    /// How many bytes are queued.
+    pub(crate) fn queued_bytes(&self) -> usize {
+        self.out.len()
+    }
+
+    /// Writes the queued packets, in a single write if the socket accepts them all.
+    ///
+    /// # Errors
+    /// If the connection is lost.
+    pub async fn send(&mut self) -> io::Result<()> {
+        self.stream.write_all(&self.out).await?;
+        self.stream.flush().await?;
+        self.out.clear();
+        Ok(())
+    }
+
+    /// Reads once, and appends every complete packet to `into`. This method is cancel safe.
+    ///
+    /// # Errors
+    /// If the connection is lost, or the broker sends malformed MQTT.
+    pub async fn receive(&mut self, into: &mut Vec<Packet>) -> io::Result<()> {
+        if !self.read_ahead.is_empty() {
+            into.append(&mut self.read_ahead);
+            return Ok(());
+        }
+        self.buffer.reserve(self.read_bytes);
+        let read = self.stream.read_buf(&mut self.buffer).await?;
+        if read == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        if read >= self.read_bytes {
+            self.read_bytes = (self.read_bytes * 2).min(READ_BYTES_MAX);
+        }
+        self.framer.push(self.buffer.split().freeze());
+        while let Some(frame) = self.framer.next_frame().map_err(io::Error::other)? {
+            into.push(decode(Version::V3, frame).map_err(io::Error::other)?);
+        }
+        Ok(())
+    }
+
+    /// Sends DISCONNECT and waits briefly for the broker to close the connection.
+    ///
+    /// # Errors
+    /// If the connection is already lost.
+    pub(crate) async fn disconnect(mut self) -> io::Result<()> {
+        self.queue(&Packet::Disconnect(Disconnect::new(ReasonCode::Success)));
+        self.send().await?;
+        // Let the broker close first. The side that closes first holds the port in TIME_WAIT for a
+        // minute, and only the client would run out of ports.
+        let closed = async {
+            let mut packets = Vec::new();
+            while self.receive(&mut packets).await.is_ok() {
+                packets.clear();
+            }
+        };
+        // Ignore a timeout: DISCONNECT was sent even if the broker keeps the connection open.
+        let _ = timeout(CLOSE_TIMEOUT, closed).await;
+        Ok(())
+    }
+
+    async fn next_packet(&mut self) -> io::Result<Packet> {
+        let mut packets = Vec::new();
+        while packets.is_empty() {
+            self.receive(&mut packets).await?;
+        }
+        self.read_ahead = packets.split_off(1);
+        Ok(packets.remove(0))
+    }
+}
+
+/// A SUBSCRIBE for `filters` with packet identifier 1.
+pub(crate) fn subscribe_packet(filters: impl IntoIterator<Item: Into<ByteString>>, qos: QoS) -> Packet {
+    let options = SubscriptionOptions { qos, ..SubscriptionOptions::default() };
+    let filters = filters.into_iter().map(|filter| SubscribeFilter { filter: filter.into(), options });
+    let id = PacketId::new(1).expect("1 is a valid packet identifier");
+    Packet::Subscribe(Subscribe {
+        id,
+        properties: SubscribeProperties::default(),
+        filters: filters.collect(),
+    })
+}
+
+/// Encodes `packet` as MQTT 3.1.1, for clients that write to a socket directly.
+pub(crate) fn encoded(packet: &Packet) -> Vec<u8> {
+    let mut bytes = BytesMut::new();
+    encode(Version::V3, packet, &mut bytes);
+    bytes.into()
+}
+
+fn unexpected(expected: &str, found: &Packet) -> io::Error {
+    io::Error::other(format!("expected {expected}, but received {:?}", found.packet_type()))
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Refusal::Connect(reason) => write!(f, "CONNECT was refused: {reason}"),
+            Refusal::Subscribe => f.write_str("SUBSCRIBE was refused"),
+            Refusal::Qos(qos) => write!(f, "the subscription was granted a QoS below {}", *qos as u8),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}

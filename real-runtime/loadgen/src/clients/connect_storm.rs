@@ -1,0 +1,46 @@
+//! The `connect` workload: clients that repeatedly connect and disconnect.
+
+use crate::client::BenchClient;
+use crate::run::{Run, Stage};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The delay after a failed connection.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Repeatedly connects and disconnects as client `index`, until the benchmark run ends. Each
+/// connection consumes one send credit, which sets the pace.
+pub(crate) async fn storm(run: &Run, index: u32) {
+    let credit = &run.credits[index as usize];
+    for attempt in 0.. {
+        let sequence = loop {
+            if run.stage() >= Stage::Draining {
+                return;
+            }
+            match credit.next() {
+                Some(sequence) => break sequence,
+                None => credit.changed().await,
+            }
+        };
+        let due = run.due(index, sequence);
+        let result =
+            match BenchClient::connect(run.publisher_endpoint(index, attempt), run.publisher_id(index), true)
+                .await
+            {
+                Ok(client) => {
+                    let now = run.now();
+                    run.stats.borrow_mut().deliver(due, due, now);
+                    client.disconnect().await
+                }
+                Err(error) => Err(error),
+            };
+        if let Err(error) = result {
+            {
+                let mut stats = run.stats.borrow_mut();
+                stats.failed += 1;
+                stats.failure.get_or_insert_with(|| error.to_string());
+            }
+            sleep(RETRY_DELAY).await;
+        }
+    }
+}

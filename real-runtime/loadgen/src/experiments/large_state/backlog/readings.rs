@@ -1,0 +1,157 @@
+//! Publishes numbered sensor readings, and verifies their delivery with one counter per topic.
+
+use crate::stamp::Stamp;
+use crate::{BenchClient, Endpoint};
+use broker_core::codec::packet::{Ack, Publish};
+use broker_core::codec::{Packet, QoS, ReasonCode};
+use broker_core::ids::PacketId;
+use bytestring::ByteString;
+use futures_util::future::try_join_all;
+use std::cmp::Ordering;
+use std::io;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const ROOMS: u32 = 50;
+const SENSORS: u32 = 1_000;
+/// A divisor of [`SENSORS`], so that all readings of a sensor use one connection.
+const PUBLISHERS: u32 = 4;
+/// Unacknowledged messages per publisher, within the default `limits.receive_max`.
+const WINDOW: u16 = 512;
+const PAYLOAD_BYTES: usize = 200;
+const SUBSCRIBER_ID: &str = "logger";
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Creates the subscriber's durable session, and disconnects.
+pub(super) async fn subscribe(endpoint: &Endpoint) -> io::Result<()> {
+    let mut client = BenchClient::connect(endpoint, SUBSCRIBER_ID.to_owned(), false).await?;
+    unless_stalled(client.subscribe("lab/#", QoS::AtLeastOnce)).await?;
+    client.disconnect().await
+}
+
+/// Publishes `messages` readings, and waits for all acknowledgements.
+pub(super) async fn publish(endpoints: &[Endpoint], messages: u32) -> io::Result<()> {
+    let publishers = (0..PUBLISHERS).zip(endpoints.iter().cycle());
+    try_join_all(publishers.map(|(index, endpoint)| run_publisher(endpoint, index, messages))).await.map(drop)
+}
+
+async fn run_publisher(endpoint: &Endpoint, index: u32, messages: u32) -> io::Result<()> {
+    let mut client = BenchClient::connect(endpoint, format!("sensors-{index}"), true).await?;
+    let mut numbers = (index..messages).step_by(PUBLISHERS as usize);
+    let mut free_ids: Vec<PacketId> = (1..=WINDOW).filter_map(PacketId::new).collect();
+    let (topics, mut packets) = (topics(), Vec::new());
+    loop {
+        for number in numbers.by_ref().take(free_ids.len()) {
+            let mut publish = reading(&topics, number);
+            (publish.qos, publish.id) = (QoS::AtLeastOnce, free_ids.pop());
+            client.queue(&Packet::Publish(publish));
+        }
+        if free_ids.len() == usize::from(WINDOW) {
+            return client.disconnect().await;
+        }
+        unless_stalled(client.send()).await?;
+        unless_stalled(client.receive(&mut packets)).await?;
+        for packet in packets.drain(..) {
+            if let Packet::PubAck(ack) = packet {
+                free_ids.push(ack.id);
+            }
+        }
+    }
+}
+
+/// Resumes the session. Fails unless all readings arrive intact, and in order for each topic.
+pub(super) async fn drain(endpoint: &Endpoint, messages: u32) -> io::Result<()> {
+    let mut client = BenchClient::connect(endpoint, SUBSCRIBER_ID.to_owned(), false).await?;
+    if !client.session_present() {
+        return Err(io::Error::other("the subscriber's session was lost"));
+    }
+    let (mut verifier, mut packets) = (Verifier::new(), Vec::new());
+    while verifier.arrived < messages {
+        unless_stalled(client.receive(&mut packets)).await.map_err(|error| {
+            io::Error::other(format!("only {} of {messages} readings arrived: {error}", verifier.arrived))
+        })?;
+        for packet in packets.drain(..) {
+            let Packet::Publish(publish) = packet else { continue };
+            verifier.record(&publish)?;
+            let id = publish.id.ok_or_else(|| io::Error::other("a reading arrived with QoS 0"))?;
+            client.queue(&Packet::PubAck(Ack::new(id, ReasonCode::Success)));
+        }
+        unless_stalled(client.send()).await?;
+    }
+    eprintln!("all {messages} readings arrived in order, with {} duplicates", verifier.duplicates);
+    client.disconnect().await
+}
+
+/// Fails if `step` takes longer than [`STALL_TIMEOUT`].
+pub(super) async fn unless_stalled<T>(step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let stalled = |_| io::Error::other(format!("no progress for {} s", STALL_TIMEOUT.as_secs()));
+    timeout(STALL_TIMEOUT, step).await.map_err(stalled)?
+}
+
+fn topics() -> Vec<ByteString> {
+    (0..SENSORS).map(|sensor| format!("lab/room{}/sensor/{sensor}", sensor % ROOMS).into()).collect()
+}
+
+/// The reading with the overall index `number`. The sensors publish round-robin.
+fn reading(topics: &[ByteString], number: u32) -> Publish {
+    let stamp = Stamp { publisher: number % SENSORS, sequence: (number / SENSORS).into(), due: 0 };
+    Publish::new(topics[stamp.publisher as usize].clone(), stamp.payload(PAYLOAD_BYTES))
+}
+
+struct Verifier {
+    topics: Vec<ByteString>,
+    /// The next sequence number of each sensor.
+    expected: Vec<u64>,
+    arrived: u32,
+    /// Redeliveries, which QoS 1 allows.
+    duplicates: u64,
+}
+
+impl Verifier {
+    fn new() -> Self {
+        Verifier { topics: topics(), expected: vec![0; SENSORS as usize], arrived: 0, duplicates: 0 }
+    }
+
+    fn record(&mut self, Publish { topic, payload, .. }: &Publish) -> io::Result<()> {
+        let is_intact = |stamp: &Stamp| {
+            self.topics.get(stamp.publisher as usize) == Some(topic)
+                && *payload == Stamp { due: 0, ..*stamp }.payload(PAYLOAD_BYTES)
+        };
+        let Some(Stamp { publisher, sequence, .. }) = Stamp::of(payload).filter(is_intact) else {
+            return Err(io::Error::other(format!("a reading on {topic} is corrupt")));
+        };
+        let expected = &mut self.expected[publisher as usize];
+        match sequence.cmp(expected) {
+            Ordering::Less => self.duplicates += 1,
+            Ordering::Equal => {
+                *expected += 1;
+                self.arrived += 1;
+            }
+            Ordering::Greater => {
+                return Err(io::Error::other(format!(
+                    "reading {expected} on {topic} was lost or reordered: reading {sequence} arrived instead"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{SENSORS, Verifier, reading, topics};
+
+    #[test]
+    fn duplicates_are_counted_and_gaps_and_corruption_are_errors() {
+        let (topics, mut verifier) = (topics(), Verifier::new());
+        for number in [1, 0, SENSORS, 0] {
+            verifier.record(&reading(&topics, number)).expect("each topic is in order");
+        }
+        assert_eq!((verifier.arrived, verifier.duplicates), (3, 1));
+        let gap = verifier.record(&reading(&topics, 3 * SENSORS)).expect_err("a reading is missing");
+        assert!(gap.to_string().starts_with("reading 2 on lab/room0/sensor/0 was lost"), "{gap}");
+        let mut truncated = reading(&topics, 2);
+        truncated.payload.truncate(100);
+        assert!(verifier.record(&truncated).is_err());
+    }
+}

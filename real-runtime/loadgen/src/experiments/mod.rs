@@ -1,0 +1,120 @@
+//! The experiments of the `bench` binary. Each starts its own brokers on this host, and reports their
+//! resource usage as Markdown.
+//!
+//! This process generates the load. The brokers alternate within each round, so that background load
+//! on the host affects them equally.
+
+mod architectures;
+mod brokers;
+mod cluster;
+mod comparison;
+mod cores;
+mod fixed_load;
+mod large_state;
+mod members;
+mod misuse;
+mod strace;
+mod timed;
+
+use super::report::markdown;
+use super::{local_runtime, raise_file_limit};
+use quorate_common::error::Failure;
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The number of bytes in a mebibyte.
+const MIB: f64 = 1_048_576.0;
+
+/// The benchmark experiment to run.
+#[derive(Clone, Debug)]
+pub enum Experiment {
+    /// The cost per message and per idle connection, in Quorate and in other brokers.
+    Comparison,
+    /// The cost per message in each of Quorate's architectures.
+    Architectures,
+    /// Measures how misbehaving clients affect the broker and a well-behaved client.
+    Misuse,
+    /// The memory and disk usage of cluster members.
+    Members,
+    /// The throughput gain from a second I/O thread.
+    Cores,
+    /// Measures the cost of a large broker state, once for each of the given numbers of stored
+    /// messages.
+    LargeState(Vec<u32>),
+    /// Measures a backup and a restore, once for each of the given numbers of stored messages.
+    Backup(Vec<u32>),
+    /// The cost of a delivery to a durable session, in Quorate, mosquitto and NATS.
+    Durable,
+    /// The throughput of one, three and nine nodes under CPU quotas.
+    Scaling,
+    /// The measurements for the simulator's CPU model, as JSON.
+    Calibration,
+    /// Measures the queue of an offline subscriber, once for each of the given numbers of messages.
+    Backlog(Vec<u32>),
+    /// Measures the simultaneous reconnect of this many devices with durable sessions.
+    Storm(u32),
+    /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
+    StormWorker,
+}
+
+/// The command-line options of the `bench` binary.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// The experiment to run.
+    pub experiment: Experiment,
+    /// The number of rounds. Each round runs every workload on every broker.
+    pub rounds: usize,
+    /// The number of deliveries per workload and round.
+    pub deliveries: u64,
+    /// The number of idle connections.
+    pub idle: usize,
+    /// The time that a new cluster gets to balance its shard leaders.
+    pub settle: Duration,
+    /// Measure only the brokers, architectures or scenarios whose name contains this string.
+    pub only: Option<String>,
+    /// The Markdown file whose benchmark section is replaced with the results.
+    pub write: Option<PathBuf>,
+}
+
+impl Options {
+    /// Whether `--only` selects `name`.
+    fn selects(&self, name: &str) -> bool {
+        self.only.as_deref().is_none_or(|only| name.contains(only))
+    }
+}
+
+/// Runs the experiment and prints its results.
+///
+/// # Errors
+/// If a broker does not start, a message is lost, or the results cannot be written.
+pub fn run(options: &Options) -> Result<(), Failure> {
+    raise_file_limit()?;
+    let runtime = local_runtime()?;
+    let text = match &options.experiment {
+        Experiment::Comparison => comparison::run(options, &runtime),
+        Experiment::Architectures => architectures::run(options, &runtime),
+        Experiment::Misuse => misuse::run(options, &runtime),
+        Experiment::Members => members::run(options, &runtime),
+        Experiment::Cores => cores::run(options),
+        Experiment::LargeState(message_counts) => large_state::run(options, message_counts, &runtime),
+        Experiment::Backup(message_counts) => large_state::backup::run(options, message_counts, &runtime),
+        Experiment::Durable => runtime.block_on(timed::durable::run(options)),
+        Experiment::Scaling => runtime.block_on(timed::scaling::run(options)),
+        Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
+        Experiment::Backlog(counts) => runtime.block_on(large_state::backlog::run(options, counts)),
+        Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
+        Experiment::StormWorker => {
+            let result = runtime.block_on(large_state::storm::devices::run());
+            return result.map_err(|error| failed("run the devices", error));
+        }
+    }?;
+    writeln!(io::stdout(), "{text}").map_err(|error| failed("write to standard output", error))?;
+    options.write.as_ref().map_or(Ok(()), |path| markdown::write_section(path, &text))
+}
+
+/// Builds the error "cannot `action`: `error`".
+fn failed(action: &str, error: impl Display) -> Failure {
+    Failure::run(format!("cannot {action}: {error}"))
+}

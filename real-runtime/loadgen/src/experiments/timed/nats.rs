@@ -1,0 +1,36 @@
+//! Starts a NATS JetStream cluster that serves MQTT.
+
+use crate::experiments::brokers::{BrokerProcess, free_addresses, temp_dir};
+use crate::experiments::failed;
+use quorate_common::error::Failure;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+const SERVERS: usize = 3;
+
+/// Starts three servers, each with a replica of the MQTT streams.
+pub(super) fn start_cluster(program: &Path) -> Result<Vec<BrokerProcess>, Failure> {
+    let addresses = free_addresses(3 * SERVERS)?;
+    let (servers, _) = addresses.as_chunks::<3>();
+    let routes: Vec<String> = servers.iter().map(|[.., route]| format!("nats://{route}")).collect();
+    let mut processes = Vec::new();
+    for (index, [mqtt, native, route]) in servers.iter().enumerate() {
+        let dir = temp_dir()?;
+        let (file, data) = (dir.path().join("nats.conf"), dir.path().join("data"));
+        let config = format!(
+            r#"server_name: "server-{index}"
+listen: "{native}"
+jetstream {{ store_dir: {data:?} }}
+cluster {{ name: "bench", listen: "{route}", routes: {routes:?} }}
+mqtt {{ listen: "{mqtt}", stream_replicas: {SERVERS}, max_ack_pending: 1024 }}
+"#
+        );
+        fs::write(&file, config).map_err(|error| failed("write a configuration file", error))?;
+        let mut command = Command::new(program);
+        command.arg("-c").arg(file);
+        processes.push(BrokerProcess::spawn("nats-server", command, (*mqtt).into(), dir)?);
+    }
+    processes.iter_mut().try_for_each(BrokerProcess::wait_until_listening)?;
+    Ok(processes)
+}

@@ -1,0 +1,52 @@
+//! Renders benchmark results as JSON, for scripts.
+
+use crate::plan::Speed;
+use crate::results::Comparison;
+use crate::results::RunResults;
+use serde::Serialize;
+
+/// The parameters and results of one workload.
+#[derive(Serialize)]
+struct WorkloadReport<'a> {
+    workload: &'static str,
+    publishers: u32,
+    subscribers: u32,
+    qos: u8,
+    size: usize,
+    rate: Option<u32>,
+    window: Option<u32>,
+    brokers: Vec<BrokerReport<'a>>,
+}
+
+#[derive(Serialize)]
+struct BrokerReport<'a> {
+    name: &'a str,
+    rounds: &'a [RunResults],
+}
+
+/// Renders a JSON array of workloads, each with the results per broker and round.
+pub(crate) fn text(comparisons: &[Comparison]) -> serde_json::Result<String> {
+    let reports: Vec<WorkloadReport<'_>> = comparisons.iter().map(WorkloadReport::from).collect();
+    serde_json::to_string_pretty(&reports).map(|text| text + "\n")
+}
+
+impl<'a> From<&'a Comparison> for WorkloadReport<'a> {
+    fn from(comparison: &'a Comparison) -> Self {
+        let plan = &comparison.plan;
+        let (rate, window) = match plan.speed {
+            Speed::Rate(rate) => (Some(rate), None),
+            Speed::Window(window) => (None, Some(window)),
+        };
+        let brokers = comparison.brokers.iter();
+        WorkloadReport {
+            workload: plan.workload.name(),
+            publishers: plan.publishers,
+            subscribers: plan.subscribers,
+            qos: plan.qos as u8,
+            size: plan.size,
+            rate,
+            window,
+            brokers: brokers.map(|(name, rounds)| BrokerReport { name, rounds }).collect(),
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! Tests how replicated settings combine with files, and their transfer through a backup.
+
+use super::bans::{self, Ban, BanIndex, Target};
+use super::rules::{self, RuleList};
+use super::{Entry, FileAccess, transfer, users};
+use crate::auth::Passwords;
+use broker_core::TopicName;
+use broker_core::auth::Action;
+use broker_core::internal::admin::{Settings, SettingsChange};
+use bytes::Bytes;
+use quorate_common::config::{self, AclAccess, AclAction, AclRule};
+use std::sync::Arc;
+
+fn apply(settings: &mut Settings, entries: Vec<Entry>) {
+    settings.apply(&SettingsChange { expected_revision: None, entries }).expect("within the size limit");
+}
+
+fn allow(filter: &str) -> AclRule {
+    let (access, action) = (AclAccess::Allow, AclAction::All);
+    AclRule { user: None, client: None, access, action, filter: filter.to_owned() }
+}
+
+fn files(users: &[(&str, &str)], filters: &[&str]) -> FileAccess {
+    let passwords =
+        Passwords::default().overlaid(users.iter().map(|(name, hash)| (*name, Some((*hash).into()))));
+    FileAccess { passwords: Some(Arc::new(passwords)), acl: filters.iter().copied().map(allow).collect() }
+}
+
+fn effective_users(files: &FileAccess, settings: &Settings) -> Vec<String> {
+    let passwords = users::effective(files, settings).expect("passwords are checked");
+    passwords.entries().map(|(name, hash)| format!("{name}:{hash}")).collect()
+}
+
+fn may_publish(settings: &Settings, topic: &str) -> bool {
+    let acl = rules::effective(&FileAccess::default(), settings);
+    let topic = TopicName::parse(topic.into()).expect("a valid topic");
+    config::permissions(&acl, "c", None).expect("a safe name").allows(Action::Publish, &topic)
+}
+
+#[test]
+fn replicated_users_override_and_hide_file_entries() {
+    let (files, mut settings) = (files(&[("a", "1"), ("b", "2"), ("c", "3")], &[]), Settings::default());
+    let entries = [users::set("a", "4"), users::remove(&settings, "b"), users::set("d", "5")].concat();
+    apply(&mut settings, entries);
+    assert_eq!(effective_users(&files, &settings), ["a:4", "c:3", "d:5"]);
+    apply(&mut settings, users::unset("b"));
+    assert_eq!(effective_users(&files, &settings), ["a:4", "b:2", "c:3", "d:5"]);
+}
+
+#[test]
+fn removing_the_last_user_or_rule_does_not_open_the_broker() {
+    let (files, mut settings) = (FileAccess::default(), Settings::default());
+    assert!(users::effective(&files, &settings).is_none() && may_publish(&settings, "a"));
+    apply(&mut settings, users::set("a", "1"));
+    apply(&mut settings, [users::unset("a"), vec![RuleList::default().entry()]].concat());
+    assert_eq!(effective_users(&files, &settings), [""; 0]);
+    assert!(!may_publish(&settings, "a"));
+}
+
+#[test]
+fn values_of_a_newer_version_grant_no_access() {
+    let mut settings = Settings::default();
+    let newer = |key: &str| (key.to_owned(), Some(Bytes::from_static(b"\x02{}")));
+    apply(&mut settings, ["user/a", "acl", "ban/client/c"].map(newer).into());
+    assert_eq!(effective_users(&files(&[("a", "1")], &[]), &settings), [""; 0]);
+    assert!(!may_publish(&settings, "a"));
+    assert!(BanIndex::read(&settings).matches("c", None, "", 0));
+}
+
+#[test]
+fn stored_format_is_stable() {
+    let text = |(key, value): &Entry| format!("{key} {}", value.clone().unwrap_or_default().escape_ascii());
+    let (settings, mut list) = (Settings::default(), RuleList::default());
+    list.insert(0, allow("a"));
+    let ban = bans::set(&settings, &Target::User("a".into()), Some(&Ban::default()), 0);
+    let entries =
+        [&users::set("a", "h")[..2], &users::remove(&settings, "a"), &ban, &[list.entry()]].concat();
+    let lines: Vec<String> = entries.iter().map(|entry| text(entry).replace("\\\"", "'")).collect();
+    let expected = [
+        r"user/a \x01{'hash':'h'}",
+        r"passwords-required \x01true",
+        r"user/a \x01'removed'",
+        r"purge/a \x010",
+        r"ban/user/a \x01{'until_ms':null,'reason':null}",
+        r"acl \x01{'last_id':1,'rules':[{'id':1,'rule':{'access':'allow','action':'all','filter':'a'}}]}",
+    ];
+    assert_eq!(lines, expected);
+}
+
+#[test]
+fn network_ban_matches_until_it_expires_and_is_then_pruned() {
+    let mut settings = Settings::default();
+    let network = Target::Address("10.1.0.0/16".parse().expect("a network"));
+    let entries = bans::set(&settings, &network, Some(&Ban { until_ms: Some(100), reason: None }), 0);
+    apply(&mut settings, entries);
+    let index = BanIndex::read(&settings);
+    assert!(
+        index.matches("c", None, "10.1.2.3:4", 99) && index.matches("c", None, "[::ffff:10.1.2.3]:4", 99)
+    );
+    assert!(!index.matches("c", None, "10.2.0.1:4", 99) && !index.matches("c", None, "10.1.2.3:4", 100));
+    let entries = bans::set(&settings, &Target::Client("a/b".into()), Some(&Ban::default()), 100);
+    apply(&mut settings, entries);
+    assert_eq!(
+        bans::all(&settings).map(|(target, _)| target).collect::<Vec<_>>(),
+        [Target::Client("a/b".into())]
+    );
+}
+
+#[test]
+fn import_reproduces_the_effective_access_and_is_idempotent() {
+    let (source, mut settings) = (files(&[("a", "1"), ("b", "2")], &["file"]), Settings::default());
+    let mut list = RuleList::default();
+    list.insert(0, allow("replicated"));
+    let entries = [users::set("c", "3"), users::remove(&settings, "b"), vec![list.entry()]].concat();
+    apply(&mut settings, entries);
+    let backup = transfer::export(&source, &settings);
+    for target in [source, FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
+        let mut restored = Settings::default();
+        let (change, _) = transfer::import(&target, &restored, backup.clone());
+        apply(&mut restored, change);
+        assert_eq!(effective_users(&target, &restored), ["a:1", "c:3"]);
+        assert_eq!(*rules::effective(&target, &restored), [allow("replicated"), allow("file")]);
+        assert_eq!(users::get(&restored, "a").is_none(), target.hash_of("a") == Some("1"));
+        assert_eq!(transfer::import(&target, &restored, backup.clone()).0, []);
+    }
+}

@@ -1,0 +1,164 @@
+//! Exports the access settings into a backup, and imports them from one.
+
+use super::rules::{self, RuleList};
+use super::stored::{decode, encode};
+use super::users::{self, User, name_list};
+use super::{Entry, FileAccess, bans, limits, revocations};
+use broker_core::internal::admin::Settings;
+use broker_core::internal::base::collect::CollectBTree as _;
+use bytes::Bytes;
+use quorate_common::config::AclRule;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The number of exported settings of each kind.
+#[derive(Debug, Serialize)]
+pub struct AccessCounts {
+    pub users: usize,
+    pub rules: usize,
+    pub bans: usize,
+    pub revocations: usize,
+    pub limits: usize,
+}
+
+/// Counts the exported `entries`.
+pub fn count(entries: &[(String, Bytes)]) -> AccessCounts {
+    let with = |prefix| entries.iter().filter(|(key, _)| key.starts_with(prefix)).count();
+    AccessCounts {
+        users: users_in(entries).len(),
+        rules: rules_in(entries).len(),
+        bans: with(bans::PREFIX),
+        revocations: with(revocations::PREFIX),
+        limits: with(limits::PREFIX),
+    }
+}
+
+/// The names and password hashes among the exported `entries`.
+pub fn users_in(entries: &[(String, Bytes)]) -> Vec<(&str, String)> {
+    let users = entries.iter().filter_map(|(key, value)| {
+        Some((key.strip_prefix(users::PREFIX)?, decode::<User>(key, value)?.hash()?.to_owned()))
+    });
+    users.collect()
+}
+
+/// The rules among the exported `entries`.
+pub fn rules_in(entries: &[(String, Bytes)]) -> Vec<AclRule> {
+    let lists = entries.iter().filter(|(key, _)| key == rules::KEY);
+    lists.flat_map(|(_, value)| RuleList::decode(value).rules).map(|stored| stored.rule).collect()
+}
+
+/// All replicated settings, plus the users and rules of `files` in the form of settings.
+pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
+    let mut entries = BTreeMap::new();
+    if let Some(passwords) = &files.passwords {
+        entries.insert(users::PASSWORDS_REQUIRED.to_owned(), encode(&true));
+        let entry = |(name, hash): (&str, &str)| (users::key(name), encode(&User::Hash(hash.to_owned())));
+        entries.extend(passwords.entries().map(entry));
+    }
+    // A purge marker would make the target delete sessions while it is still loading them.
+    let replicated = settings.iter().filter(|(key, _)| !key.starts_with(users::PURGE_PREFIX));
+    entries.extend(replicated.map(|(key, value)| (key.to_owned(), value.clone())));
+    if !files.acl.is_empty() {
+        let mut list = RuleList::read(settings).unwrap_or_default();
+        for rule in files.acl.iter() {
+            list.insert(list.rules.len(), rule.clone());
+        }
+        entries.insert(rules::KEY.to_owned(), encode(&list));
+    }
+    entries.into_iter().collect()
+}
+
+/// The change that makes the exported `entries` effective at a node with these `files` and
+/// `settings`, and remarks for the operator. A second import of the same entries changes nothing.
+///
+/// The target keeps its other users, rules, bans, revocations and limits. If both have a user of the
+/// same name, the backup's password wins, because the restored sessions belong to that user. A user
+/// who was removed at the target stays removed.
+pub fn import(
+    files: &FileAccess,
+    settings: &Settings,
+    entries: Vec<(String, Bytes)>,
+) -> (Vec<Entry>, Vec<String>) {
+    let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
+    let (mut overridden, mut removed) = (Vec::new(), Vec::new());
+    let restored: BTreeMap<&str, String> = users_in(&entries).into_iter().collect_btree();
+    let own = users::effective(files, settings).unwrap_or_default();
+    let kept: Vec<String> = own
+        .entries()
+        .map(|(name, _)| name)
+        .filter(|name| !restored.contains_key(name))
+        .map(str::to_owned)
+        .collect();
+    for (key, value) in entries {
+        if key == rules::KEY {
+            changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
+            continue;
+        }
+        if let Some(name) = key.strip_prefix(users::PREFIX) {
+            let user = decode::<User>(&key, &value).unwrap_or(User::Removed);
+            // The target's administrator has added a user whom the source had removed.
+            if user == User::Removed && matches!(users::get(settings, name), Some(User::Hash(_))) {
+                continue;
+            }
+            if own.hash_of(name).is_some_and(|hash| Some(hash) != user.hash()) {
+                overridden.push(name.to_owned());
+            }
+            changed.push(users::end_purge(name));
+            if user != User::Removed && users::get(settings, name) == Some(User::Removed) {
+                removed.push(name.to_owned());
+                continue;
+            }
+            if user.hash().is_some() && user.hash() == files.hash_of(name) {
+                changed.push((key, None));
+                continue;
+            }
+        }
+        if key == users::PASSWORDS_REQUIRED && !users::are_required(files, settings) {
+            notes.push(
+                "passwords are now checked, as in the backup; clients without a user name need \
+                 `allow_anonymous = true`"
+                    .to_owned(),
+            );
+        }
+        changed.push((key, Some(value)));
+    }
+    let kept: Vec<String> = kept.into_iter().filter(|name| !overridden.contains(name)).collect();
+    notes.extend(name_list("the backup has replaced or removed these users of the target", &overridden));
+    notes.extend(name_list("the target keeps these users, which the backup does not have", &kept));
+    notes.extend(name_list(
+        "these users stay removed at the target, but their sessions are restored",
+        &removed,
+    ));
+    changed.retain(|(key, value)| settings.get(key) != value.as_ref());
+    (changed, notes)
+}
+
+/// Puts the rules of `backup` before the other replicated rules.
+fn import_rules(
+    files: &FileAccess,
+    settings: &Settings,
+    backup: &RuleList,
+    notes: &mut Vec<String>,
+) -> Option<Entry> {
+    let all: Vec<AclRule> = backup.rules.iter().map(|stored| stored.rule.clone()).collect();
+    // The file's rules are evaluated last, so only a suffix can be left out without reordering.
+    let wanted = all.strip_suffix(&*files.acl).unwrap_or_else(|| {
+        notes
+            .push("the [[acl]] rules of this node differ from the backup's, and apply after them".to_owned());
+        &all
+    });
+    if wanted.is_empty() && !files.acl.is_empty() {
+        return None;
+    }
+    let mut list = RuleList::read(settings).unwrap_or_default();
+    if !list.rules.iter().map(|stored| &stored.rule).take(wanted.len()).eq(wanted) {
+        list.rules.retain(|stored| !wanted.contains(&stored.rule));
+        for (index, rule) in wanted.iter().enumerate() {
+            list.insert(index, rule.clone());
+        }
+    }
+    if list.rules.len() > wanted.len() {
+        notes.push("the target keeps its replicated rules, which apply after the backup's".to_owned());
+    }
+    Some(list.entry())
+}

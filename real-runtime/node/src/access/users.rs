@@ -1,0 +1,134 @@
+//! Replicated users, which override the entries of the same name in a node's password file.
+
+use super::stored::{decode, encode};
+use super::{Entry, FileAccess};
+use crate::auth::Passwords;
+use broker_core::internal::admin::Settings;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+pub(super) const PREFIX: &str = "user/";
+/// Marks a removed user whose sessions may still exist.
+pub(super) const PURGE_PREFIX: &str = "purge/";
+/// Set with the first replicated user and never removed, so that removing the last user does not
+/// turn authentication off.
+pub(super) const PASSWORDS_REQUIRED: &str = "passwords-required";
+
+/// Maximum number of user names in a remark.
+const NAMES_SHOWN_MAX: usize = 10;
+
+/// The stored state of a user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum User {
+    /// The password hash, in a format of the password file.
+    Hash(String),
+    /// A tombstone, which hides the user's entry in every member's password file.
+    Removed,
+}
+
+impl User {
+    /// The password hash. `None` for a tombstone.
+    pub fn hash(&self) -> Option<&str> {
+        match self {
+            User::Hash(hash) => Some(hash),
+            User::Removed => None,
+        }
+    }
+}
+
+pub(super) fn key(name: &str) -> String {
+    format!("{PREFIX}{name}")
+}
+
+/// The replicated state of the user `name`.
+pub fn get(settings: &Settings, name: &str) -> Option<User> {
+    let key = key(name);
+    Some(decode(&key, settings.get(&key)?).unwrap_or(User::Removed))
+}
+
+/// All replicated users and tombstones.
+pub fn all(settings: &Settings) -> impl Iterator<Item = (&str, User)> {
+    settings
+        .with_prefix(PREFIX)
+        .map(|(key, value)| (&key[PREFIX.len()..], decode(key, value).unwrap_or(User::Removed)))
+}
+
+/// Whether `name` can log in with a password at a node with these `files`.
+pub fn exists(files: &FileAccess, settings: &Settings, name: &str) -> bool {
+    get(settings, name).map_or_else(|| files.hash_of(name).is_some(), |user| user != User::Removed)
+}
+
+/// Whether a node with these `files` checks passwords.
+pub fn are_required(files: &FileAccess, settings: &Settings) -> bool {
+    files.passwords.is_some() || settings.get(PASSWORDS_REQUIRED).is_some()
+}
+
+/// The password file overlaid by the replicated users. `None` if passwords are not checked.
+pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<Passwords>> {
+    if !are_required(files, settings) {
+        return None;
+    }
+    let file = files.passwords.clone().unwrap_or_default();
+    if settings.with_prefix(PREFIX).next().is_none() {
+        return Some(file);
+    }
+    Some(Arc::new(file.overlaid(all(settings).map(|(name, user)| match user {
+        User::Hash(hash) => (name, Some(hash)),
+        User::Removed => (name, None),
+    }))))
+}
+
+/// A warning if replicated users override entries that differ between `files` and the `new` password file.
+pub fn override_warning(files: &FileAccess, settings: &Settings, new: &Passwords) -> Option<String> {
+    let overridden = all(settings).filter(|(name, user)| {
+        let hash = new.hash_of(name);
+        hash != files.hash_of(name) && hash != user.hash()
+    });
+    let names: Vec<String> = overridden.map(|(name, _)| name.to_owned()).collect();
+    let text = "the replicated settings override these changed users of the password file (see `quorate users list`)";
+    name_list(text, &names)
+}
+
+/// `text` followed by the first `names`. `None` if there are no names.
+pub(super) fn name_list(text: &str, names: &[String]) -> Option<String> {
+    let (shown, rest) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
+    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    (!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", ")))
+}
+
+/// The entries that add a user or change a password.
+pub fn set(name: &str, hash: &str) -> Vec<Entry> {
+    vec![
+        (key(name), Some(encode(&User::Hash(hash.to_owned())))),
+        (PASSWORDS_REQUIRED.to_owned(), Some(encode(&true))),
+        end_purge(name),
+    ]
+}
+
+/// The entries that remove a user, and record that the user's sessions must be deleted.
+pub fn remove(settings: &Settings, name: &str) -> Vec<Entry> {
+    vec![(key(name), Some(encode(&User::Removed))), claim_purge(settings, name)]
+}
+
+/// The entries that remove the override of `name`, so that the password files apply.
+pub fn unset(name: &str) -> Vec<Entry> {
+    vec![(key(name), None), end_purge(name)]
+}
+
+/// The removed users whose sessions may still exist, each with the revision of the latest claim.
+pub fn purges(settings: &Settings) -> impl Iterator<Item = (&str, u64)> {
+    settings
+        .with_prefix(PURGE_PREFIX)
+        .filter_map(|(key, value)| Some((&key[PURGE_PREFIX.len()..], decode(key, value)?)))
+}
+
+/// The entry with which a node announces that it is deleting the sessions of `name`.
+pub fn claim_purge(settings: &Settings, name: &str) -> Entry {
+    (format!("{PURGE_PREFIX}{name}"), Some(encode(&settings.revision())))
+}
+
+/// The entry that records that the sessions of `name` are deleted.
+pub fn end_purge(name: &str) -> Entry {
+    (format!("{PURGE_PREFIX}{name}"), None)
+}

@@ -1,0 +1,292 @@
+//! Implementations of the core's `AuthProvider`, which authenticate a client's credentials and
+//! determine its permissions.
+
+use super::password_cache::PasswordCache;
+use super::{Exchange, Passwords, ScramError};
+use broker_core::auth::{AuthProvider, Credentials, Decision, Permissions};
+use broker_core::internal::base::collect::CollectBTree as _;
+use bytes::Bytes;
+use quorate_common::config::{self, AclRule};
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+
+/// Accepts clients without checking a password.
+#[derive(Clone, Debug)]
+pub struct Anonymous {
+    acl: Arc<[AclRule]>,
+    are_names_reserved: bool,
+}
+
+/// Authenticates clients by user name and password.
+#[derive(Clone, Debug)]
+pub struct PasswordGate {
+    acl: Arc<[AclRule]>,
+    passwords: Arc<Passwords>,
+    /// Cache of successful checks against `passwords`.
+    cache: Arc<PasswordCache>,
+    allows_anonymous: bool,
+}
+
+impl Anonymous {
+    /// Creates a provider that authorizes clients with `acl`.
+    pub fn new(acl: Arc<[AclRule]>) -> Self {
+        Anonymous { acl, are_names_reserved: false }
+    }
+
+    /// Reserves user names for clients that authenticate with a certificate. Any other client that
+    /// sends a user name is refused.
+    pub fn reserve_user_names(self) -> Self {
+        Anonymous { are_names_reserved: true, ..self }
+    }
+
+    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+        &self.acl
+    }
+
+    /// Whether there are access rules.
+    pub fn has_rules(&self) -> bool {
+        !self.acl.is_empty()
+    }
+
+    /// Replaces the access rules.
+    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+        self.acl = acl;
+    }
+
+    /// The permissions of a client, or `None` if it must not be connected. `user` is the name that
+    /// the client claims, and `certified_user` is the name in its verified certificate.
+    pub fn permissions(
+        &self,
+        client_id: &str,
+        user: Option<&str>,
+        certified_user: Option<&str>,
+    ) -> Option<Arc<Permissions>> {
+        if self.are_names_reserved && user.is_some() && certified_user.is_none() {
+            return None;
+        }
+        // An unauthenticated user name grants no permissions.
+        permissions_under(&self.acl, client_id, certified_user)
+    }
+}
+
+impl PasswordGate {
+    /// Creates a provider that authorizes clients with `acl`. If `allows_anonymous` is set, it also
+    /// accepts clients without a user name.
+    pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, allows_anonymous: bool) -> Self {
+        PasswordGate { acl, passwords, cache: Arc::new(PasswordCache::new()), allows_anonymous }
+    }
+
+    /// Replaces the passwords and clears the cache. Checks in progress finish with the old
+    /// passwords.
+    pub fn replace(&mut self, passwords: Arc<Passwords>) {
+        (self.passwords, self.cache) = (passwords, Arc::new(PasswordCache::new()));
+    }
+
+    /// Replaces the passwords, and returns the users who were added, removed or given another
+    /// password. The cache keeps the other users.
+    pub(crate) fn update(&mut self, passwords: Arc<Passwords>) -> BTreeSet<String> {
+        let (old, new) = (&self.passwords, &passwords);
+        let names = old.entries().chain(new.entries()).map(|(name, _)| name);
+        let changed: BTreeSet<String> =
+            names.filter(|name| old.hash_of(name) != new.hash_of(name)).map(str::to_owned).collect_btree();
+        if !changed.is_empty() {
+            // Checks in progress keep the old cache, so they cannot add an old password to this one.
+            (self.passwords, self.cache) = (passwords, Arc::new(self.cache.without(&changed)));
+        }
+        changed
+    }
+
+    pub(crate) fn passwords(&self) -> &Arc<Passwords> {
+        &self.passwords
+    }
+
+    /// Starts a SCRAM-SHA-256 exchange from the client's first message. Returns the exchange and
+    /// the server's challenge.
+    ///
+    /// # Errors
+    /// If the message is invalid or no random nonce can be generated.
+    pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
+        self.passwords.start_scram(message)
+    }
+
+    pub(crate) fn acl(&self) -> &Arc<[AclRule]> {
+        &self.acl
+    }
+
+    /// Whether there are access rules.
+    pub fn has_rules(&self) -> bool {
+        !self.acl.is_empty()
+    }
+
+    /// Replaces the access rules.
+    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+        self.acl = acl;
+    }
+
+    /// The current permissions of a client that authenticated as `user`, or `None` if it must no
+    /// longer be connected. `certified_user` is the user name in its verified certificate.
+    pub fn permissions(
+        &self,
+        client_id: &str,
+        user: Option<&str>,
+        certified_user: Option<&str>,
+    ) -> Option<Arc<Permissions>> {
+        let is_allowed = match (certified_user, user) {
+            (Some(_), _) => true,
+            (None, Some(user)) => self.passwords.contains_user(user),
+            (None, None) => self.allows_anonymous,
+        };
+        is_allowed.then(|| permissions_under(&self.acl, client_id, certified_user.or(user)))?
+    }
+
+    /// Whether authenticating `credentials` requires hashing the password, which takes tens of
+    /// milliseconds. A cached password does not.
+    pub fn is_slow(&self, credentials: &Credentials) -> bool {
+        match (&credentials.user_name, &credentials.password) {
+            (Some(user), Some(password)) => !self.cache.has(user, password.reveal()),
+            _ => false,
+        }
+    }
+
+    fn verify(&self, user: &str, password: &[u8]) -> bool {
+        if self.cache.has(user, password) {
+            return true;
+        }
+        let is_valid = self.passwords.verify(user, password);
+        if is_valid {
+            self.cache.add(user, password);
+        }
+        is_valid
+    }
+}
+
+impl AuthProvider for Anonymous {
+    fn authenticate(&mut self, credentials: &Credentials) -> Decision {
+        if self.are_names_reserved && credentials.user_name.is_some() {
+            return Decision::BadUserNameOrPassword;
+        }
+        // The user name is unauthenticated, so it must not match any rule.
+        decision(permissions_under(&self.acl, &credentials.client_id, None))
+    }
+}
+
+impl AuthProvider for PasswordGate {
+    fn authenticate(&mut self, credentials: &Credentials) -> Decision {
+        match (&credentials.user_name, &credentials.password) {
+            (None, _) if self.allows_anonymous => {
+                decision(permissions_under(&self.acl, &credentials.client_id, None))
+            }
+            (None, _) => Decision::NotAuthorized,
+            (Some(user), Some(password)) if self.verify(user, password.reveal()) => {
+                decision(permissions_under(&self.acl, &credentials.client_id, Some(user)))
+            }
+            (Some(_), _) => Decision::BadUserNameOrPassword,
+        }
+    }
+}
+
+/// The client's permissions under `acl`. `None` if substituting its client identifier or user name
+/// for `%c` or `%u` would change the meaning of a rule's filter.
+pub(crate) fn permissions_under(
+    acl: &[AclRule],
+    client_id: &str,
+    user: Option<&str>,
+) -> Option<Arc<Permissions>> {
+    /// The allow-all permissions for an empty ACL, shared by all clients.
+    static WITHOUT_RULES: LazyLock<Option<Arc<Permissions>>> =
+        LazyLock::new(|| config::permissions(&[], "", None).map(Arc::new).ok());
+    if acl.is_empty() {
+        return WITHOUT_RULES.clone();
+    }
+    config::permissions(acl, client_id, user).map(Arc::new).ok()
+}
+
+pub(crate) fn decision(permissions: Option<Arc<Permissions>>) -> Decision {
+    permissions.map_or(Decision::NotAuthorized, Decision::Allowed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AclRule, Anonymous, Arc, AuthProvider as _, Credentials, Decision, PasswordGate, Passwords};
+    use broker_core::TopicName;
+    use broker_core::auth::{Action, Password};
+    use bytestring::ByteString;
+
+    fn credentials(user: Option<&'static str>, password: Option<&'static str>) -> Credentials {
+        Credentials {
+            client_id: ByteString::from("c1"),
+            user_name: user.map(ByteString::from_static),
+            password: password.map(Password::new),
+            peer: "127.0.0.1:1".to_owned(),
+        }
+    }
+
+    fn one_user() -> Arc<Passwords> {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("passwords");
+        Passwords::set(&path, "alice", b"one").expect("a new file");
+        Arc::new(Passwords::read(&path).expect("the file is valid"))
+    }
+
+    #[test]
+    fn password_gate_accepts_only_the_correct_password() {
+        let passwords = one_user();
+        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let decide =
+            |gate: &mut PasswordGate, user, password| gate.authenticate(&credentials(user, password));
+        assert!(matches!(decide(&mut gate, Some("alice"), Some("one")), Decision::Allowed(_)));
+        assert!(matches!(decide(&mut gate, Some("alice"), Some("two")), Decision::BadUserNameOrPassword));
+        assert!(matches!(decide(&mut gate, Some("alice"), None), Decision::BadUserNameOrPassword));
+        assert!(matches!(decide(&mut gate, Some("bob"), Some("one")), Decision::BadUserNameOrPassword));
+        assert!(matches!(decide(&mut gate, None, None), Decision::NotAuthorized));
+        let mut open = PasswordGate::new(Arc::from([]), passwords, true);
+        assert!(matches!(decide(&mut open, None, None), Decision::Allowed(_)));
+        assert!(matches!(decide(&mut open, Some("bob"), Some("x")), Decision::BadUserNameOrPassword));
+    }
+
+    #[test]
+    fn verified_password_is_cached_until_reload() {
+        let passwords = one_user();
+        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let (right, wrong) =
+            (credentials(Some("alice"), Some("one")), credentials(Some("alice"), Some("two")));
+        assert!(gate.is_slow(&right));
+        // In production, password checks run on other threads, each with a clone of `gate`. The
+        // clones must share the password cache.
+        let mut elsewhere = gate.clone();
+        assert!(matches!(elsewhere.authenticate(&wrong), Decision::BadUserNameOrPassword));
+        assert!(matches!(elsewhere.authenticate(&right), Decision::Allowed(_)));
+        assert!(!gate.is_slow(&right) && gate.is_slow(&wrong));
+        assert!(matches!(gate.authenticate(&right), Decision::Allowed(_)));
+        gate.replace(passwords);
+        assert!(gate.is_slow(&right));
+    }
+
+    #[test]
+    fn check_in_progress_cannot_cache_a_replaced_password() {
+        let passwords = one_user();
+        let mut gate = PasswordGate::new(Arc::from([]), passwords.clone(), false);
+        let (mut in_progress, old) = (gate.clone(), credentials(Some("alice"), Some("one")));
+        let hash = Passwords::hash(b"two", true).expect("a hash");
+        assert_eq!(
+            gate.update(Arc::new(passwords.overlaid([("alice", Some(hash))]))),
+            ["alice".into()].into()
+        );
+        assert!(matches!(in_progress.authenticate(&old), Decision::Allowed(_)));
+        assert!(matches!(gate.authenticate(&old), Decision::BadUserNameOrPassword));
+    }
+
+    #[test]
+    fn unauthenticated_user_name_grants_no_permissions() {
+        let text = "[[acl]]\nuser = \"alice\"\naccess = \"allow\"\naction = \"all\"\nfilter = \"#\"\n";
+        let config: quorate_common::config::Config = toml::from_str(text).expect("a rule");
+        let acl: Arc<[AclRule]> = Arc::from(config.acl);
+        let topic = TopicName::parse(ByteString::from_static("a")).expect("valid");
+        let Decision::Allowed(unverified) =
+            Anonymous::new(acl).authenticate(&credentials(Some("alice"), None))
+        else {
+            panic!("anonymous clients are accepted");
+        };
+        assert!(!unverified.allows(Action::Publish, &topic));
+    }
+}

@@ -1,0 +1,15 @@
+//! Client authentication: anonymous access, or a password file.
+
+mod gate;
+mod hashes;
+mod password_cache;
+pub mod password_line;
+mod passwords;
+mod scram;
+
+pub use gate::{Anonymous, PasswordGate};
+pub(crate) use gate::{decision, permissions_under};
+#[cfg(not(madsim))]
+pub use passwords::check_name;
+pub use passwords::{NameError, PasswordFileError, Passwords};
+pub use scram::{Exchange, METHOD as SCRAM, ScramError};

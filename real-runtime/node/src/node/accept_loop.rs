@@ -1,0 +1,56 @@
+//! The accept loop of a client listener.
+
+use crate::node::{Node, SharedNode};
+use crate::transport::{Listener, Stream};
+use quorate_common::config::LoginPolicy;
+use std::io;
+use std::time::Duration;
+
+/// Delay before retrying after `accept` fails, usually because the process is out of file
+/// descriptors.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Accepts connections from `listener` and hands them to `node`. Never returns.
+pub async fn accept<L>(listener: L, node: SharedNode<L::Stream>)
+where
+    L: Listener,
+    L::Stream: Stream,
+{
+    accept_with_policy(listener, node, None).await;
+}
+
+/// Like [`accept`]. `login` overrides the policy of the node's authenticator.
+pub(super) async fn accept_with_policy<L>(
+    mut listener: L,
+    node: SharedNode<L::Stream>,
+    login: Option<LoginPolicy>,
+) where
+    L: Listener,
+    L::Stream: Stream,
+{
+    // A standalone node could otherwise acknowledge messages before a new bridge queues them.
+    #[cfg(not(madsim))]
+    if node.borrow().directory().is_none() {
+        Node::await_bridge_subscriptions(&node).await;
+    }
+    loop {
+        match listener.accept().await {
+            Ok((stream, peer)) => {
+                let (stream, user) = L::take_user(stream);
+                listener.on_revocation(&stream, node.borrow().next_client_disconnector());
+                if Node::open_as(&node, stream, peer, user.as_deref())
+                    && let Some(login) = login
+                {
+                    node.borrow_mut().set_policy_of_last_client(login);
+                }
+            }
+            // The peer closed the connection before this node accepted it.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                if node.borrow_mut().on_accept_error("clients", error) {
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,407 @@
+//! Client authentication. Password hashing is deliberately slow, so it runs on blocking threads.
+//! Both the number of concurrent checks and the number of waiting clients are limited.
+
+use super::{Node, SharedNode};
+use crate::access::FileAccess;
+use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision, permissions_under};
+use crate::transport::Stream;
+use crate::util::tasks::spawn_blocking;
+use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
+use broker_core::ids::ConnId;
+use broker_core::internal::admin;
+use broker_core::internal::base::collect::CollectBTree as _;
+use bytestring::ByteString;
+use quorate_common::config::{AclRule, Authentication, Config, Listeners, LoginPolicy};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+/// Authenticates connecting clients and determines their permissions.
+#[derive(Debug)]
+pub struct Authenticator {
+    /// The users and rules of the node's own files.
+    pub(super) files: FileAccess,
+    /// Authenticates against the merged files and replicated settings.
+    gate: Gate,
+    limits: AuthLimits,
+    /// The node-wide `allow_anonymous`, which `gate` enforces.
+    allows_anonymous: bool,
+    listeners: Listeners,
+    /// The policies of the connections for which `gate` alone would decide differently.
+    overrides: BTreeMap<ConnId, LoginPolicy>,
+    /// Number of password checks in progress.
+    running: u32,
+    /// Clients waiting for a password check.
+    waiting: VecDeque<(ConnId, Credentials)>,
+    /// SCRAM exchanges in progress.
+    exchanges: BTreeMap<ConnId, Exchange>,
+    /// Clients that have completed SCRAM and whose permissions the core will request next.
+    scram_verified: BTreeMap<ConnId, String>,
+    /// Clients that connected with an empty client identifier, with their user names. Their
+    /// permissions can depend on the identifier that the broker will assign.
+    users_without_client_id: BTreeMap<ConnId, Option<ByteString>>,
+}
+
+/// Limits on password checks.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthLimits {
+    /// Maximum number of concurrent password checks.
+    pub at_once_max: u32,
+    /// Maximum number of running and queued password checks combined.
+    pub waiting_max: u32,
+}
+
+#[derive(Debug)]
+enum Gate {
+    Anonymous(Anonymous),
+    Passwords(PasswordGate),
+}
+
+/// The result of the fast path of authentication.
+enum FastPath {
+    Decided(Decision),
+    /// The password must be hashed on a blocking thread.
+    NeedsCheck,
+    /// The queue of password checks is full.
+    QueueFull,
+}
+
+impl AuthLimits {
+    fn of(config: &Config) -> Self {
+        let at_once_max = u32::from(config.auth.checks_at_once_max);
+        AuthLimits { at_once_max, waiting_max: config.auth.checks_waiting_max }
+    }
+}
+
+impl Authenticator {
+    /// Lets clients connect without a password.
+    pub fn anonymous(gate: Anonymous) -> Self {
+        // The limits apply once the replicated settings have users.
+        Self::with(Gate::Anonymous(gate), AuthLimits::of(&Config::default()))
+    }
+
+    /// Checks passwords with `gate`.
+    pub fn passwords(gate: PasswordGate, limits: AuthLimits) -> Self {
+        Self::with(Gate::Passwords(gate), limits)
+    }
+
+    fn with(gate: Gate, limits: AuthLimits) -> Self {
+        let files = match &gate {
+            Gate::Anonymous(gate) => FileAccess { passwords: None, acl: gate.acl().clone() },
+            Gate::Passwords(gate) => {
+                FileAccess { passwords: Some(gate.passwords().clone()), acl: gate.acl().clone() }
+            }
+        };
+        Authenticator {
+            files,
+            gate,
+            limits,
+            allows_anonymous: false,
+            listeners: Listeners::default(),
+            overrides: BTreeMap::new(),
+            running: 0,
+            waiting: VecDeque::new(),
+            exchanges: BTreeMap::new(),
+            scram_verified: BTreeMap::new(),
+            users_without_client_id: BTreeMap::new(),
+        }
+    }
+
+    /// Takes the options that apply once the replicated settings have users.
+    pub(super) fn configure(&mut self, config: &Config, listeners: Listeners) {
+        self.limits = AuthLimits::of(config);
+        self.allows_anonymous = config.allow_anonymous;
+        self.listeners = listeners;
+    }
+
+    pub(super) fn accepts_certificates(&self) -> bool {
+        self.listeners.have_certificate_users()
+    }
+
+    /// Whether clients without a user name can connect while passwords are checked.
+    pub(super) fn admits_anonymous(&self) -> bool {
+        self.listeners.admit_anonymous(true)
+    }
+
+    fn is_overridden_by(&self, conn: ConnId, authentication: Authentication) -> bool {
+        self.overrides.get(&conn).is_some_and(|login| login.authentication == authentication)
+    }
+
+    pub(super) fn checks_passwords(&self) -> bool {
+        matches!(self.gate, Gate::Passwords(_))
+    }
+
+    /// Puts users and rules into effect. Returns the users who were added, removed or given another
+    /// password, or `None` if neither users nor rules have changed.
+    pub(super) fn apply(
+        &mut self,
+        passwords: Option<Arc<Passwords>>,
+        acl: Arc<[AclRule]>,
+    ) -> Option<BTreeSet<String>> {
+        let mut has_changed = acl != *self.acl();
+        self.replace_acl(acl.clone());
+        let changed_users = match (&mut self.gate, passwords) {
+            (_, None) => BTreeSet::new(),
+            (Gate::Passwords(gate), Some(passwords)) => gate.update(passwords),
+            (Gate::Anonymous(_), Some(passwords)) => {
+                // A connected client may have claimed one of these names without a password.
+                let names = passwords.entries().map(|(name, _)| name.to_owned()).collect_btree();
+                self.gate = Gate::Passwords(PasswordGate::new(acl, passwords, self.allows_anonymous));
+                has_changed = true;
+                names
+            }
+        };
+        self.exchanges.values_mut().for_each(|exchange| exchange.fail_if_user_in(&changed_users));
+        self.scram_verified.retain(|_, user| !changed_users.contains(user));
+        (has_changed || !changed_users.is_empty()).then_some(changed_users)
+    }
+
+    pub(super) fn acl(&self) -> &Arc<[AclRule]> {
+        match &self.gate {
+            Gate::Anonymous(gate) => gate.acl(),
+            Gate::Passwords(gate) => gate.acl(),
+        }
+    }
+
+    /// The current password hash of `user`.
+    pub(super) fn hash_of(&self, user: Option<&str>) -> Option<&str> {
+        let Gate::Passwords(gate) = &self.gate else { return None };
+        gate.passwords().hash_of(user?)
+    }
+
+    pub(super) fn has_rules(&self) -> bool {
+        match &self.gate {
+            Gate::Anonymous(gate) => gate.has_rules(),
+            Gate::Passwords(gate) => gate.has_rules(),
+        }
+    }
+
+    /// Replaces the access rules.
+    fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+        match &mut self.gate {
+            Gate::Anonymous(gate) => gate.replace_acl(acl),
+            Gate::Passwords(gate) => gate.replace_acl(acl),
+        }
+    }
+
+    /// The permissions of a client that was admitted as `user`, or `None` if it must be
+    /// disconnected. `certified_user` is the user authenticated by the transport, without a
+    /// password.
+    pub(super) fn permissions(
+        &self,
+        conn: ConnId,
+        client_id: &str,
+        user: Option<&str>,
+        certified_user: Option<&str>,
+    ) -> Option<Arc<Permissions>> {
+        if let (None, Some(login)) = (certified_user.or(user), self.overrides.get(&conn)) {
+            let is_admitted = login.admits_anonymous(self.checks_passwords());
+            return is_admitted.then(|| permissions_under(self.acl(), client_id, None))?;
+        }
+        match &self.gate {
+            Gate::Anonymous(gate) => gate.permissions(client_id, user, certified_user),
+            Gate::Passwords(gate) => gate.permissions(client_id, user, certified_user),
+        }
+    }
+
+    /// Authenticates a client immediately, unless its password must be hashed. `certified_user` is
+    /// the user that the transport has authenticated, such as by a TLS client certificate.
+    fn try_decide(
+        &mut self,
+        conn: ConnId,
+        credentials: &Credentials,
+        certified_user: Option<&str>,
+    ) -> FastPath {
+        if certified_user.is_some() || credentials.user_name.is_none() {
+            return FastPath::Decided(decision(self.permissions(
+                conn,
+                &credentials.client_id,
+                None,
+                certified_user,
+            )));
+        }
+        match &mut self.gate {
+            Gate::Anonymous(gate) => FastPath::Decided(gate.authenticate(credentials)),
+            Gate::Passwords(gate) if !gate.is_slow(credentials) => {
+                FastPath::Decided(gate.authenticate(credentials))
+            }
+            Gate::Passwords(_)
+                if self.running as usize + self.waiting.len() >= self.limits.waiting_max as usize =>
+            {
+                FastPath::QueueFull
+            }
+            Gate::Passwords(_) => FastPath::NeedsCheck,
+        }
+    }
+
+    /// Processes one step of a client's SCRAM exchange.
+    pub(super) fn step_scram(&mut self, request: &AuthRequest) -> AuthAnswer {
+        if self.is_overridden_by(request.conn, Authentication::None) {
+            return AuthAnswer::Refused("SCRAM is not available with `authentication = \"none\"`".to_owned());
+        }
+        let Gate::Passwords(gate) = &self.gate else {
+            return AuthAnswer::Refused("SCRAM needs users with passwords, and there are none".to_owned());
+        };
+        if request.is_first {
+            return match gate.start_scram(&request.data) {
+                Ok((exchange, answer)) => {
+                    self.exchanges.insert(request.conn, exchange);
+                    AuthAnswer::Continue(answer)
+                }
+                Err(error) => AuthAnswer::Refused(error.to_string()),
+            };
+        }
+        let Some(exchange) = self.exchanges.remove(&request.conn) else {
+            return AuthAnswer::Refused(
+                "the client continued a SCRAM exchange that it had not started".to_owned(),
+            );
+        };
+        match exchange.verify_proof(&request.data) {
+            Ok((user, data)) => {
+                self.scram_verified.insert(request.conn, user.clone());
+                AuthAnswer::Proven { user: user.into(), data }
+            }
+            Err(error) => AuthAnswer::Refused(error.to_string()),
+        }
+    }
+
+    /// Drops the state of a closed connection.
+    pub(super) fn forget(&mut self, conn: ConnId) {
+        self.overrides.remove(&conn);
+        self.exchanges.remove(&conn);
+        self.scram_verified.remove(&conn);
+        self.users_without_client_id.remove(&conn);
+    }
+
+    /// Remembers the user name of a client that connects with an empty client identifier.
+    pub(super) fn remember_user_without_client_id(&mut self, conn: ConnId, credentials: &Credentials) {
+        if credentials.client_id.is_empty() && self.has_rules() {
+            self.users_without_client_id.insert(conn, credentials.user_name.clone());
+        }
+    }
+
+    /// Removes and returns the user name recorded for a client that connected with an empty client
+    /// identifier. Returns `None` if there is no record, and `Some(None)` if the client gave no
+    /// user name.
+    pub(super) fn take_user_without_client_id(&mut self, conn: ConnId) -> Option<Option<ByteString>> {
+        self.users_without_client_id.remove(&conn)
+    }
+
+    /// Dequeues the longest-waiting client that is still connected, if the concurrency limit allows
+    /// another check.
+    fn next_check(&mut self) -> Option<(ConnId, Credentials, PasswordGate)> {
+        let Gate::Passwords(gate) = &self.gate else { return None };
+        if self.running >= self.limits.at_once_max {
+            return None;
+        }
+        self.waiting.pop_front().map(|(conn, credentials)| (conn, credentials, gate.clone()))
+    }
+}
+
+impl<S: Stream> Node<S> {
+    /// Applies a listener's policy to the connection that was just opened, before its task first runs.
+    pub(super) fn set_policy_of_last_client(&mut self, login: LoginPolicy) {
+        let conn = self.last_conn;
+        let differs_from_gate = match login.authentication {
+            Authentication::None => {
+                admin::of_mut(&mut *self.broker).into_iter().for_each(|admin| admin.ignore_credentials(conn));
+                true
+            }
+            Authentication::CertificateAndPassword => true,
+            Authentication::Password
+            | Authentication::Certificate
+            | Authentication::CertificateOrPassword => {
+                login.allows_anonymous != self.authenticator.allows_anonymous
+            }
+        };
+        if differs_from_gate {
+            self.authenticator.overrides.insert(conn, login);
+        }
+    }
+
+    /// The user whom a certificate alone authenticates. A client that also needs a password is subject
+    /// to all changes of that password.
+    pub(super) fn certified_user(&self, conn: ConnId) -> Option<&str> {
+        let needs_password =
+            self.authenticator.is_overridden_by(conn, Authentication::CertificateAndPassword);
+        self.broker.proven_user(conn).filter(|_| !needs_password)
+    }
+}
+
+/// Authenticates a client and reports the decision to the core, immediately or after a password
+/// check.
+pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, credentials: Credentials) {
+    let mut node = shared.borrow_mut();
+    if node.refuse_if_banned(conn, &credentials.client_id, credentials.user_name.as_deref()) {
+        return;
+    }
+    node.note_certificate_login(conn);
+    let certified_user = node.certified_user(conn).map(str::to_owned);
+    let authenticator = &mut node.authenticator;
+    let answer = match authenticator.scram_verified.remove(&conn).is_some() {
+        // SCRAM has already verified the user, so only the permissions need to be looked up.
+        true => FastPath::Decided(decision(authenticator.permissions(
+            conn,
+            &credentials.client_id,
+            credentials.user_name.as_deref(),
+            None,
+        ))),
+        false => authenticator.try_decide(conn, &credentials, certified_user.as_deref()),
+    };
+    match answer {
+        FastPath::Decided(decision) => node.authenticated(conn, decision),
+        FastPath::QueueFull => {
+            node.limit_reached("auth.checks_waiting_max", &credentials.peer);
+            node.authenticated(conn, Decision::Unavailable);
+        }
+        FastPath::NeedsCheck => {
+            node.authenticator.waiting.push_back((conn, credentials));
+            drop(node);
+            check_next(shared);
+        }
+    }
+}
+
+/// Starts the next password check if the concurrency limit allows. Each check calls this again when
+/// it ends.
+fn check_next<S: Stream>(shared: &SharedNode<S>) {
+    let mut node = shared.borrow_mut();
+    let (conn, credentials, mut gate) = loop {
+        let Some(check) = node.authenticator.next_check() else { return };
+        // Skip clients that have disconnected. A waiting client is idle and may be parked, so look
+        // it up with `Node::client`, which also finds parked sockets.
+        if node.client(check.0).is_some() {
+            break check;
+        }
+    };
+    node.authenticator.running += 1;
+    let shared = shared.clone();
+    let (client_id, user) = (credentials.client_id.clone(), credentials.user_name.clone());
+    let checked_hash = node.authenticator.hash_of(user.as_deref()).map(str::to_owned);
+    let check = spawn_blocking(move || gate.authenticate(&credentials));
+    tokio::task::spawn_local(async move {
+        let answer = check.await.unwrap_or_else(|error| {
+            tracing::error!(
+                name: "password_check_failed", target: "auth",
+                %error, "a password check panicked, so the client was refused; please report this bug"
+            );
+            Decision::Unavailable
+        });
+        {
+            let mut node = shared.borrow_mut();
+            node.authenticator.running -= 1;
+            // Users, access rules and bans may have changed during the password check.
+            let is_current = node.authenticator.hash_of(user.as_deref()) == checked_hash.as_deref();
+            let answer = match answer {
+                Decision::Allowed(_) if !is_current => Decision::BadUserNameOrPassword,
+                Decision::Allowed(_) => {
+                    decision(node.authenticator.permissions(conn, &client_id, user.as_deref(), None))
+                }
+                refused => refused,
+            };
+            if !node.refuse_if_banned(conn, &client_id, user.as_deref()) {
+                node.authenticated(conn, answer);
+            }
+        }
+        check_next(&shared);
+    });
+}

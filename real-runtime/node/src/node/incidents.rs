@@ -1,0 +1,61 @@
+//! Logs the causes of client incidents that the core does not know: those in the users, the access
+//! rules and the transport. Clients are not told these causes.
+
+use super::Node;
+use crate::transport::Stream;
+use broker_core::codec::ReasonCode;
+use broker_core::event::{ClientIdentity, Event, IncidentKind};
+use broker_core::ids::ConnId;
+use broker_core::internal::admin;
+use broker_core::internal::gateway::connect::{BAD_CREDENTIALS, NOT_AUTHORIZED};
+use quorate_common::config::explain_names;
+use std::io;
+
+impl<S: Stream> Node<S> {
+    /// Appends the cause to an event that reports a failed login or a denied request.
+    pub(super) fn add_cause(&self, event: &mut Event) {
+        let Event::ClientTrouble { who, trouble, code, why, .. } = event else { return };
+        let user = who.user.as_deref().filter(|user| !user.is_empty());
+        let in_names = || explain_names(self.authenticator.acl(), who.client_id.as_deref()?, user);
+        let cause = match trouble {
+            IncidentKind::Refused if why == BAD_CREDENTIALS => Some(self.password_cause(user).to_owned()),
+            IncidentKind::Refused if why == NOT_AUTHORIZED => match in_names() {
+                Some(problem) if problem.refuses_client => Some(problem.to_string()),
+                _ => user.is_none().then(|| {
+                    "it sent no user name, and `allow_anonymous` is not set for its listener".to_owned()
+                }),
+            },
+            _ if *code == ReasonCode::NotAuthorized.code() => in_names().map(|problem| problem.to_string()),
+            _ => None,
+        };
+        if let Some(cause) = cause {
+            *why = format!("{why}; {cause}");
+        }
+    }
+
+    fn password_cause(&self, user: Option<&str>) -> &'static str {
+        if !self.authenticator.checks_passwords() {
+            "without `password_file`, only a client certificate can prove a user name"
+        } else if self.authenticator.hash_of(user).is_none() {
+            "there is no such user"
+        } else {
+            "the user exists"
+        }
+    }
+
+    /// Logs a failed read if the client has violated the TLS or WebSocket protocol.
+    pub(super) fn log_transport_violation(&mut self, conn: ConnId, error: &io::Error) {
+        if error.kind() != io::ErrorKind::InvalidData {
+            return;
+        }
+        let Some(peer) = admin::of(&*self.broker).and_then(|admin| admin.peer_address(conn)) else { return };
+        let event = Event::ClientTrouble {
+            conn,
+            who: Box::new(ClientIdentity { peer: peer.to_owned(), client_id: None, user: None }),
+            trouble: IncidentKind::CutOff,
+            code: ReasonCode::ProtocolError.code(),
+            why: error.to_string(),
+        };
+        self.events.write(self.clock.now(), &event);
+    }
+}

@@ -1,0 +1,236 @@
+//! Read-only queries about this node: the single-node part of the admin API, and the input of the
+//! metrics and alerts.
+
+pub mod request;
+mod trace_buffers;
+
+use super::Node;
+#[cfg(not(madsim))]
+use crate::observability::alert_tracker::{AlertHost, AlertTracker};
+use crate::observability::log::{Line, recent};
+use crate::observability::node_metrics::NodeMetrics;
+use crate::os::host_stats::HostStats;
+use crate::transport::Stream;
+use crate::util::clock;
+#[cfg(not(madsim))]
+use broker_core::internal::admin::browse::Browser;
+use broker_core::time::Instant;
+use broker_core::view::health::Health;
+use broker_core::view::{ListQuery, SessionView, ShardStats, ShardView, TraceFilter, View};
+use quorate_common::admin_types::node::{
+    Alert, Client, Events, Latencies, LogEvent, NodeStatus, Page, Report, SessionHome, SessionPart, Topics,
+};
+use quorate_common::admin_types::{Verbatim, to_json};
+use request::{ApiRequest, RequestError};
+use serde_json::Value;
+use std::path::PathBuf;
+use trace_buffers::Traces;
+
+/// State that the node keeps for the admin API.
+#[derive(Debug, Default)]
+pub(super) struct InspectState {
+    /// The data directory; empty if the node has none.
+    data: PathBuf,
+    traces: Traces,
+    #[cfg(not(madsim))]
+    alerts: AlertTracker,
+}
+
+impl<S: Stream> Node<S> {
+    /// Sets the data directory, for reporting disk usage.
+    #[doc(hidden)]
+    pub fn set_data_dir(&mut self, data: PathBuf) {
+        self.inspect_state.data = data;
+    }
+
+    /// Collects the current metrics.
+    #[doc(hidden)]
+    pub fn metrics(&self) -> NodeMetrics {
+        NodeMetrics {
+            view: self.broker.view().map(View::node).unwrap_or_default(),
+            fsync_latency: self.storage.synced(),
+            host: HostStats::sample(&self.inspect_state.data),
+            uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
+        }
+    }
+
+    /// Like [`Self::metrics`], without the shards and the disk, whose figures need a scan.
+    #[cfg(not(madsim))]
+    #[doc(hidden)]
+    pub fn traffic_metrics(&self) -> NodeMetrics {
+        NodeMetrics {
+            view: self.browse().map(|browser| browser.traffic()).unwrap_or_default(),
+            fsync_latency: self.storage.synced(),
+            host: HostStats::sample_process(),
+            uptime_s: self.clock.now().saturating_since(Instant::ZERO).as_secs(),
+        }
+    }
+
+    /// A read-only view of the node's clients, sessions and messages.
+    ///
+    /// # Errors
+    /// If the core provides none.
+    #[cfg(not(madsim))]
+    #[doc(hidden)]
+    pub fn browse(&self) -> Result<Browser<'_>, RequestError> {
+        Browser::of(&*self.broker, self.clock.now()).ok_or(RequestError::NoView)
+    }
+
+    /// The health of the cluster as this node observes it.
+    #[doc(hidden)]
+    pub fn health(&self) -> Health {
+        self.broker.view().and_then(View::health).unwrap_or_default()
+    }
+
+    /// Answers an admin API request.
+    ///
+    /// # Errors
+    /// If the core does not provide a [`View`] of its state, or too many traces are active.
+    #[doc(hidden)]
+    pub fn inspect(&mut self, request: &ApiRequest) -> Result<Value, RequestError> {
+        if let ApiRequest::Trace(filter, after) = request {
+            return self.read_trace(filter, *after);
+        }
+        let Some(view) = self.broker.view() else { return Err(RequestError::NoView) };
+        Ok(match request {
+            ApiRequest::Node => to_json(&self.status()),
+            ApiRequest::Health => to_json(&self.health()),
+            ApiRequest::Clients(query, order) => {
+                to_json(&Page::from(view.clients(query, *order).map(Client::from)))
+            }
+            ApiRequest::Sessions(query) => to_json(&sessions(view, query)),
+            ApiRequest::Topics(query) => to_json(&Topics::from(view.topics(query))),
+            ApiRequest::Events(after) => to_json(&events(*after)),
+            ApiRequest::Trace(..) => unreachable!("trace requests are handled above"),
+        })
+    }
+
+    fn status(&self) -> NodeStatus<ShardView> {
+        let NodeMetrics { view, fsync_latency, host, uptime_s } = self.metrics();
+        let led = || view.shards.iter().filter_map(|shard| shard.held.as_ref());
+        let sum = |number: fn(&ShardStats) -> u64| led().map(number).sum::<u64>();
+        let report = Report {
+            time_ms: clock::wall().as_millis(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            uptime_s,
+            connections: view.connections,
+            connections_max: view.connections_max,
+            shards_led: led().count() as u64,
+            sessions: sum(|stats| stats.sessions),
+            subscriptions: view.clean_subscriptions + sum(|stats| stats.subscriptions),
+            retained: sum(|stats| stats.retained),
+            messages_stored: sum(|stats| stats.messages),
+            counters: (&view.counters).into(),
+            latency: Latencies {
+                acknowledged: (&view.latency.acknowledged).into(),
+                delivered: (&view.latency.delivered).into(),
+                replicated: (&view.latency.replicated).into(),
+                synced: (&fsync_latency).into(),
+            },
+            memory_bytes: host.memory_bytes,
+            cpu_ms: host.cpu_ms,
+            disk_free_bytes: host.disk_free_bytes,
+            disk_total_bytes: host.disk_total_bytes,
+            disk_used_bytes: host.disk_used_bytes,
+        };
+        NodeStatus {
+            report: Some(report.into()),
+            shards: view.shards,
+            health: Some(self.health()),
+            alerts: self.active_alerts(),
+        }
+    }
+
+    #[cfg(not(madsim))]
+    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
+        self.inspect_state.alerts.active().map(Verbatim::from).collect()
+    }
+
+    #[cfg(madsim)]
+    fn active_alerts(&self) -> Vec<Verbatim<Alert>> {
+        Vec::new()
+    }
+
+    /// The current time on the core's clock.
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    fn read_trace(&mut self, filter: &TraceFilter, after: u64) -> Result<Value, RequestError> {
+        let (response, is_new) = self.inspect_state.traces.read(filter, after, self.clock.now())?;
+        if is_new {
+            self.broker.trace(self.inspect_state.traces.filters());
+        }
+        Ok(to_json(&response))
+    }
+
+    /// Moves the packets that the core traced in this event-loop turn into the trace buffers.
+    /// Updates the core's trace filters if a trace has expired.
+    pub(super) fn collect_traces(&mut self, now: Instant) {
+        let traces = &mut self.inspect_state.traces;
+        if !traces.is_empty() && traces.add(self.broker.take_traced(), clock::wall().as_millis(), now) {
+            self.broker.trace(traces.filters());
+        }
+    }
+}
+
+#[cfg(not(madsim))]
+impl<S: Stream> AlertHost for Node<S> {
+    fn alert_metrics(&self) -> (broker_core::view::NodeView, Health) {
+        (self.broker.view().map(View::concerns).unwrap_or_default(), self.health())
+    }
+
+    fn now(&self) -> Instant {
+        self.clock.now()
+    }
+
+    fn member_differences(&self) -> Vec<String> {
+        self.access.member_differences.clone()
+    }
+
+    fn bridges(&self) -> Vec<broker_core::internal::bridge::BridgeStatus> {
+        self.bridge_statuses()
+    }
+
+    fn damaged_segments(&mut self) -> usize {
+        self.broker.segment_port().map_or(0, |port| port.damaged_files)
+    }
+
+    fn alert_tracker(&mut self) -> &mut AlertTracker {
+        &mut self.inspect_state.alerts
+    }
+
+    fn announce(&mut self, topic: &str, text: String) {
+        let now = self.clock.now();
+        self.broker.announce(now, topic, text);
+        self.schedule_turn();
+    }
+}
+
+/// Lists sessions, each with its user if this node leads the session's shard.
+fn sessions(view: &dyn View, query: &ListQuery) -> Page<SessionPart> {
+    let with_user = |session: SessionView| SessionPart {
+        client: session.client.to_string(),
+        home: session.home.map(|home| SessionHome {
+            shard: Some(home.shard.0),
+            user: view.session_user(home.shard, &session.client).map(|user| user.to_string()),
+            connected_to: home.connected_to.map(|node| node.0),
+            subscriptions: Some(home.subscriptions),
+            expires_in_s: home.expires_in_s,
+        }),
+        messages: session.messages,
+        bytes: session.bytes,
+    };
+    view.sessions(query).map(with_user).into()
+}
+
+fn events(after: u64) -> Events {
+    let to_event = |Line { seq, time_ms, level, event, text }| {
+        Verbatim::from(LogEvent { seq, time_ms, level: level.to_owned(), event: event.to_owned(), text })
+    };
+    // Other threads log concurrently. Lines added after `last` is read are left for the next
+    // request.
+    let last = recent().last();
+    let lines = recent().after(after).into_iter().filter(|line| line.seq <= last);
+    Events { events: lines.map(to_event).collect(), last: Some(last) }
+}

@@ -1,0 +1,308 @@
+//! Applies the replicated settings and the node's own files to its clients.
+
+use super::{Node, SharedNode};
+use crate::access::bans::BanIndex;
+use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
+use crate::auth::{Passwords, SCRAM};
+use crate::transport::Stream;
+use crate::util::clock;
+use broker_core::Connected;
+use broker_core::ids::ConnId;
+use broker_core::internal::admin::{self, AdminError, Command, Settings, SettingsChange};
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::config::{AclRule, AdmissionLimits, Config, Listeners, ProtectionOptions};
+use serde_json::json;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// Maximum number of attempts of a change that conflicts with concurrent changes.
+const ATTEMPTS_MAX: u32 = 50;
+/// Delay after a conflict, which grows with each attempt. The newer settings reach this node meanwhile.
+const CONFLICT_BACKOFF: Duration = Duration::from_millis(4);
+
+/// Passes the admission limits and the fingerprints of revoked keys to the listeners. It is called
+/// while the node is borrowed.
+pub(crate) type TransportHook = Box<dyn Fn(AdmissionLimits, BTreeSet<String>)>;
+
+/// The origin of a change. A new password in the password file leaves the user's connections open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    Files,
+    Settings,
+}
+
+/// The evidence that a user has been removed from the password file.
+#[derive(Clone, Copy, Debug)]
+pub enum RemovalEvidence {
+    /// A reload has removed the user's entry.
+    LeftPasswordFile,
+    /// The user has no entry, and owns a session for which another client was refused.
+    BlocksClientId,
+}
+
+/// The state that the node derives from the settings.
+#[derive(Default)]
+pub(super) struct AccessState {
+    bans: BanIndex,
+    /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
+    protection: Option<ProtectionOptions>,
+    transport: Option<TransportHook>,
+    /// Users who no longer exist at this node, and may still own sessions.
+    missing_users: BTreeMap<String, RemovalEvidence>,
+    /// The users of the password file who have logged in with a client certificate since startup.
+    certificate_logins: BTreeSet<String>,
+    /// The digests of the password file and of the file's rules, computed on demand.
+    file_digests: OnceCell<[Vec<u8>; 2]>,
+    /// The files and security settings in which the members differ.
+    pub(super) member_differences: Vec<String>,
+    cleanup_waker: Option<Waker>,
+}
+
+impl<S: Stream> Node<S> {
+    /// Passes the options that the replicated settings override or depend on.
+    #[doc(hidden)]
+    pub fn configure_access(&mut self, config: &Config, listeners: Listeners, transport: TransportHook) {
+        self.authenticator.configure(config, listeners);
+        self.access.protection = Some(config.protection.clone());
+        self.access.transport = Some(transport);
+        self.events.set_limits(config);
+        self.on_settings_changed();
+    }
+
+    /// Replaces the passwords, if the node has a password file. Disconnects users that no longer
+    /// exist.
+    pub fn replace_passwords(&mut self, passwords: Arc<Passwords>) {
+        self.replace_files(None, Some(passwords));
+    }
+
+    /// Replaces the access rules, also for clients that are already connected.
+    pub fn replace_acl(&mut self, acl: Arc<[AclRule]>) {
+        self.replace_files(Some(acl), None);
+    }
+
+    /// Replaces the rules and the passwords from the node's files in one step.
+    #[doc(hidden)]
+    pub fn replace_files(&mut self, acl: Option<Arc<[AclRule]>>, passwords: Option<Arc<Passwords>>) {
+        // Apply pending replicated changes first, because only they end connections on a new password.
+        self.poll_commands();
+        if let Some(acl) = acl {
+            self.audit.record("changed", json!({ "what": "access rules", "rules": acl.len() }));
+            self.authenticator.files.acl = acl;
+        }
+        if let Some(new) = passwords {
+            self.audit.record("changed", json!({ "what": "users", "users": new.users() }));
+            if let Some(file) = &mut self.authenticator.files.passwords {
+                let old = std::mem::replace(file, new.clone());
+                // An empty file is more likely an accident than the removal of every user.
+                let removed = old.entries().filter(|(name, _)| new.users() > 0 && !new.contains_user(name));
+                self.access
+                    .missing_users
+                    .extend(removed.map(|(name, _)| (name.to_owned(), RemovalEvidence::LeftPasswordFile)));
+            }
+        }
+        self.access.file_digests.take();
+        self.apply_access(Origin::Files);
+        self.request_cleanup();
+    }
+
+    /// Replaces the `[protection]` options, of which the [run-time limits](limits) take effect.
+    #[doc(hidden)]
+    pub fn replace_protection(&mut self, protection: ProtectionOptions) {
+        self.access.protection = Some(protection);
+        self.apply_limits_and_revocations(&self.settings());
+    }
+
+    /// The `[protection]` options of this node's configuration file.
+    #[doc(hidden)]
+    pub fn file_protection(&self) -> ProtectionOptions {
+        self.access.protection.clone().unwrap_or_default()
+    }
+
+    /// The users and rules of this node's files.
+    #[doc(hidden)]
+    pub fn file_access(&self) -> &FileAccess {
+        &self.authenticator.files
+    }
+
+    /// Whether any access rules are in effect.
+    pub fn has_rules(&self) -> bool {
+        self.authenticator.has_rules()
+    }
+
+    /// See [`FileAccess::digests`].
+    #[doc(hidden)]
+    pub fn file_digests(&self) -> &[Vec<u8>; 2] {
+        self.access.file_digests.get_or_init(|| self.file_access().digests())
+    }
+
+    /// Records the files and security settings in which the members differ, for an alert.
+    #[doc(hidden)]
+    pub fn set_member_differences(&mut self, differences: Vec<String>) {
+        self.access.member_differences = differences;
+    }
+
+    /// Records a login by certificate, so that removing the user's password keeps the sessions.
+    pub(super) fn note_certificate_login(&mut self, conn: ConnId) {
+        if let Some(user) = self.certified_user(conn)
+            && self.authenticator.files.hash_of(user).is_some()
+        {
+            self.access.certificate_logins.insert(user.to_owned());
+        }
+    }
+
+    /// The users who are known to have a client certificate.
+    #[doc(hidden)]
+    pub fn certificate_users(&self) -> BTreeSet<String> {
+        let clients = self.broker.connected().into_iter();
+        let connected = clients.filter_map(|client| self.certified_user(client.conn).map(str::to_owned));
+        connected.chain(self.access.certificate_logins.iter().cloned()).collect_btree()
+    }
+
+    /// Commits the entries that `plan` derives from the current files and settings, and returns the
+    /// second part of its result. After a concurrent change, `plan` runs again.
+    ///
+    /// # Errors
+    /// If `plan` fails, or the change is not committed.
+    #[doc(hidden)]
+    pub async fn update_settings<T, E: From<AdminError>>(
+        shared: &SharedNode<S>,
+        plan: impl Fn(&FileAccess, &Settings) -> Result<(Vec<Entry>, T), E>,
+    ) -> Result<T, E> {
+        for attempt in 1..=ATTEMPTS_MAX {
+            let settings = shared.borrow().settings();
+            let planned = plan(shared.borrow().file_access(), &settings);
+            // A refusal also needs current settings, which an empty change confirms.
+            let (entries, result) = match planned {
+                Ok((entries, value)) => (entries, Ok(value)),
+                Err(error) => (Vec::new(), Err(error)),
+            };
+            let change = SettingsChange { expected_revision: Some(settings.revision()), entries };
+            match Self::execute_command(shared, Command::ChangeSettings(change)).await {
+                Ok(_) => return result,
+                Err(AdminError::Conflict) => sleep(CONFLICT_BACKOFF * attempt).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Err(AdminError::Conflict.into())
+    }
+
+    /// Takes the users whose sessions may need to be deleted, once there are any.
+    #[doc(hidden)]
+    pub fn poll_missing_users(&mut self, context: &Context<'_>) -> Poll<BTreeMap<String, RemovalEvidence>> {
+        if self.access.missing_users.is_empty() {
+            self.access.cleanup_waker = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(std::mem::take(&mut self.access.missing_users))
+    }
+
+    /// Whether `user` certainly cannot log in to this node. False if the node accepts client
+    /// certificates, whose users it cannot list, or if its password file is empty.
+    fn is_user_known_absent(&self, user: &str) -> bool {
+        let (files, settings) = (self.file_access(), self.settings());
+        users::are_required(files, &settings)
+            && !self.authenticator.accepts_certificates()
+            && files.passwords.as_ref().is_none_or(|file| file.users() > 0)
+            && !users::exists(files, &settings, user)
+    }
+
+    /// Called in the first event-loop turn, and whenever the replicated settings have changed.
+    pub(super) fn on_settings_changed(&mut self) {
+        self.apply_access(Origin::Settings);
+    }
+
+    fn apply_access(&mut self, origin: Origin) {
+        let settings = self.settings();
+        let passwords = users::effective(self.file_access(), &settings);
+        if passwords.is_some() && !self.authenticator.checks_passwords() {
+            self.broker.set_auth_methods(&[SCRAM]);
+            if let Some(admin) = admin::of_mut(&mut *self.broker) {
+                admin.allow_anonymous(self.authenticator.admits_anonymous());
+            }
+            tracing::info!(
+                name: "passwords_required", target: "auth",
+                "the replicated settings have users, so this node checks passwords"
+            );
+        }
+        let acl = rules::effective(self.file_access(), &settings);
+        let bans = BanIndex::read(&settings);
+        let changed_users = self.authenticator.apply(passwords, acl);
+        if changed_users.is_some() || bans != self.access.bans {
+            self.access.bans = bans;
+            self.recheck_clients(&changed_users.filter(|_| origin == Origin::Settings).unwrap_or_default());
+        }
+        self.apply_limits_and_revocations(&settings);
+    }
+
+    fn apply_limits_and_revocations(&mut self, settings: &Settings) {
+        let Some(file) = &self.access.protection else { return };
+        let protection = limits::effective(file, settings);
+        self.broker.set_rate_limits(protection.rates());
+        self.events.set_protection(&protection);
+        self.schedule_turn();
+        if let Some(transport) = &self.access.transport {
+            transport(
+                protection.admission(),
+                revocations::all(settings).map(|(key, _)| key.to_owned()).collect_btree(),
+            );
+        }
+    }
+
+    /// Applies the current bans, users and rules to all authenticated clients, including those that
+    /// still wait for CONNACK. Disconnects those that logged in with a password of `changed_users`.
+    fn recheck_clients(&mut self, changed_users: &BTreeSet<String>) {
+        for Connected { conn, client_id, user } in self.broker.connected() {
+            if self.refuse_if_banned(conn, &client_id, user.as_deref()) {
+                continue;
+            }
+            let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
+            if has_changed && self.certified_user(conn).is_none() {
+                self.broker.set_permissions(conn, None);
+                self.schedule_turn();
+            } else {
+                self.apply_permissions(conn, &client_id, user.as_deref());
+            }
+        }
+    }
+
+    pub(super) fn apply_permissions(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) {
+        let certified_user = self.certified_user(conn);
+        let permissions = self.authenticator.permissions(conn, client_id, user, certified_user);
+        self.broker.set_permissions(conn, permissions);
+        self.schedule_turn();
+    }
+
+    /// Closes the connection and returns true if a ban applies to the client.
+    pub(super) fn refuse_if_banned(&mut self, conn: ConnId, client_id: &str, user: Option<&str>) -> bool {
+        if self.access.bans.is_empty() {
+            return false;
+        }
+        let Some(admin) = admin::of_mut(&mut *self.broker) else { return false };
+        let peer = admin.peer_address(conn).unwrap_or_default();
+        let is_banned = self.access.bans.matches(client_id, user, peer, clock::wall().as_millis());
+        if is_banned {
+            admin.refuse_banned(self.clock.now(), conn);
+            self.schedule_turn();
+        }
+        is_banned
+    }
+
+    /// Notes the owners of the sessions for which clients were refused, if they no longer exist.
+    pub(super) fn note_blocking_owners(&mut self) {
+        let Some(admin) = admin::of_mut(&mut *self.broker) else { return };
+        for owner in admin.take_blocking_owners() {
+            if self.is_user_known_absent(&owner) {
+                self.access.missing_users.insert(owner.to_string(), RemovalEvidence::BlocksClientId);
+                self.request_cleanup();
+            }
+        }
+    }
+
+    fn request_cleanup(&mut self) {
+        self.access.cleanup_waker.take().into_iter().for_each(Waker::wake);
+    }
+}

@@ -1,0 +1,7 @@
+//! Logs, the audit trail, and the node's input to metrics and alerts.
+
+#[cfg(not(madsim))]
+pub mod alert_tracker;
+pub mod audit;
+pub mod log;
+pub mod node_metrics;

@@ -1,0 +1,217 @@
+//! One side of a handshake as a sans-IO state machine: bytes in, replies and an outcome out. It has
+//! no timeout; the caller owns the time.
+
+use super::{
+    ANY_NODE, DUPLEX_MARKER, HandshakeError, HandshakeOutcome, INVITED, Identity, Nonce, OPERATOR, Peer,
+};
+use crate::peer::hello::{BODY_BYTES_MAX, Challenge, HEADER_BYTES, Header, Hello, Message};
+use crate::peer::refusal::Refusal;
+use broker_core::ids::NodeId;
+use bytes::{Buf, BufMut as _};
+use quorate_common::secret::{PROOF_BYTES, Secret};
+
+/// Domain separation labels that start the proof of each role.
+const DIALLER: &[u8] = b"quorate link: dialler";
+pub(super) const DIALLED: &[u8] = b"quorate link: dialled";
+
+/// Upper bound on [`Exchange::bytes_wanted`].
+pub(crate) const READ_BYTES_MAX: usize = BODY_BYTES_MAX;
+
+/// A handshake in progress. Drop it after [`Step::Done`] or [`Step::Failed`].
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    /// This side's nonce.
+    nonce: Nonce,
+    state: State,
+    /// The received part of the next message.
+    input: Vec<u8>,
+}
+
+/// The handshake message that this side expects next. The `hello` and `challenge` fields keep the
+/// encoded earlier messages, because they are inputs to the HMAC proofs.
+#[derive(Debug)]
+enum State {
+    Challenge { target: NodeId, hello: Vec<u8> },
+    Welcome { outcome: HandshakeOutcome },
+    Hello { wall_s: u64 },
+    Proof { outcome: HandshakeOutcome, secret: Secret, hello: Vec<u8>, challenge: Vec<u8> },
+}
+
+/// The result of [`Exchange::receive`].
+#[derive(Debug)]
+pub(crate) enum Step {
+    /// The next message is not complete yet.
+    Incomplete,
+    /// Send this message and go on reading.
+    Reply(Vec<u8>),
+    /// The other side is authenticated. Send `reply` before any frame.
+    Done { outcome: HandshakeOutcome, reply: Option<Vec<u8>> },
+    /// The handshake has failed. Send `reply`, then close the connection.
+    Failed { error: HandshakeError, reply: Option<Vec<u8>> },
+}
+
+impl Exchange {
+    /// Starts the dialler's side of a handshake with `target`. Also returns the first message to
+    /// send.
+    pub(crate) fn dial(identity: &Identity, target: NodeId, nonce: Nonce) -> (Self, Vec<u8>) {
+        let cluster = identity.cluster.as_bytes().to_vec();
+        let hello = Message::Hello(Hello {
+            cluster,
+            from: identity.node,
+            to: target,
+            boot_epoch: identity.life,
+            nonce,
+        })
+        .encode();
+        let state = State::Challenge { target, hello: hello.clone() };
+        (Exchange { nonce, state, input: Vec::new() }, hello)
+    }
+
+    /// Starts the acceptor's side. `wall_s` is the current Unix time in seconds, for checking the
+    /// expiry of invitations.
+    pub(crate) fn accept(nonce: Nonce, wall_s: u64) -> Self {
+        Exchange { nonce, state: State::Hello { wall_s }, input: Vec::new() }
+    }
+
+    /// Number of bytes still missing from the message header or body being received. Never 0.
+    pub(crate) fn bytes_wanted(&self) -> usize {
+        let body_bytes = Header::decode(&self.input).map_or(0, |header| header.body_bytes);
+        HEADER_BYTES + body_bytes - self.input.len()
+    }
+
+    /// Consumes at most [`Exchange::bytes_wanted`] of `bytes`. `min_boot_epoch` returns the highest
+    /// boot epoch seen from a member, or `None` for a non-member.
+    pub(crate) fn receive(
+        &mut self,
+        bytes: &mut impl Buf,
+        identity: &Identity,
+        min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
+    ) -> Step {
+        let wanted = self.bytes_wanted();
+        self.input.put(bytes.take(wanted));
+        if self.input.len() < HEADER_BYTES {
+            return Step::Incomplete;
+        }
+        let Some(header) = Header::decode(&self.input) else { return fail(HandshakeError::Nonsense) };
+        if self.input.len() < HEADER_BYTES + header.body_bytes {
+            return Step::Incomplete;
+        }
+        if !header.is_known() {
+            return refuse(self.claimed_peer(), Refusal::UnknownVersion);
+        }
+        let message = Message::decode(&header, &self.input[HEADER_BYTES..]);
+        self.input.clear();
+        match message {
+            Some(message) => self.on_message(message, identity, min_boot_epoch),
+            None => fail(HandshakeError::Nonsense),
+        }
+    }
+
+    fn on_message(
+        &mut self,
+        message: Message,
+        identity: &Identity,
+        min_boot_epoch: impl Fn(NodeId) -> Option<u64>,
+    ) -> Step {
+        match (&self.state, message) {
+            (_, Message::Refused(why)) => fail(HandshakeError::RefusedByThem(why)),
+            (State::Hello { wall_s }, Message::Hello(hello)) => {
+                let is_known = min_boot_epoch(hello.from).is_some();
+                self.on_hello(hello, identity, is_known, *wall_s)
+            }
+            (State::Challenge { target, hello }, Message::Challenge(challenge)) => {
+                if !identity.secret.verify(&[DIALLED, hello, &without_proof(&challenge)], &challenge.proof) {
+                    return refuse(Some(*target), Refusal::WrongSecret);
+                }
+                if min_boot_epoch(*target).is_some_and(|least| challenge.boot_epoch < least) {
+                    return refuse(Some(*target), Refusal::OlderLife);
+                }
+                let peer = Peer { node: *target, life: challenge.boot_epoch };
+                let outcome =
+                    HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &challenge.nonce) };
+                let proof = identity.secret.prove(&[DIALLER, hello, &Message::Challenge(challenge).encode()]);
+                self.state = State::Welcome { outcome };
+                Step::Reply(Message::Proof(proof).encode())
+            }
+            (State::Proof { outcome, secret, hello, challenge }, Message::Proof(proof)) => {
+                let Peer { node, life: boot_epoch } = outcome.peer;
+                if !secret.verify(&[DIALLER, hello, challenge], &proof) {
+                    return refuse(Some(node), Refusal::WrongSecret);
+                }
+                // Check the claimed boot epoch only after the node has authenticated.
+                if min_boot_epoch(node).is_some_and(|least| boot_epoch < least) {
+                    return refuse(Some(node), Refusal::OlderLife);
+                }
+                Step::Done { outcome: *outcome, reply: Some(Message::Welcome.encode()) }
+            }
+            (State::Welcome { outcome }, Message::Welcome) => Step::Done { outcome: *outcome, reply: None },
+            _ => fail(HandshakeError::Nonsense),
+        }
+    }
+
+    /// Handles the dialler's `Hello`. `is_known` is true if the claimed node ID is a member's.
+    fn on_hello(&mut self, hello: Hello, identity: &Identity, is_known: bool, wall_s: u64) -> Step {
+        let peer = Peer { node: hello.from, life: hello.boot_epoch };
+        let is_invited = peer.node == INVITED && !is_known;
+        if let Some(why) = validate_hello(identity, &hello, peer.node == OPERATOR || is_invited || is_known) {
+            return refuse(Some(peer.node), why);
+        }
+        if is_invited && peer.life < wall_s {
+            return refuse(Some(peer.node), Refusal::Expired);
+        }
+        let secret = if is_invited { identity.secret.invitation(peer.life) } else { identity.secret.clone() };
+        let outcome = HandshakeOutcome { peer, is_duplex: both_support_duplex(&self.nonce, &hello.nonce) };
+        // The encoding is canonical, so re-encoding reproduces the received bytes.
+        let hello = Message::Hello(hello).encode();
+        let mut challenge =
+            Challenge { boot_epoch: identity.life, nonce: self.nonce, proof: [0; PROOF_BYTES] };
+        challenge.proof = secret.prove(&[DIALLED, &hello, &without_proof(&challenge)]);
+        let challenge = Message::Challenge(challenge).encode();
+        self.state = State::Proof { outcome, secret, hello, challenge: challenge.clone() };
+        Step::Reply(challenge)
+    }
+
+    /// The node that the other side claims to be, if known.
+    fn claimed_peer(&self) -> Option<NodeId> {
+        match &self.state {
+            State::Hello { .. } => None,
+            State::Challenge { target, .. } => Some(*target),
+            State::Welcome { outcome } | State::Proof { outcome, .. } => Some(outcome.peer.node),
+        }
+    }
+}
+
+fn fail(error: HandshakeError) -> Step {
+    Step::Failed { error, reply: None }
+}
+
+fn refuse(who: Option<NodeId>, why: Refusal) -> Step {
+    let reply = Some(Message::Refused(Some(why)).encode());
+    Step::Failed { error: HandshakeError::Refused { who, why }, reply }
+}
+
+fn validate_hello(identity: &Identity, hello: &Hello, is_member: bool) -> Option<Refusal> {
+    if hello.cluster != identity.cluster.as_bytes() {
+        Some(Refusal::OtherCluster)
+    } else if hello.to != identity.node
+        && !(hello.to == ANY_NODE && [OPERATOR, INVITED].contains(&hello.from))
+    {
+        Some(Refusal::OtherNode)
+    } else if hello.from == identity.node {
+        Some(Refusal::SameNode)
+    } else if !is_member {
+        Some(Refusal::NotMember)
+    } else {
+        None
+    }
+}
+
+/// Whether both nonces advertise support for sending frames on an accepted connection.
+fn both_support_duplex(one: &Nonce, other: &Nonce) -> bool {
+    one.ends_with(&DUPLEX_MARKER) && other.ends_with(&DUPLEX_MARKER)
+}
+
+/// Encodes `challenge` with its `proof` field zeroed, as input to the HMAC for that field.
+pub(super) fn without_proof(challenge: &Challenge) -> Vec<u8> {
+    Message::Challenge(Challenge { proof: [0; PROOF_BYTES], ..challenge.clone() }).encode()
+}

@@ -1,0 +1,61 @@
+//! Non-generic entry points for the node of `quorate serve`.
+//!
+//! Generic code and the body of an `async fn` are compiled in the crate that uses them, at that crate's
+//! optimisation level. These functions instantiate the event loop and the WAL here, because the commands
+//! are optimised only for size.
+
+use crate::node::SharedNode;
+use crate::node::run::{NodeHandles, RunError, run_with_policies};
+use crate::os::signals::StopSignals;
+use crate::storage::file_disk::FileDisk;
+use crate::storage::{DiskQueue, DiskQueueLimits, DiskThread};
+use crate::transport::io_threads::IoThreads;
+use crate::transport::{Net, SecureNet, TokioNet};
+use broker_core::wal::{Recovered, ScannedWal, Wal, WalError, WalOptions};
+use futures_util::future::LocalBoxFuture;
+use quorate_common::config::LoginPolicy;
+use std::{io, thread};
+
+/// The network of `quorate serve`.
+pub type ProductionNet = SecureNet<TokioNet>;
+/// The node of `quorate serve`.
+pub type ProductionNode = SharedNode<<ProductionNet as Net>::Stream>;
+
+/// [`Wal::read`] on a data directory.
+#[inline(never)]
+pub fn read_wal(disk: FileDisk, options: WalOptions) -> Result<(ScannedWal<FileDisk>, Recovered), WalError> {
+    Wal::read(disk, options)
+}
+
+/// [`DiskThread::start`] on a data directory.
+#[inline(never)]
+pub fn start_disk_thread(wal: Wal<FileDisk>, limits: DiskQueueLimits) -> io::Result<(DiskQueue, DiskThread)> {
+    DiskThread::start(wal, limits)
+}
+
+/// Offloads busy sockets to I/O threads if the host has spare cores, and parks idle sockets.
+#[inline(never)]
+pub fn start_socket_tasks(node: &ProductionNode, io_threads_max: usize) {
+    let spare_cores = thread::available_parallelism().map_or(0, |cores| cores.get() - 1);
+    let io_threads = spare_cores.min(io_threads_max);
+    if io_threads > 0 {
+        let now = node.borrow().now();
+        node.borrow_mut().set_offload_pool(Box::new(IoThreads::new(io_threads, now)));
+    }
+    // Parking is optional: without it, idle clients merely use more memory.
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    if let Ok(idle_sockets) = crate::transport::idle_sockets::epoll::EpollIdleSockets::new() {
+        tokio::task::spawn_local(crate::node::ParkingTask::new(node.clone(), Box::new(idle_sockets)));
+    }
+}
+
+/// Like [`run_node`](crate::node::run::run_node), with the login policy of each listener in `handles`.
+#[inline(never)]
+pub fn run<'a>(
+    net: &'a ProductionNet,
+    handles: NodeHandles<ProductionNet>,
+    logins: &'a [LoginPolicy],
+    signals: &'a mut StopSignals,
+) -> LocalBoxFuture<'a, Result<(), RunError>> {
+    Box::pin(run_with_policies(net, handles, logins, signals))
+}

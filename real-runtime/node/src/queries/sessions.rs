@@ -1,0 +1,197 @@
+//! Reads the sessions and queues in the shards that one member leads.
+
+use super::page::{Pager, PartialPage};
+use super::payload::Reveal;
+use super::search::Search;
+use crate::node::Node;
+use crate::node::member_calls::MemberCall;
+use crate::node::member_calls::ShardRead;
+use crate::production::ProductionNode;
+use crate::util::clock;
+use broker_core::TopicFilter;
+use broker_core::codec::packet::SubscriptionOptions;
+use broker_core::internal::admin::browse::{Browser, SessionEntry};
+use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::base::collect::CollectBTree as _;
+use broker_core::view::ListPage;
+use quorate_common::admin_types::v1::clients::{Connection, ConnectionDetails};
+use quorate_common::admin_types::v1::messages::MessageDetails;
+use quorate_common::admin_types::v1::sessions::{SessionSummary, SubscriptionDetails};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The maximum number of queued messages in a session's details.
+pub const QUEUED_MAX: usize = 20;
+/// The number of each member's longest queues by which sessions are sorted.
+const RANKED_MAX: usize = 5_000;
+
+/// The inverted queue length, the client identifier and the member.
+pub type SessionKey = (u64, String, u32);
+
+/// Sums the member's queues by client identifier, as messages and bytes.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QueueSizes {
+    /// The longest queues of the sessions that match.
+    Longest(Search),
+    /// The queues of these sessions.
+    Of(BTreeSet<String>),
+}
+
+impl ShardRead for QueueSizes {
+    const NAME: &'static str = "sessions.queues";
+    type Output = BTreeMap<String, (u64, u64)>;
+}
+
+impl QueueSizes {
+    pub fn run(self, browser: &Browser<'_>) -> BTreeMap<String, (u64, u64)> {
+        let (search, clients) = match self {
+            QueueSizes::Longest(search) => (search.into_matcher(), None),
+            QueueSizes::Of(clients) => (Search::default().into_matcher(), Some(clients)),
+        };
+        let mut sizes: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+        for queue in browser.queues().filter(|queue| search.includes([queue.client])) {
+            if clients.as_ref().is_none_or(|clients| clients.contains(queue.client)) {
+                let (messages, bytes) = sizes.entry(queue.client).or_default();
+                *messages += queue.messages;
+                *bytes += queue.bytes;
+            }
+        }
+        let longest = ListPage::first_of(sizes, RANKED_MAX, |a, b| (b.1.0, a.0).cmp(&(a.1.0, b.0)));
+        longest.first.into_iter().map(|(client, size)| (client.to_owned(), size)).collect_btree()
+    }
+}
+
+/// Lists the member's share of a page of sessions, without the sizes of their queues.
+#[derive(Serialize, Deserialize)]
+pub struct ListSessions {
+    pub search: Search,
+    pub user: Option<String>,
+    /// The cluster-wide queue lengths to sort by. Other sessions count as empty.
+    pub lengths: BTreeMap<String, u64>,
+    pub pager: Pager<SessionKey>,
+}
+
+impl ShardRead for ListSessions {
+    const NAME: &'static str = "sessions.list";
+    type Output = PartialPage<(SessionKey, SessionSummary)>;
+}
+
+impl ListSessions {
+    pub fn run(self, browser: &Browser<'_>, node: u32) -> PartialPage<(SessionKey, SessionSummary)> {
+        let search = self.search.into_matcher();
+        let found = browser.sessions().filter(|session| {
+            search.includes([session.client])
+                && self.user.as_deref().is_none_or(|user| session.user == Some(user))
+        });
+        let key = |session: &SessionEntry<'_>| {
+            (!self.lengths.get(session.client).copied().unwrap_or(0), session.client.to_owned(), node)
+        };
+        self.pager.partial(found, key).map(|session| (key(&session), summary(session)))
+    }
+}
+
+/// Finds everything that the member knows about one client identifier.
+#[derive(Serialize, Deserialize)]
+pub struct Lookup {
+    pub client: String,
+    /// How to report queued messages. `None` skips the scan for them.
+    pub queued: Option<Reveal>,
+}
+
+/// The response to [`Lookup`]. Connection, session and queues can be on different members.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Found {
+    /// The connection, with the subscriptions that no shard stores.
+    pub connection: Option<ConnectionDetails>,
+    pub session: Option<SessionSummary>,
+    /// The subscriptions that the session's shard stores.
+    pub filters: Vec<SubscriptionDetails>,
+    pub queued: Vec<MessageDetails>,
+    pub messages: u64,
+    pub bytes: u64,
+}
+
+impl ShardRead for Lookup {
+    const NAME: &'static str = "sessions.lookup";
+    type Output = Found;
+}
+
+impl Lookup {
+    pub fn run(self, browser: &Browser<'_>, node: u32) -> Found {
+        let connection = browser.client(&self.client).map(|entry| ConnectionDetails {
+            connection: Connection { node, client: entry.view.into() },
+            keep_alive_s: entry.keep_alive_s,
+            will_topic: entry.will_topic.map(ToString::to_string),
+            filters: subscriptions(&entry.subscriptions),
+            is_complete: true,
+        });
+        let mut found = Found { connection, ..Found::default() };
+        if let Some((session, filters)) = browser.session(&self.client) {
+            (found.session, found.filters) = (Some(summary(session)), subscriptions(&filters));
+        }
+        if let Some(reveal) = self.queued {
+            for queue in browser.queues().filter(|queue| queue.client == self.client) {
+                found.messages += queue.messages;
+                found.bytes += queue.bytes;
+            }
+            let first = browser.queued(&self.client).take(QUEUED_MAX);
+            found.queued = first
+                .map(|(message, qos)| MessageDetails { qos: qos as u8, ..reveal.apply(message) })
+                .collect();
+        }
+        found
+    }
+}
+
+/// Deletes a session on a federated node, which knows only its own sessions.
+#[derive(Serialize, Deserialize)]
+pub struct DeleteSession(pub String);
+
+impl MemberCall for DeleteSession {
+    const NAME: &'static str = "sessions.delete";
+    type Response = u64;
+}
+
+impl DeleteSession {
+    pub async fn run(self, node: ProductionNode) -> Result<u64, String> {
+        let outcome = Node::execute_command(&node, Command::DeleteSession { client_id: self.0.into() }).await;
+        outcome.map(|outcome| deleted_sessions(&outcome)).map_err(|error| error.to_string())
+    }
+}
+
+pub fn deleted_sessions(outcome: &Outcome) -> u64 {
+    match outcome {
+        Outcome::Deleted { sessions } => *sessions,
+        _ => unreachable!("deleting a session results in `Outcome::Deleted`"),
+    }
+}
+
+fn summary(session: SessionEntry<'_>) -> SessionSummary {
+    let remaining_s =
+        |(expiry_s, offline_ms): (u32, u64)| u64::from(expiry_s).saturating_sub(offline_ms / 1_000);
+    SessionSummary {
+        client: session.client.to_owned(),
+        user: session.user.map(str::to_owned),
+        shard: session.shard.0,
+        connected_to: session.connected_to.map(|node| node.0),
+        clean: !session.is_durable,
+        offline_since_ms: session.offline_ms.map(|ms| clock::wall().as_millis().saturating_sub(ms)),
+        expiry_s: session.expiry_s,
+        expires_in_s: session.expiry_s.zip(session.offline_ms).map(remaining_s),
+        subscriptions: session.subscriptions,
+        messages: 0,
+        bytes: 0,
+    }
+}
+
+fn subscriptions(filters: &[(&TopicFilter, SubscriptionOptions)]) -> Vec<SubscriptionDetails> {
+    let details = filters.iter().map(|(filter, options)| SubscriptionDetails {
+        filter: filter.to_string(),
+        qos: options.qos as u8,
+        no_local: options.no_local,
+        retain_as_published: options.retain_as_published,
+    });
+    details.collect()
+}

@@ -1,0 +1,83 @@
+//! Reads the retained messages and topic filters of one member.
+
+use super::page::{Pager, PartialPage};
+use super::payload::Reveal;
+use super::search::Search;
+use crate::node::member_calls::ShardRead;
+use broker_core::TopicFilter;
+use broker_core::internal::admin::Message;
+use broker_core::internal::admin::browse::Browser;
+use broker_core::view::ListPage;
+use quorate_common::admin_types::v1::messages::MessageDetails;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The maximum number of topic filters that a member reports.
+const FILTERS_MAX: usize = 5_000;
+
+/// Sorts by topic, with the topics that start with `$` last.
+pub fn topic_key(topic: &str) -> (bool, &str) {
+    (topic.starts_with('$'), topic)
+}
+
+/// Parses a filter for retained messages. The error is a sentence for the operator.
+pub fn parse_filter(text: &str) -> Result<TopicFilter, String> {
+    match TopicFilter::parse(&text.into()) {
+        Ok(filter) if filter.share().is_some() => {
+            Err("a shared subscription matches no retained messages; omit `$share/NAME/`".to_owned())
+        }
+        parsed => parsed.map_err(|error| format!("the topic filter is invalid: {error}")),
+    }
+}
+
+/// Lists the member's share of a page of retained messages.
+#[derive(Serialize, Deserialize)]
+pub struct ListRetained {
+    pub filter: Option<String>,
+    pub search: Search,
+    pub reveal: Reveal,
+    pub pager: Pager<(bool, String)>,
+}
+
+impl ShardRead for ListRetained {
+    const NAME: &'static str = "retained.list";
+    type Output = PartialPage<MessageDetails>;
+}
+
+impl ListRetained {
+    pub fn run(self, browser: &Browser<'_>) -> Result<PartialPage<MessageDetails>, String> {
+        let filter = self.filter.as_deref().map(parse_filter).transpose()?;
+        let search = self.search.into_matcher();
+        let hides_system = filter.is_none() && search.search.is_empty();
+        let found = browser.retained(filter.as_ref()).filter(|message| {
+            !(hides_system && message.topic.levels().next() == Some("$SYS"))
+                && search.includes([message.topic.as_str(), &*message.publisher])
+        });
+        // Borrowed keys avoid an allocation for each of possibly millions of messages.
+        let after = self.pager.after.as_ref().map(|(_, topic)| topic_key(topic));
+        let pager = Pager { limit: self.pager.limit, after };
+        let page = pager.partial::<&Message>(found, |&message| topic_key(message.topic.as_str()));
+        Ok(page.map(|message| self.reveal.apply(message)))
+    }
+}
+
+/// Counts the subscribers of the member's most used topic filters.
+#[derive(Serialize, Deserialize)]
+pub struct CountFilters(pub Search);
+
+impl ShardRead for CountFilters {
+    const NAME: &'static str = "subscriptions.count";
+    type Output = PartialPage<(String, u64)>;
+}
+
+impl CountFilters {
+    pub fn run(self, browser: &Browser<'_>) -> PartialPage<(String, u64)> {
+        let search = self.0.into_matcher();
+        let mut counts: BTreeMap<&str, u64> = BTreeMap::new();
+        for filter in browser.filters().map(TopicFilter::as_str).filter(|filter| search.includes([*filter])) {
+            *counts.entry(filter).or_default() += 1;
+        }
+        let most = ListPage::first_of(counts, FILTERS_MAX, |a, b| (b.1, a.0).cmp(&(a.1, b.0)));
+        PartialPage { total: most.total, items: most.first }.map(|(filter, count)| (filter.to_owned(), count))
+    }
+}

@@ -1,0 +1,244 @@
+//! The listener that combines all transports. It yields a connection once the PROXY protocol
+//! header, the TLS handshake and the WebSocket upgrade are complete. Each of these steps is
+//! optional.
+
+use super::admission::{Admission, Permit};
+use super::handshake_pool::{HandshakeLimits, HandshakePool, HandshakeResult};
+use super::proxy_protocol::listener::{Forwarded, ProxyListener};
+use super::stream::SecureStream;
+use super::tls::{self, Accepted, Keys, PeerKind};
+use super::websocket::{ConnectionSecurity, UpgradeError, WebSocketLimits, WebSocketTransport};
+use super::{Listener, RejectedConnection, Stream};
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+/// A listener for plaintext, TLS or WebSocket connections.
+#[derive(Debug)]
+pub enum SecureListener<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    /// A plaintext listener and its connection limits, which are `None` on the cluster port.
+    Plain(ProxyListener<L>, Option<Admission>),
+    /// TLS.
+    Tls(Handshakes<L>),
+    /// WebSocket, over plaintext or TLS.
+    Web(Box<WebSockets<L>>),
+}
+
+impl<L> Listener for SecureListener<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    type Stream = SecureStream<L::Stream>;
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            SecureListener::Plain(listener, _) => listener.local_addr(),
+            SecureListener::Tls(handshakes) => handshakes.local_addr(),
+            SecureListener::Web(sockets) => sockets.local_addr(),
+        }
+    }
+
+    async fn accept(&mut self) -> io::Result<(Self::Stream, SocketAddr)> {
+        match self {
+            SecureListener::Plain(listener, admission) => {
+                let (Forwarded { stream, user }, peer) = listener.accept_forwarded().await?;
+                let stream = SecureStream::Plain(stream, admit(admission.as_ref(), peer)?);
+                Ok(match user {
+                    Some(user) => (SecureStream::Certified(Box::new(stream), user), peer),
+                    None => (stream, peer),
+                })
+            }
+            SecureListener::Tls(handshakes) => handshakes.next().await,
+            // Boxed because the future is recursive: a WebSocket listener wraps another listener.
+            SecureListener::Web(sockets) => Box::pin(sockets.next()).await,
+        }
+    }
+
+    fn user_of(stream: &Self::Stream) -> Option<&str> {
+        stream.user()
+    }
+
+    fn take_user(stream: Self::Stream) -> (Self::Stream, Option<String>) {
+        let user = stream.user().map(str::to_owned);
+        match stream {
+            // Only the inner stream can be parked or offloaded.
+            SecureStream::Certified(inner, _) => (*inner, user),
+            other => (other, user),
+        }
+    }
+
+    fn on_revocation(&self, stream: &Self::Stream, disconnect: impl FnOnce() + 'static) {
+        if let Some((keys, certificate)) = self.keys().zip(stream.peer_certificate()) {
+            keys.on_rejection(certificate, Box::new(disconnect));
+        }
+    }
+}
+
+impl<L> SecureListener<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    /// Tells a WebSocket listener whether its clients need a password or a certificate. If so, it can
+    /// allow more origins. This does not enforce authentication, and does not affect other listeners.
+    #[doc(hidden)]
+    pub fn with_authentication_required(mut self, is_required: bool) -> Self {
+        if let SecureListener::Web(sockets) = &mut self {
+            sockets.requires_authentication = is_required;
+        }
+        self
+    }
+
+    /// The certificates, if this listener uses TLS.
+    fn keys(&self) -> Option<&Keys> {
+        match self {
+            SecureListener::Plain(..) => None,
+            SecureListener::Tls(handshakes) => Some(handshakes.keys()),
+            SecureListener::Web(sockets) => sockets.get_ref().keys(),
+        }
+    }
+}
+
+/// A listener that performs TLS handshakes.
+pub struct Handshakes<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    pool: HandshakePool<ProxyListener<L>, SecureStream<L::Stream>>,
+    keys: Keys,
+    peer_kind: PeerKind,
+    /// Admission control, which also counts connections that are still in their handshake.
+    admission: Option<Admission>,
+}
+
+impl<L> Handshakes<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    pub(super) fn new(
+        listener: ProxyListener<L>,
+        keys: Keys,
+        peer_kind: PeerKind,
+        limits: HandshakeLimits,
+        admission: Option<Admission>,
+    ) -> Self {
+        Handshakes { pool: HandshakePool::new(listener, limits), keys, peer_kind, admission }
+    }
+
+    pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.pool.local_addr()
+    }
+
+    pub(super) fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// The next connection whose handshake is done.
+    pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
+        let Handshakes { pool, keys, peer_kind, admission } = self;
+        let peer_kind = *peer_kind;
+        let begin = |stream, peer| {
+            let permit = admit(admission.as_ref(), peer)?;
+            let keys = keys.clone();
+            Ok(async move {
+                let accepted = Accepted { permit, ..tls::accept(stream, peer, &keys, peer_kind).await? };
+                Ok::<_, tls::AcceptError>((SecureStream::Accepted(Box::new(accepted)), peer))
+            })
+        };
+        pool.next(begin).await
+    }
+}
+
+/// A listener that performs WebSocket upgrades.
+pub struct WebSockets<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    pool: HandshakePool<SecureListener<L>, SecureStream<L::Stream>>,
+    websocket_limits: Rc<WebSocketLimits>,
+    requires_authentication: bool,
+}
+
+impl<L> WebSockets<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    pub(super) fn new(
+        listener: SecureListener<L>,
+        limits: HandshakeLimits,
+        websocket_limits: &WebSocketLimits,
+    ) -> Self {
+        WebSockets {
+            pool: HandshakePool::new(listener, limits),
+            websocket_limits: Rc::new(websocket_limits.clone()),
+            requires_authentication: false,
+        }
+    }
+
+    pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.pool.local_addr()
+    }
+
+    /// The listener whose connections are upgraded.
+    pub(super) fn get_ref(&self) -> &SecureListener<L> {
+        self.pool.listener()
+    }
+
+    /// The next connection that has completed its WebSocket upgrade.
+    pub(super) async fn next(&mut self) -> HandshakeResult<SecureStream<L::Stream>> {
+        let WebSockets { pool, websocket_limits, requires_authentication } = self;
+        let begin = |stream: SecureStream<L::Stream>, peer| {
+            let security = ConnectionSecurity {
+                requires_authentication: *requires_authentication,
+                is_encrypted: matches!(stream, SecureStream::Accepted(_)),
+                has_certificate: stream.user().is_some(),
+            };
+            let websocket_limits = websocket_limits.clone();
+            Ok(async move {
+                let stream = WebSocketTransport::upgrade_with(stream, &websocket_limits, security).await?;
+                Ok::<_, UpgradeError>((SecureStream::Web(Box::new(stream)), peer))
+            })
+        };
+        pool.next(begin).await
+    }
+}
+
+impl<L> fmt::Debug for Handshakes<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handshakes").field("running", &self.pool.in_progress()).finish_non_exhaustive()
+    }
+}
+
+impl<L> fmt::Debug for WebSockets<L>
+where
+    L: Listener + 'static,
+    L::Stream: Stream,
+{
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WebSockets").field("running", &self.pool.in_progress()).finish_non_exhaustive()
+    }
+}
+
+/// Applies admission control to a new connection. Returns its permit, or `None` if no limits are
+/// configured.
+fn admit(admission: Option<&Admission>, peer: SocketAddr) -> io::Result<Option<Permit>> {
+    let Some(admission) = admission.filter(|admission| admission.has_limits()) else { return Ok(None) };
+    admission.try_acquire(peer).map(Some).map_err(|error| {
+        let why = format!("{error} (the limit is {})", admission.limit_of(error));
+        io::Error::other(RejectedConnection { peer, why })
+    })
+}

@@ -1,0 +1,216 @@
+//! The network that a node uses: another network, plus admission control, the PROXY protocol, TLS
+//! and WebSocket.
+//!
+//! Its listeners yield a connection only once the handshake is complete, so the node always reads
+//! plaintext:
+//!
+//! ```text
+//!   port 1883 ─────────────────────────────► SecureStream::Plain ───┐
+//!   port 8883 ─► concurrent handshakes ────► SecureStream::Accepted ┴─► Node
+//!                       └─ failures are logged
+//! ```
+//! Connections from load balancers start with a PROXY protocol header, which is read before the
+//! handshake ([`ProxyListener`]).
+
+use super::Net;
+use super::admission::Admission;
+use super::handshake_pool::{HANDSHAKES_MAX, HandshakeLimits};
+use super::listener::{Handshakes, SecureListener, WebSockets};
+use super::proxy_protocol::listener::ProxyListener;
+use super::stream::SecureStream;
+use super::tls::{self, Keys, PeerKind};
+use super::websocket::WebSocketLimits;
+use quorate_common::address::Address;
+use quorate_common::config::{ListenerConfig, ListenerSource, LoginPolicy, Network};
+use std::io;
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Timeout for the PROXY protocol header on listeners that have no handshake timeout of their own.
+const PROXY_HEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A network that adds TLS where certificates are configured.
+#[derive(Clone, Debug)]
+pub struct SecureNet<N> {
+    net: N,
+    keys: Keys,
+    handshakes_max: usize,
+    /// Admission control for plaintext clients and for TLS clients.
+    admissions: (Admission, Admission),
+    /// The networks of trusted proxies in front of the client listeners.
+    proxies: Rc<[Network]>,
+    /// The policy for the client certificates that the proxies report. The default ignores them.
+    proxy_login: LoginPolicy,
+    /// Selects the certificates of TLS listeners for clients.
+    source: ListenerSource,
+}
+
+impl<N: Net> SecureNet<N> {
+    /// Wraps `net`, using the certificates in `keys`.
+    pub fn new(net: N, keys: Keys) -> Self {
+        SecureNet {
+            net,
+            keys,
+            handshakes_max: HANDSHAKES_MAX,
+            admissions: Default::default(),
+            proxies: Rc::default(),
+            proxy_login: LoginPolicy::default(),
+            source: ListenerSource::Shorthand,
+        }
+    }
+
+    /// Limits the number of concurrent handshakes per listener.
+    pub fn with_handshakes(self, handshakes_max: usize) -> Self {
+        SecureNet { handshakes_max: handshakes_max.clamp(1, HANDSHAKES_MAX), ..self }
+    }
+
+    /// Applies `admission` to client listeners, and limits the total number of TLS client
+    /// connections. 0 means no limit.
+    pub fn with_admission(self, admission: &Admission, tls_connections_max: u32) -> Self {
+        SecureNet { admissions: (admission.clone(), admission.for_listeners(tls_connections_max)), ..self }
+    }
+
+    /// Expects a PROXY protocol header on client connections from these networks.
+    pub fn with_proxies(self, proxies: &[Network]) -> Self {
+        SecureNet { proxies: proxies.into(), ..self }
+    }
+
+    /// Applies the certificates, proxies and connection limit of `listener` to the addresses bound next.
+    #[doc(hidden)]
+    pub fn with_listener(mut self, listener: &ListenerConfig) -> Self {
+        if let ListenerSource::Table(_) = listener.source {
+            let admission = self.admission().for_table(listener.connections_max);
+            self.admissions = (admission.clone(), admission);
+        }
+        let proxy_login =
+            if listener.protocol.is_encrypted() { LoginPolicy::default() } else { listener.login };
+        SecureNet { source: listener.source, proxy_login, ..self.with_proxies(&listener.proxies) }
+    }
+
+    /// The admission control of the client listeners.
+    #[doc(hidden)]
+    pub fn admission(&self) -> &Admission {
+        &self.admissions.0
+    }
+
+    /// The certificates.
+    pub fn keys(&self) -> &Keys {
+        &self.keys
+    }
+
+    /// Listens on `address` for TLS clients, which must complete the handshake within
+    /// `handshake_timeout`.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn bind_for_clients(
+        &self,
+        address: SocketAddr,
+        handshake_timeout: Duration,
+    ) -> io::Result<SecureListener<N::Listener>> {
+        let listener = self.bind_with_proxies(address, handshake_timeout).await?;
+        Ok(self.tls_listener(listener, PeerKind::Clients(self.source), handshake_timeout))
+    }
+
+    /// Listens on `address` for WebSocket clients. `handshake_timeout` is the timeout of each
+    /// handshake.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn bind_for_websockets(
+        &self,
+        address: SocketAddr,
+        is_encrypted: bool,
+        websocket_limits: &WebSocketLimits,
+        handshake_timeout: Duration,
+    ) -> io::Result<SecureListener<N::Listener>> {
+        let listener = match is_encrypted {
+            true => self.bind_for_clients(address, handshake_timeout).await?,
+            false => self.bind_plaintext(address, handshake_timeout).await?,
+        };
+        Ok(SecureListener::Web(Box::new(WebSockets::new(
+            listener,
+            self.limits(handshake_timeout),
+            websocket_limits,
+        ))))
+    }
+
+    /// Listens on `address` for other members, with TLS if the cluster uses it.
+    ///
+    /// # Errors
+    /// If the address cannot be bound.
+    pub async fn bind_for_members(
+        &self,
+        address: SocketAddr,
+        handshake_timeout: Duration,
+    ) -> io::Result<SecureListener<N::Listener>> {
+        let listener = ProxyListener::Direct(self.net.bind(address).await?);
+        if self.keys.member_connector().is_none() {
+            return Ok(SecureListener::Plain(listener, None));
+        }
+        Ok(self.tls_listener(listener, PeerKind::Members, handshake_timeout))
+    }
+
+    async fn bind_plaintext(
+        &self,
+        address: SocketAddr,
+        handshake_timeout: Duration,
+    ) -> io::Result<SecureListener<N::Listener>> {
+        let listener = self.bind_with_proxies(address, handshake_timeout).await?;
+        Ok(SecureListener::Plain(listener, Some(self.admissions.0.clone())))
+    }
+
+    async fn bind_with_proxies(
+        &self,
+        address: SocketAddr,
+        handshake_timeout: Duration,
+    ) -> io::Result<ProxyListener<N::Listener>> {
+        let listener = self.net.bind(address).await?;
+        Ok(ProxyListener::new(listener, self.limits(handshake_timeout), &self.proxies, self.proxy_login))
+    }
+
+    fn limits(&self, handshake_timeout: Duration) -> HandshakeLimits {
+        HandshakeLimits { concurrent_max: self.handshakes_max, handshake_timeout }
+    }
+
+    fn tls_listener(
+        &self,
+        listener: ProxyListener<N::Listener>,
+        peer_kind: PeerKind,
+        handshake_timeout: Duration,
+    ) -> SecureListener<N::Listener> {
+        let admission = (peer_kind != PeerKind::Members).then(|| self.admissions.1.clone());
+        let limits = self.limits(handshake_timeout);
+        SecureListener::Tls(Handshakes::new(listener, self.keys.clone(), peer_kind, limits, admission))
+    }
+}
+
+impl<N: Net> Net for SecureNet<N> {
+    type Stream = SecureStream<N::Stream>;
+    type Listener = SecureListener<N::Listener>;
+
+    /// Binds a plaintext listener.
+    async fn bind(&self, address: SocketAddr) -> io::Result<Self::Listener> {
+        self.bind_plaintext(address, PROXY_HEADER_TIMEOUT).await
+    }
+
+    async fn connect(&self, address: SocketAddr) -> io::Result<Self::Stream> {
+        self.connect_to(&Address::Number(address), address).await
+    }
+
+    async fn look_up(&self, address: &Address) -> io::Result<Vec<SocketAddr>> {
+        self.net.look_up(address).await
+    }
+
+    /// Connects to another member, with TLS if the cluster uses it. The member's certificate is
+    /// verified against `address`, not the resolved `socket_addr`.
+    async fn connect_to(&self, address: &Address, socket_addr: SocketAddr) -> io::Result<Self::Stream> {
+        let stream = self.net.connect_to(address, socket_addr).await?;
+        let Some(connector) = self.keys.member_connector() else {
+            return Ok(SecureStream::Plain(stream, None));
+        };
+        let stream = tls::connect(&connector, &self.keys, address, stream).await?;
+        Ok(SecureStream::Dialled(Box::new(stream)))
+    }
+}

@@ -1,0 +1,440 @@
+//! The node's certificate and private key, and the CAs that it trusts for clients and members.
+
+use super::crl::{Crl, Revocations};
+use super::error::{InvalidCertificate, TlsConfigError};
+use super::peer_certificates::{PeerCertificate, Registry};
+use super::pem::{certificates, certified_key, pem, private_key};
+use super::verifier::Verifier;
+use super::{PeerKind, certificate, provider};
+use broker_core::internal::base::collect::CollectBTree as _;
+use quorate_common::config::{Config, ListenerSource, Listeners, TlsFiles};
+use rustls::client::{ClientConfig, ClientConnection, Resumption};
+use rustls::crypto::ring;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::server::{ServerConfig, ServerConnection};
+use rustls::{CertificateError, Error, HandshakeKind, RootCertStore};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+use tokio::task::{JoinError, spawn_blocking, spawn_local};
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use x509_parser::certificate::X509Certificate;
+
+/// A warning is logged if the certificate expires within this time.
+const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
+/// The certificates in use, shared by all listeners and links.
+#[derive(Clone)]
+pub struct Keys {
+    files: Rc<RefCell<KeyFiles>>,
+    peer_certificates: Rc<RefCell<Registry>>,
+    /// The fingerprints of the keys that the replicated settings revoke.
+    revoked_keys: Rc<RefCell<BTreeSet<String>>>,
+}
+
+/// The TLS configurations built from one load of the certificate and key files.
+#[derive(Clone, Default)]
+pub struct KeyFiles {
+    clients: BTreeMap<ListenerSource, Server>,
+    /// The server and client configurations for links between members.
+    members: Option<(Server, Arc<ClientConfig>)>,
+    /// When each server certificate expires, by its file.
+    valid_until: BTreeMap<PathBuf, SystemTime>,
+    /// The fingerprint of the node's own key.
+    fingerprint: Option<String>,
+}
+
+/// The TLS configuration of a listener, and its client certificate verifier, if any.
+#[derive(Clone)]
+struct Server {
+    config: Arc<ServerConfig>,
+    verifier: Option<Arc<Verifier>>,
+    /// Whether the common name in a peer's certificate is its user name.
+    uses_common_name: bool,
+}
+
+impl Keys {
+    /// Loads the certificates that `config` names. Empty if there is no `[tls]` section.
+    ///
+    /// # Errors
+    /// As [`KeyFiles::load`].
+    pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
+        Self::load_for(config, &Listeners::new(config, &[]))
+    }
+
+    /// Loads the certificates of the cluster and of `listeners`.
+    #[doc(hidden)]
+    pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+        KeyFiles::load_for(config, listeners).map(|files| Keys {
+            files: Rc::new(RefCell::new(files)),
+            peer_certificates: Rc::default(),
+            revoked_keys: Rc::default(),
+        })
+    }
+
+    /// Uses `files` for new handshakes. Existing connections stay open.
+    pub fn replace(&self, files: KeyFiles) {
+        *self.files.borrow_mut() = files;
+    }
+
+    /// Replaces the keys that the replicated settings revoke, and ends their open connections.
+    #[doc(hidden)]
+    pub fn set_revoked_keys(&self, fingerprints: BTreeSet<String>) {
+        let has_new = !fingerprints.is_subset(&self.revoked_keys.borrow());
+        self.revoked_keys.replace(fingerprints);
+        if !has_new {
+            return;
+        }
+        // Disconnecting a client borrows the node, which the caller may have borrowed.
+        let keys = self.clone();
+        spawn_local(async move {
+            let open = keys.peer_certificates.borrow().open();
+            for peer in open {
+                if let Err(error) = keys.check_key(peer.fingerprint.as_deref()) {
+                    let entry = keys.peer_certificates.borrow_mut().remove(peer.id());
+                    entry.into_iter().for_each(|entry| entry.reject(&error));
+                }
+            }
+        });
+    }
+
+    /// The fingerprint of the key of the node's own certificate.
+    #[doc(hidden)]
+    pub fn own_fingerprint(&self) -> Option<String> {
+        self.files.borrow().fingerprint.clone()
+    }
+
+    /// A digest of the CAs and CRLs for `peer_kind`. Empty if there is no CA.
+    #[doc(hidden)]
+    pub fn trust_digest(&self, peer_kind: PeerKind) -> Vec<u8> {
+        self.files.borrow().verifier(peer_kind).map(Verifier::digest).unwrap_or_default()
+    }
+
+    /// Whether the common name in a certificate of `peer_kind` is its user name.
+    pub(super) fn uses_common_name(&self, peer_kind: PeerKind) -> bool {
+        self.files.borrow().server(peer_kind).is_some_and(|server| server.uses_common_name)
+    }
+
+    fn check_key(&self, fingerprint: Option<&str>) -> Result<(), Error> {
+        let revoked = self.revoked_keys.borrow();
+        // As with CRLs, a certificate that cannot be parsed counts as revoked if any is.
+        match fingerprint.map_or(!revoked.is_empty(), |fingerprint| revoked.contains(fingerprint)) {
+            true => Err(CertificateError::Revoked.into()),
+            false => Ok(()),
+        }
+    }
+
+    /// The file of the server certificate that expires first, and the time until then.
+    #[doc(hidden)]
+    pub fn next_expiry(&self) -> Option<(PathBuf, Duration)> {
+        let (file, until) = self.valid_until().into_iter().min_by_key(|(_, until)| *until)?;
+        Some((file, until.duration_since(SystemTime::now()).unwrap_or_default()))
+    }
+
+    /// When each server certificate expires, by its file.
+    #[doc(hidden)]
+    pub fn valid_until(&self) -> BTreeMap<PathBuf, SystemTime> {
+        self.files.borrow().valid_until.clone()
+    }
+
+    /// Ends the accepted connections whose certificates the current files do not accept.
+    ///
+    /// # Errors
+    /// If the verification, which runs on another thread, has panicked.
+    #[doc(hidden)]
+    pub async fn disconnect_rejected(&self) -> Result<(), JoinError> {
+        let (files, open) = (self.files.borrow().clone(), self.peer_certificates.borrow().open());
+        let verify_all = move || {
+            let rejection = |peer: Arc<PeerCertificate>| {
+                let verified =
+                    files.verifier(peer.peer_kind).and_then(|verifier| peer.verify_again(verifier));
+                Some((peer.id(), verified.err()?))
+            };
+            open.into_iter().filter_map(rejection).collect::<Vec<_>>()
+        };
+        for (id, error) in spawn_blocking(verify_all).await? {
+            let entry = self.peer_certificates.borrow_mut().remove(id);
+            entry.into_iter().for_each(|entry| entry.reject(&error));
+        }
+        Ok(())
+    }
+
+    pub(super) fn acceptor(&self, peer_kind: PeerKind) -> TlsAcceptor {
+        let files = self.files.borrow();
+        // The `expect` holds after a certificate reload too, because a reload uses the same options
+        // as the initial load.
+        TlsAcceptor::from(
+            files.server(peer_kind).expect("a TLS listener has a server configuration").config.clone(),
+        )
+    }
+
+    /// Registers the certificate of a peer whose handshake with the configuration `used` is
+    /// complete.
+    ///
+    /// A resumed handshake restores the certificate from a ticket without verifying it, and a
+    /// reload may have replaced `used` during a slow handshake. In both cases the certificate is
+    /// verified here.
+    pub(super) fn admit(
+        &self,
+        peer_kind: PeerKind,
+        address: SocketAddr,
+        connection: &ServerConnection,
+        used: &Arc<ServerConfig>,
+    ) -> Result<Option<Arc<PeerCertificate>>, Error> {
+        let Some(chain) = connection.peer_certificates().filter(|chain| !chain.is_empty()) else {
+            return Ok(None);
+        };
+        let files = self.files.borrow();
+        let verifier = files.verifier(peer_kind)?;
+        let is_current = files.server(peer_kind).is_some_and(|server| Arc::ptr_eq(&server.config, used));
+        if !is_current || connection.handshake_kind() == Some(HandshakeKind::Resumed) {
+            verifier.verify(chain, UnixTime::now())?;
+        }
+        let fingerprint = certificate::leaf_fingerprint(chain);
+        self.check_key(fingerprint.as_deref())?;
+        Ok(Some(self.peer_certificates.borrow_mut().add(peer_kind, address, chain, fingerprint, verifier)))
+    }
+
+    /// Registers `disconnect` to be called if a reload rejects `certificate`.
+    pub(crate) fn on_rejection(&self, certificate: &PeerCertificate, disconnect: Box<dyn FnOnce()>) {
+        self.peer_certificates.borrow_mut().on_rejection(certificate, disconnect);
+    }
+
+    /// Fails if the member that this node has dialled has a revoked certificate.
+    pub(super) fn check_dialled(&self, connection: &ClientConnection) -> io::Result<()> {
+        let (files, chain) = (self.files.borrow(), connection.peer_certificates().unwrap_or_default());
+        let checked = files.verifier(PeerKind::Members).and_then(|verifier| verifier.check_revocation(chain));
+        let checked = checked.and_then(|()| self.check_key(certificate::leaf_fingerprint(chain).as_deref()));
+        checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    /// The connector for dialling other members. `None` if the cluster does not use TLS.
+    pub(crate) fn member_connector(&self) -> Option<TlsConnector> {
+        self.files.borrow().members.as_ref().map(|(_, dial)| TlsConnector::from(dial.clone()))
+    }
+}
+
+impl KeyFiles {
+    /// Reads the files that `config` names. Warns of a certificate that expires soon.
+    ///
+    /// # Errors
+    /// If a certificate, key or CRL file is unusable.
+    pub fn load(config: &Config) -> Result<Self, TlsConfigError> {
+        Self::load_for(config, &Listeners::new(config, &[]))
+    }
+
+    /// Reads the files of the cluster and of `listeners`. Every CRL applies to all of them.
+    #[doc(hidden)]
+    pub fn load_for(config: &Config, listeners: &Listeners) -> Result<Self, TlsConfigError> {
+        let servers: BTreeMap<_, _> = listeners
+            .with_tls()
+            .map(|(listener, tls)| (listener.source, (listener.login, tls)))
+            .collect_btree();
+        let paths: BTreeSet<_> =
+            servers.values().map(|(_, tls)| (&tls.certificate, &tls.key)).collect_btree();
+        let pairs = paths.into_iter().map(|(certificate, key)| CertifiedKeyFiles::read(certificate, key));
+        let pairs = pairs.collect::<Result<Vec<_>, _>>()?;
+        let pair_of = |tls: &TlsFiles| {
+            pairs.iter().find(|pair| pair.paths == (&tls.certificate, &tls.key)).expect("all pairs are read")
+        };
+        let own = servers.get(&ListenerSource::Shorthand).map(|(_, tls)| pair_of(tls));
+        let member_ca = own.and(config.cluster.as_ref()).and_then(|cluster| cluster.ca.as_deref());
+        let client_cas = servers.values().filter_map(|(_, tls)| tls.client_ca.as_deref());
+        let revocations = Arc::new(revocations(&pairs, &client_cas.chain(member_ca).collect_btree())?);
+        let verifier = |path, is_required| {
+            Verifier::new(trust_anchors(path, &revocations)?, revocations.clone(), is_required)
+        };
+        let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
+        let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
+        for pair in &pairs {
+            pair.warn_if_revoked(&revocations);
+            files.valid_until.insert(pair.paths.0.to_owned(), pair.valid_until()?);
+        }
+        for (source, (login, tls)) in &servers {
+            let verifier = tls
+                .client_ca
+                .as_deref()
+                .map(|path| verifier(path, login.requires_certificate)?.accepting_version_1());
+            let server = pair_of(tls).server_config(verifier.transpose()?)?;
+            let uses_common_name = login.authentication.uses_common_name();
+            files.clients.insert(*source, Server { uses_common_name, ..server });
+        }
+        if let Some((own, path)) = own.zip(member_ca) {
+            let verifier = verifier(path, true)?;
+            let roots = verifier.roots.clone();
+            files.members = Some((own.server_config(Some(verifier))?, own.client_config(roots)?));
+        }
+        Ok(files)
+    }
+
+    fn server(&self, peer_kind: PeerKind) -> Option<&Server> {
+        match peer_kind {
+            PeerKind::Clients(source) => self.clients.get(&source),
+            PeerKind::Members => self.members.as_ref().map(|(server, _)| server),
+        }
+    }
+
+    /// The verifier for `peer_kind`. Fails with `UnknownIssuer` if no CA is configured.
+    fn verifier(&self, peer_kind: PeerKind) -> Result<&Verifier, Error> {
+        let verifier = self.server(peer_kind).and_then(|server| server.verifier.as_deref());
+        verifier.ok_or(CertificateError::UnknownIssuer.into())
+    }
+}
+
+/// A certificate chain and its private key.
+struct CertifiedKeyFiles<'a> {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    /// The paths of the certificate file and the key file.
+    paths: (&'a Path, &'a Path),
+}
+
+impl<'a> CertifiedKeyFiles<'a> {
+    fn read(certificate: &'a Path, key: &'a Path) -> Result<Self, TlsConfigError> {
+        let chain = certificates(certificate)?;
+        check(&chain[0], certificate)?;
+        Ok(CertifiedKeyFiles { chain, key: private_key(key)?, paths: (certificate, key) })
+    }
+
+    /// The expiry time, or the current time if the certificate is not valid now.
+    fn valid_until(&self) -> Result<SystemTime, TlsConfigError> {
+        let now = SystemTime::now();
+        let left = certificate::time_left(&self.chain[0], now)
+            .map_err(|error| TlsConfigError::Certificate(self.paths.0.to_owned(), error))?;
+        Ok(now + left.unwrap_or_default())
+    }
+
+    fn warn_if_revoked(&self, revocations: &Revocations) {
+        if revocations.has_any(&self.chain) {
+            tracing::warn!(
+                name: "certificate_revoked", target: "tls",
+                file = %self.paths.0.display(),
+                "this node's certificate is revoked, so other members refuse it; issue a new certificate, \
+                 and send SIGHUP"
+            );
+        }
+    }
+
+    /// Builds the server configuration. With a verifier, peers can authenticate with a client
+    /// certificate.
+    fn server_config(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, TlsConfigError> {
+        let builder = ServerConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(TlsConfigError::setup)?;
+        let builder = match &verifier {
+            None => builder.with_no_client_auth(),
+            Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
+        };
+        let mut config =
+            builder.with_cert_resolver(certified_key(&self.chain, self.key.clone_key(), self.paths)?);
+        // Session tickets let a reconnecting client skip the full handshake. Without them, only the
+        // last 256 sessions could be resumed.
+        config.ticketer = ring::Ticketer::new().map_err(TlsConfigError::setup)?;
+        Ok(Server { config: Arc::new(config), verifier, uses_common_name: false })
+    }
+
+    /// Builds the client configuration for dialling members whose certificates chain to
+    /// `trust_anchors`.
+    fn client_config(&self, trust_anchors: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsConfigError> {
+        let unusable = |error| TlsConfigError::Certificate(self.paths.0.to_owned(), error);
+        if certificate::is_version_1(&self.chain[0]).map_err(unusable)? {
+            return Err(unusable(InvalidCertificate::Version1));
+        }
+        let mut config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(TlsConfigError::setup)?
+            .with_root_certificates(trust_anchors)
+            .with_client_cert_resolver(certified_key(&self.chain, self.key.clone_key(), self.paths)?);
+        // A resumed session would skip the verification of the member's certificate.
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
+    }
+}
+
+/// Loads the CA certificates in the file at `path`, except those that are revoked or were issued,
+/// directly or indirectly, by a revoked CA.
+pub(super) fn trust_anchors(
+    path: &Path,
+    revocations: &Revocations,
+) -> Result<Arc<RootCertStore>, TlsConfigError> {
+    let certificates = certificates(path)?;
+    let mut trusted = Vec::new();
+    for der in &certificates {
+        let unreadable =
+            |error: InvalidCertificate| TlsConfigError::UnusableCa(path.to_owned(), error.into());
+        if !certificate::may_be_ca(der).map_err(unreadable)? {
+            return Err(TlsConfigError::NotCa(path.to_owned()));
+        }
+        trusted.push((der, certificate::parse(der).map_err(unreadable)?));
+    }
+    // rustls trusts each root without checking its issuer, so also remove every CA that a revoked
+    // CA has issued, directly or indirectly.
+    let mut revoked: Vec<_> = trusted.extract_if(.., |(_, ca)| revocations.has(ca)).collect();
+    while let Some((_, above)) = revoked.pop() {
+        let is_below = |ca: &X509Certificate<'_>| {
+            ca.issuer().as_raw() == above.subject().as_raw()
+                && ca.verify_signature(Some(above.public_key())).is_ok()
+        };
+        revoked.extend(trusted.extract_if(.., |(_, ca)| is_below(ca)));
+    }
+    if trusted.is_empty() {
+        return Err(TlsConfigError::AllCasRevoked(path.to_owned()));
+    }
+    let mut roots = RootCertStore::empty();
+    for (der, _) in trusted {
+        roots.add(der.clone()).map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
+    }
+    Ok(Arc::new(roots))
+}
+
+/// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.
+fn revocations(
+    pairs: &[CertifiedKeyFiles<'_>],
+    ca_files: &BTreeSet<&Path>,
+) -> Result<Revocations, TlsConfigError> {
+    let mut cas: Vec<_> = pairs.iter().flat_map(|pair| &pair.chain[1..]).cloned().collect();
+    let mut lists = Vec::new();
+    for path in ca_files.union(&pairs.iter().flat_map(|pair| [pair.paths.0, pair.paths.1]).collect_btree()) {
+        lists.extend(Crl::all_in(&pem(path)?, path)?);
+    }
+    for path in ca_files {
+        lists.extend(Crl::all_beside(path)?);
+        cas.extend(certificates(path)?);
+    }
+    Revocations::of(&lists, &cas)
+}
+
+/// Warns if the certificate is not valid now or expires soon.
+fn check(certificate: &CertificateDer<'_>, path: &Path) -> Result<(), TlsConfigError> {
+    let file = path.display();
+    let unusable = |error| TlsConfigError::Certificate(path.to_owned(), error);
+    match certificate::time_left(certificate, SystemTime::now()).map_err(unusable)? {
+        None => {
+            tracing::warn!(
+                name: "certificate_not_valid", target: "tls",
+                %file, "the certificate has expired or is not valid yet, so clients will refuse it; issue a new certificate, or correct the clock"
+            );
+        }
+        Some(left) if left < EXPIRES_SOON => {
+            let days = left.as_secs() / (24 * 60 * 60);
+            tracing::warn!(
+                name: "certificate_expires_soon", target: "tls",
+                %file, days, "the certificate expires soon; issue a new certificate, and send SIGHUP"
+            );
+        }
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+impl fmt::Debug for Keys {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Keys")
+    }
+}

@@ -1,0 +1,45 @@
+//! TLS between clients and a node, and between members of a cluster.
+//!
+//! [`Keys`] holds the node's certificates, which can be reloaded without closing connections.
+//! Either all members of a cluster use TLS between them, or none does.
+
+mod accept;
+pub(crate) mod bridge;
+pub mod certificate;
+mod connect;
+pub(crate) mod crl;
+mod error;
+mod handshake_errors;
+mod keys;
+mod peer_certificates;
+mod pem;
+pub mod trust;
+mod verifier;
+mod version_1;
+
+pub use accept::Accepted;
+pub(super) use accept::{AcceptError, accept};
+pub(super) use connect::connect;
+pub use error::{InvalidCertificate, TlsConfigError};
+pub use keys::{KeyFiles, Keys};
+pub(super) use peer_certificates::PeerCertificate;
+
+use quorate_common::config::ListenerSource;
+use rustls::crypto::{CryptoProvider, ring};
+use std::sync::Arc;
+
+/// The kind of peer that a listener accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerKind {
+    Clients(ListenerSource),
+    Members,
+}
+
+/// The crypto provider for all TLS connections.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but the provider that has one takes minutes to build"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}

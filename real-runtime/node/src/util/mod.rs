@@ -1,0 +1,5 @@
+//! Time and tasks, on tokio and on madsim.
+
+pub mod clock;
+pub mod deadline_timer;
+pub(crate) mod tasks;
