@@ -5,6 +5,7 @@
 //! they run 13,400, and also check that every fault has occurred, and that every situation, marker and
 //! buggify point has its minimum reach.
 
+use crate::length::{is_full, short_or_full};
 use chaos_scenarios::architectures;
 use chaos_scenarios::campaign::{self, Summary, Task};
 use chaos_scenarios::families;
@@ -14,18 +15,9 @@ use sim::scenario::FaultKind;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;
 
-/// Whether the full campaigns were requested.
-fn is_full() -> bool {
-    match std::env::var("QUORATE_CAMPAIGN").as_deref() {
-        Ok("full") => true,
-        Ok("short") | Err(_) => false,
-        Ok(other) => panic!("QUORATE_CAMPAIGN is {other:?}; set it to \"short\" or \"full\""),
-    }
-}
-
 #[test]
 fn single_node() {
-    let summary = run("single node", &campaign::tasks(0, if is_full() { 2_000 } else { 1_000 }, None));
+    let summary = run("single node", &campaign::tasks(0, short_or_full(1_650, 2_000), None));
     if is_full() {
         assert_reach(&summary, |_| true);
     }
@@ -33,7 +25,7 @@ fn single_node() {
 
 #[test]
 fn cluster() {
-    let mut tasks = campaign::tasks_of_cluster(0, if is_full() { 5_000 } else { 1_100 });
+    let mut tasks = campaign::tasks_of_cluster(0, short_or_full(500, 5_000));
     // The swarms also run the seeds that two other families take from them, so that their reach is not reduced.
     let taken = tasks.iter().filter(|task| {
         ["backup-and-restore", "bridged-sites"].contains(&task.story.name) && !task.regression
@@ -55,13 +47,13 @@ fn cluster() {
 #[test]
 fn bridged_sites() {
     let family = families::find("bridged-sites").expect("the family exists");
-    run("bridged sites", &campaign::tasks(0, if is_full() { 400 } else { 100 }, Some(family)));
+    run("bridged sites", &campaign::tasks(0, short_or_full(50, 400), Some(family)));
 }
 
 #[test]
 fn other_architectures() {
     for architecture in ["flooding", "flooding-memory", "routes", "routes-refusing", "single-log", "tree"] {
-        let seeds = if is_full() { 1_000 } else { 150 };
+        let seeds = short_or_full(150, 1_000);
         let summary = run(architecture, &campaign::tasks_of_architecture(architecture, 0, seeds));
         if is_full() {
             // The other two campaigns cover the markers that all architectures share.
@@ -89,7 +81,7 @@ fn run(name: &str, tasks: &[Task]) -> Summary {
     let mut done = 0;
     let summary = campaign::run(tasks, jobs, |_| {
         done += 1;
-        if done % 250 == 0 || done == tasks.len() {
+        if done % 100 == 0 || done == tasks.len() {
             // The test harness captures `eprintln!`, but not direct writes.
             writeln!(io::stderr(), "campaign {name}: {done} of {} runs", tasks.len())
                 .expect("stderr is open");

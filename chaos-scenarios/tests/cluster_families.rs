@@ -3,6 +3,7 @@
 
 mod relay;
 
+use crate::length::{is_full, short_or_full};
 use chaos_scenarios::families::{ScenarioFamily, cluster};
 use chaos_scenarios::situations;
 use chaos_scenarios::trial::{self, Ending, Trial};
@@ -11,7 +12,7 @@ use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};
 use std::collections::BTreeSet;
 
-/// How many seeds of each family for several nodes are run.
+/// How many seeds of each family for several nodes the full test runs.
 const SEEDS: u64 = 10;
 
 /// Situations that the stand-in cannot reach.
@@ -83,12 +84,15 @@ fn assert_hold(trials: impl Iterator<Item = Trial>) {
 fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader() {
     let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
     let trials: Vec<Trial> = own
-        .flat_map(|family| (0..SEEDS).map(move |seed| (family, seed)))
+        .flat_map(|family| (0..short_or_full(1, SEEDS)).map(move |seed| (family, seed)))
         .filter(|(family, seed)| !needs_others(family, *seed))
         .map(|(family, seed)| run(family, seed))
         .collect();
     let reached: BTreeSet<&str> = trials.iter().flat_map(|trial| trial.situations.keys().copied()).collect();
     assert_hold(trials.into_iter());
+    if !is_full() {
+        return;
+    }
     let missing: Vec<&str> = situations::names_of_cluster().filter(|name| !reached.contains(name)).collect();
     assert_eq!(
         missing, NEVER,
@@ -99,14 +103,14 @@ fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader()
 #[test]
 fn the_swarm_of_several_nodes_holds() {
     let swarm = &cluster::all()[0];
-    let seeds = (SEEDS..6 * SEEDS).filter(|seed| !needs_others(swarm, *seed));
+    let seeds = (SEEDS..short_or_full(2, 6) * SEEDS).filter(|seed| !needs_others(swarm, *seed));
     assert_hold(seeds.map(|seed| run(swarm, seed)));
 }
 
 #[test]
 fn single_node_families_hold_on_a_cluster() {
     let others = cluster::all().iter().filter(|family| family.name.starts_with("cluster/"));
-    assert_hold(others.flat_map(|family| (0..3).map(|seed| run(family, seed))));
+    assert_hold(others.flat_map(|family| (0..short_or_full(1, 3)).map(|seed| run(family, seed))));
 }
 
 #[test]
@@ -123,9 +127,10 @@ fn premature_acknowledgement_by_a_gateway_is_detected() {
 
 #[test]
 fn cluster_families_are_deterministic() {
-    for family in cluster::all().iter().step_by(3) {
+    for family in cluster::all().iter().step_by(short_or_full(24, 3)) {
         let trace = |seed| -> TraceHash { run(family, seed).trace };
-        assert_eq!(trace(3), trace(3), "{}", family.name);
-        assert_ne!(trace(3), trace(4), "{}", family.name);
+        let first = trace(3);
+        assert_eq!(first, trace(3), "{}", family.name);
+        assert_ne!(first, trace(4), "{}", family.name);
     }
 }

@@ -1,15 +1,13 @@
 //! A run depends only on its scenario. Its trace is the same in this process, in another one, and
 //! on any number of threads.
 
+use crate::length::short_or_full;
 use chaos_scenarios::{campaign, families, trial};
 use std::process::Command;
 
-/// Seeds that are replayed.
-const SEEDS: u64 = 50;
-
 #[test]
-fn fifty_seeds_give_the_same_trace_in_this_process_and_in_another() {
-    for seed in 0..SEEDS {
+fn seeds_give_the_same_trace_in_this_process_and_in_another() {
+    for seed in 0..short_or_full(10, 50) {
         let family = families::turn(seed);
         let scenario = family.scenario(seed);
         let trace = trial::perform(&scenario).trace;

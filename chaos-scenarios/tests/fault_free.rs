@@ -1,5 +1,6 @@
 //! The reference model and the cost counts, on every architecture.
 
+use crate::length::short_or_full;
 use chaos_scenarios::architectures;
 use chaos_scenarios::fault_free::Check;
 use std::ops::Range;
@@ -16,12 +17,12 @@ fn assert_holds(kind: &str, seeds: Range<u64>) {
 
 #[test]
 fn every_architecture_matches_the_reference_model() {
-    assert_holds("reference", 0..60);
+    assert_holds("reference", 0..short_or_full(15, 60));
 }
 
 #[test]
 fn io_and_turns_grow_linearly_in_every_architecture() {
-    assert_holds("cost", 0..3);
+    assert_holds("cost", 0..short_or_full(1, 3));
 }
 
 #[test]

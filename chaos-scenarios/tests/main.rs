@@ -10,6 +10,7 @@ mod documents;
 mod farm;
 mod fault_free;
 mod full_disks;
+mod length;
 mod merge;
 mod regressions;
 mod scenario_files;

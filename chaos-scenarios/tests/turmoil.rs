@@ -3,16 +3,17 @@
 #[path = "support/engine.rs"]
 mod engine;
 
+use crate::length::short_or_full;
 use chaos_scenarios::engines::Engine;
 
 #[test]
-fn a_hundred_seeds_of_clusters() {
-    engine::seeds_hold(Engine::Turmoil, 100);
+fn cluster_seeds_hold() {
+    engine::seeds_hold(Engine::Turmoil, short_or_full(12, 100));
 }
 
 #[test]
-fn twenty_seeds_are_deterministic() {
-    engine::runs_repeat(Engine::Turmoil, 20);
+fn seeds_are_deterministic() {
+    engine::runs_repeat(Engine::Turmoil, short_or_full(3, 20));
 }
 
 #[test]

@@ -39,6 +39,7 @@ fn run_with(project: &Path, test: &str, variables: &[(&str, &str)]) -> (bool, St
         .args(["test", "--quiet", "--offline", "--test", test, "--", "--nocapture"])
         .current_dir(project)
         .env("CARGO_TARGET_DIR", project.join("target"))
+        .envs([("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_INCREMENTAL", "0")])
         .env_remove("RUST_BACKTRACE")
         .envs(variables.iter().copied())
         .output()
@@ -92,6 +93,10 @@ fn what_the_guide_says_happens() {
     let (_, said) = run_with(&project, "forgetful", &variables);
     for section in ["violated: linearizability", "all steps:", "state at 0.0010 s:", "reseeded at"] {
         assert!(said.contains(section), "{section:?} is not in:\n{said}");
+    }
+    // The second example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
+    if !env::var("QUORATE_CAMPAIGN").is_ok_and(|length| length == "full") {
+        return;
     }
     let (holds, said) = run(&project, "log");
     assert!(!holds && said.contains("broken: what was kept is there"), "{said}");
