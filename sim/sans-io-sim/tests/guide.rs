@@ -95,7 +95,7 @@ fn what_the_guide_says_happens() {
         assert!(said.contains(section), "{section:?} is not in:\n{said}");
     }
     // The second example takes two more builds and 10,000 unoptimised runs, so only CI runs it.
-    if !env::var("QUORATE_CAMPAIGN").is_ok_and(|length| length == "full") {
+    if env::var_os("QUORATE_CAMPAIGN").is_none_or(|length| length != "full") {
         return;
     }
     let (holds, said) = run(&project, "log");
