@@ -4,11 +4,15 @@ use super::engine;
 use chaos_scenarios::engines::Engine;
 use chaos_scenarios::engines::subprocess::RunReport;
 use clap::ArgMatches;
+use rustix::time::{ClockId, clock_gettime};
 use std::io::Write as _;
 use std::time::Duration;
 
-/// How much wall-clock time a run may take beyond its scenario's real time before it counts as livelocked.
+/// How much time a run may take beyond its scenario's real time before it counts as livelocked.
 const WATCHDOG_TIMEOUT: Duration = Duration::from_secs(120);
+const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
+/// Ends a deadlocked run, which uses no CPU time, after an hour.
+const WATCHDOG_INTERVALS_MAX: u32 = 3_600;
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let family = super::story(options)?.ok_or("a scenario is required")?;
@@ -16,12 +20,16 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let engine = engine(options)?;
     let scenario =
         engine.adapted(family.scenario(seed)).ok_or("this engine does not support the scenario")?;
-    // Real processes may use up the scenario's whole time before they count as stuck.
-    let phases = scenario.phases;
-    let real_ms = if engine == Engine::Process { phases.safety_ms + phases.liveness_ms } else { 0 };
-    // Simulated time stands still while a task keeps waking itself, so limit the real time.
+    let real_time = Duration::from_millis(scenario.phases.safety_ms + scenario.phases.liveness_ms);
     std::thread::spawn(move || {
-        std::thread::sleep(WATCHDOG_TIMEOUT + Duration::from_millis(real_ms));
+        if engine == Engine::Process {
+            std::thread::sleep(WATCHDOG_TIMEOUT + real_time);
+        } else {
+            wait_until_stuck(|| {
+                std::thread::sleep(WATCHDOG_INTERVAL);
+                Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).expect("CPU time is positive")
+            });
+        }
         eprintln!("the run timed out: a task may be waking itself in a loop");
         std::process::exit(super::CRASHED.into());
     });
@@ -30,4 +38,33 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
     let text = report.to_line().map_err(|error| error.to_string())?;
     writeln!(std::io::stdout().lock(), "{text}").map_err(|error| error.to_string())?;
     Ok(0)
+}
+
+/// Returns once a simulated run counts as stuck. `next_cpu_time` waits for one interval.
+///
+/// Simulated time stands still while a task keeps waking itself. CPU time reveals that loop, whereas wall
+/// time also passes while a busy host runs other processes.
+fn wait_until_stuck(mut next_cpu_time: impl FnMut() -> Duration) {
+    for _ in 0..WATCHDOG_INTERVALS_MAX {
+        if next_cpu_time() >= WATCHDOG_TIMEOUT {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn watchdog_counts_only_the_cpu_time_of_the_run() {
+        for (cpu_percent, expected) in [(100, 120), (10, 1_200), (0, 3_600)] {
+            let mut intervals = 0;
+            wait_until_stuck(|| {
+                intervals += 1;
+                WATCHDOG_INTERVAL * intervals * cpu_percent / 100
+            });
+            assert_eq!(intervals, expected);
+        }
+    }
 }
