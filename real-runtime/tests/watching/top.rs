@@ -66,6 +66,12 @@ impl Terminal {
             thread::sleep(Duration::from_millis(50));
         }
     }
+
+    /// Waits until the program has exited with 0, and `stty` reports that input is echoed again.
+    fn expect_restored(&self) -> String {
+        self.expect("ended with 0");
+        self.expect(" echo echoe ")
+    }
 }
 
 impl Drop for Terminal {
@@ -90,8 +96,8 @@ fn screen_reacts_to_keys_and_terminal_is_restored_on_exit() {
     terminal.expect("found");
     terminal.tmux(&["resize-window", "-x", "100", "-y", "30"]);
     terminal.press(&["q"]);
-    let after = terminal.expect("ended with 0");
-    assert!(!after.contains("found") && after.contains(" echo "), "the terminal is as before: {after}");
+    let after = terminal.expect_restored();
+    assert!(!after.contains("found"), "{after}");
 
     // The shell writes its PID to a file and then execs the program, so that the test can signal
     // it.
@@ -106,8 +112,7 @@ fn screen_reacts_to_keys_and_terminal_is_restored_on_exit() {
     let pid = fs::read_to_string(&file).expect("the shell wrote it");
     let pid = pid.trim().parse().ok().and_then(Pid::from_raw).expect("a process");
     kill_process(pid, Signal::TERM).expect("it runs");
-    let after = terminal.expect("ended with 0");
-    assert!(after.contains(" echo "), "{after}");
+    terminal.expect_restored();
 }
 
 #[test]
