@@ -9,7 +9,5 @@ mod scram;
 
 pub use gate::{Anonymous, PasswordGate};
 pub(crate) use gate::{decision, permissions_under};
-#[cfg(not(madsim))]
-pub use passwords::check_name;
-pub use passwords::{NameError, PasswordFileError, Passwords};
+pub use passwords::{NameError, PasswordFileError, Passwords, check_name};
 pub use scram::{Exchange, METHOD as SCRAM, ScramError};
