@@ -295,21 +295,31 @@ fn configuration(
 
 #[cfg(test)]
 mod tests {
-    use super::{ArchitectureOption, DevArgs, DevNode, Failure, Ipv4Addr, Prepared, TcpListener};
+    use super::{
+        ArchitectureOption, DevArgs, DevNode, Failure, Ipv4Addr, PEER_PORT_OFFSET, Prepared, TcpListener,
+    };
     use quorate_common::config::Config;
     use quorate_common::secret::Secret;
     use std::fs;
+    use std::iter;
+    use std::net::TcpStream;
     use std::os::unix::fs::PermissionsExt as _;
     use std::path::Path;
+    use std::sync::atomic::{AtomicU16, Ordering};
 
     fn prepare(args: &DevArgs) -> Result<Prepared, Failure> {
         super::prepare(args, None)
     }
 
-    /// Arguments for `quorate dev` whose first port was free a moment ago.
+    /// Arguments for `quorate dev` with free ports that no other test gets. They are below the ephemeral range,
+    /// where the closed connections of earlier tests occupy ports for a minute.
     fn args(folder: &Path, nodes: u16) -> DevArgs {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let port = listener.local_addr().expect("bound").port().min(65_000);
+        static NEXT_PORT: AtomicU16 = AtomicU16::new(12_000);
+        // Probe by connecting. A child that another thread is spawning would briefly inherit a listener.
+        let is_free = |port: u16| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err();
+        let port = iter::repeat_with(|| NEXT_PORT.fetch_add(300, Ordering::Relaxed))
+            .find(|first| (*first..first + 5).all(|port| is_free(port) && is_free(port + PEER_PORT_OFFSET)))
+            .expect("the iterator is endless");
         DevArgs { nodes, port, data: folder.join("dev"), ..DevArgs::default() }
     }
 
@@ -430,9 +440,9 @@ mod tests {
     #[test]
     fn port_conflict_is_reported_before_anything_is_written() {
         let folder = tempfile::tempdir().expect("a temporary directory");
-        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let port = taken.local_addr().expect("bound").port();
-        let args = DevArgs { port: port - 100, ..args(folder.path(), 1) };
+        let args = args(folder.path(), 1);
+        let port = args.port + PEER_PORT_OFFSET;
+        let _taken = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a free port");
         let refused = prepare(&args).expect_err("the port is in use").to_string();
         let expected = format!("cannot listen on 127.0.0.1:{port} for node 1: the address is in use");
         assert!(refused.contains(&expected), "{refused}");
