@@ -84,6 +84,7 @@ fn assert_hold(trials: impl Iterator<Item = Trial>) {
 fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader() {
     let own = cluster::all().iter().filter(|family| !family.name.starts_with("cluster/"));
     let trials: Vec<Trial> = own
+        .step_by(short_or_full(4, 1))
         .flat_map(|family| (0..short_or_full(1, SEEDS)).map(move |seed| (family, seed)))
         .filter(|(family, seed)| !needs_others(family, *seed))
         .map(|(family, seed)| run(family, seed))
@@ -110,7 +111,11 @@ fn the_swarm_of_several_nodes_holds() {
 #[test]
 fn single_node_families_hold_on_a_cluster() {
     let others = cluster::all().iter().filter(|family| family.name.starts_with("cluster/"));
-    assert_hold(others.flat_map(|family| (0..short_or_full(1, 3)).map(|seed| run(family, seed))));
+    assert_hold(
+        others
+            .step_by(short_or_full(4, 1))
+            .flat_map(|family| (0..short_or_full(1, 3)).map(|seed| run(family, seed))),
+    );
 }
 
 #[test]
