@@ -116,11 +116,12 @@ pub(crate) fn chaos_with_unoptimised_runtime(madsim: bool) -> Build {
 }
 
 pub(crate) fn release_chaos() -> Build {
-    build("--release -p chaos-scenarios --bin chaos", "release/chaos")
+    build("--release --bin chaos", "release/chaos")
 }
 
+/// With `-p`, dependencies would get other features than in `cargo run --release`, and be built again.
 pub(crate) fn release_quorate() -> Build {
-    build("--release -p real-runtime --bin quorate", "release/quorate")
+    build("--release --bin quorate", "release/quorate")
 }
 
 /// Builds [`release_quorate`] for the target `triple`, and returns its path.

@@ -75,7 +75,7 @@ END
 # Builds nothing, and uses the binaries of this test run.
 cargo() {
     case "$*" in
-    'build --release' | 'build --release -p real-runtime --bin quorate')
+    'build --release' | 'build --release --bin quorate')
         mkdir -p target/release && ln -sf "$QUORATE" target/release/quorate ;;
     'run --release --bin chaos -- '*) chaos "${@:6}" ;;
     'xtask dist')
