@@ -7,6 +7,7 @@ mod addresses;
 mod administration;
 mod alerts;
 mod balancing;
+mod blocked_output;
 mod checking;
 mod devices;
 mod encrypted;

@@ -10,6 +10,7 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Registry;
+use quorate_common::output::dropped_lines;
 use quorate_node::observability::node_metrics::NodeMetrics;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -93,6 +94,11 @@ impl Collector for Scrape {
         let refused =
             counters.refused.iter().map(|(code, count)| ([("code", format!("{code:#04x}"))], *count));
         out.counters("quorate_refused", "Refused client connections, by reason code", refused)?;
+        out.counter(
+            "quorate_log_lines_dropped",
+            "Log lines dropped because of a slow reader",
+            dropped_lines(),
+        )?;
 
         let latency = &view.latency;
         out.histogram(

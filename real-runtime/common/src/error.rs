@@ -1,7 +1,7 @@
 //! The fatal error of a command: a message and an exit status.
 
+use crate::output::write_stderr;
 use std::fmt;
-use std::io::{self, Write as _};
 
 /// A fatal error. Its message is one sentence that states the problem and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ impl Failure {
     /// Writes the message to standard error and exits the process.
     pub fn end(&self) -> ! {
         // If standard error is closed, the exit status still reports the failure.
-        let _ = writeln!(io::stderr(), "quorate: {self}");
+        write_stderr(&format!("quorate: {self}\n"));
         std::process::exit(i32::from(self.status()))
     }
 }

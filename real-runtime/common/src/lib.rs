@@ -13,6 +13,7 @@ pub mod config;
 pub mod error;
 pub mod escape;
 pub mod mosquitto_conf;
+pub mod output;
 pub mod secret;
 pub mod text_file;
 

@@ -55,6 +55,7 @@ pub fn run() -> Result<(), Failure> {
 /// # Errors
 /// If the subcommand fails.
 pub fn run_with_version(version: &'static str) -> Result<(), Failure> {
+    quorate_common::output::install_panic_hook();
     match command().version(version).try_get_matches() {
         Ok(matches) => dispatch(&matches),
         Err(error) => Err(import_mosquitto::advice_for(&error).unwrap_or_else(|| error.exit())),

@@ -1,18 +1,31 @@
 //! Writes the output of a subcommand to standard output.
 
 use quorate_common::error::Failure;
-use std::io::{self, Write as _};
+use quorate_common::output::{self, FlushGuard};
+use std::io;
 
-/// Writes `text` and flushes it. Unlike `print!`, this does not panic if the pipe is closed.
+/// Writes `text`. Unlike `print!`, this does not panic if the pipe is closed.
 pub(super) fn print(text: &str) -> Result<(), Failure> {
-    let mut stdout = io::stdout().lock();
-    stdout
-        .write_all(text.as_bytes())
-        .and_then(|()| stdout.flush())
-        .map_err(|error| Failure::run(format!("cannot write to standard output: {error}")))
+    output::write_stdout(text).map_err(|error| write_failure(&error))
 }
 
 /// Like [`print()`], followed by a line break.
 pub(super) fn print_line(line: &str) -> Result<(), Failure> {
     print(&format!("{line}\n"))
+}
+
+/// See [`output::start_queues`].
+pub(super) fn start_queues(on_dropped: fn(u64)) -> Result<FlushGuard, Failure> {
+    output::start_queues(on_dropped).map_err(|error| {
+        Failure::run(format!("cannot start the log thread: {error}; check the resource limits (ulimit -a)"))
+    })
+}
+
+/// See [`output::flush_stdout`].
+pub(super) fn flush() -> Result<(), Failure> {
+    output::flush_stdout().map_err(|error| write_failure(&error))
+}
+
+fn write_failure(error: &io::Error) -> Failure {
+    Failure::run(format!("cannot write to standard output: {error}"))
 }

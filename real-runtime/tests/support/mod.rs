@@ -110,6 +110,12 @@ impl Running {
         Running { child, lines, errors: channel().1, stderr: String::new() }
     }
 
+    /// Starts `command`, whose output the caller has redirected.
+    pub(crate) fn start_redirected(command: &mut Command) -> Self {
+        let child = command.spawn().expect("the binary was built");
+        Running { child, lines: channel().1, errors: channel().1, stderr: String::new() }
+    }
+
     fn new(mut child: Child) -> Self {
         let lines = lines_of(child.stdout.take().expect("piped"));
         let errors = lines_of(child.stderr.take().expect("piped"));

@@ -10,6 +10,7 @@ use broker_core::event::{Event, IncidentKind};
 use broker_core::ids::ConnId;
 use broker_core::time::WallTime;
 use quorate_common::escape::escape_json;
+use quorate_common::output::EXIT_TIMEOUT;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,12 +20,14 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Capacity of the queue to the writer thread, in lines.
 const QUEUED_MAX: usize = 10_000;
 /// Minimum interval between checks for a renamed or removed file.
 const ROTATION_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks whether the writer thread has ended.
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Handle to the audit log. The default value is disabled and writes nothing.
 #[derive(Debug, Default)]
@@ -68,13 +71,20 @@ impl Audit {
         self.pending_connects.remove(&conn);
     }
 
-    /// Writes a `stopped` line, flushes the queue and joins the writer thread.
+    /// Writes a `stopped` line and flushes the queue. Gives up if the file blocks for seconds.
     pub fn finish(&mut self) {
         self.record("stopped", Value::Null);
         self.lines = None;
-        if let Some(writer) = self.writer.take() {
-            // If the thread panicked, the panic message has already been printed.
-            let _ = writer.join();
+        let Some(writer) = self.writer.take() else { return };
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        while !writer.is_finished() && Instant::now() < deadline {
+            thread::sleep(EXIT_POLL_INTERVAL);
+        }
+        if !writer.is_finished() {
+            tracing::error!(
+                name: "audit_failed", target: "auth",
+                "cannot write the audit log in time, so its last entries are lost; check the disk or the reader of the file"
+            );
         }
     }
 
@@ -227,6 +237,16 @@ mod tests {
         let line = text.lines().nth(1).expect("the line after `started`");
         assert!(line.contains(r"ü\u007f\u0085\u009b2J\\\u202e\u2066\u061c\u2028\udb40\udc41"), "{line}");
         assert_eq!(serde_json::from_str::<Value>(line).expect("an object")["client"], client);
+    }
+
+    #[test]
+    #[cfg(not(madsim))]
+    fn blocked_file_does_not_prevent_exit() {
+        use std::os::fd::AsRawFd as _;
+        let (_reader, pipe) = std::io::pipe().expect("a pipe");
+        let mut audit = Audit::start(format!("/dev/fd/{}", pipe.as_raw_fd()).as_ref()).expect("writable");
+        audit.record("changed", json!({ "what": "x".repeat(1 << 20) }));
+        audit.finish();
     }
 
     #[test]

@@ -1,12 +1,21 @@
 //! Reports the service state to systemd (`Type=notify`). Does nothing if systemd has not requested
 //! notifications.
 
+use quorate_common::output::{EXIT_TIMEOUT, LineQueue};
 use sd_notify::{NotifyState, notify, watchdog_enabled};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Number of reloads in progress.
 static RELOADS: AtomicUsize = AtomicUsize::new(0);
+
+/// Pending notifications: a send blocks while systemd does not read its socket. `None` without systemd,
+/// or if the thread cannot be started.
+static QUEUE: LazyLock<Option<LineQueue>> = LazyLock::new(|| {
+    std::env::var_os("NOTIFY_SOCKET")?;
+    LineQueue::start("systemd", Box::new(send_blocking), |_| {}).ok()
+});
 
 /// Reports that the node is ready to accept clients.
 pub fn ready(status: &str) {
@@ -21,6 +30,14 @@ pub fn status(status: &str) {
 /// Reports that a requested shutdown has begun.
 pub fn stopping() {
     send_state(&[NotifyState::Stopping, NotifyState::Status("disconnecting clients")]);
+}
+
+/// Waits a limited time for pending notifications, before the process exits.
+#[doc(hidden)]
+pub fn flush() {
+    if let Some(queue) = &*QUEUE {
+        queue.flush(EXIT_TIMEOUT);
+    }
 }
 
 /// Sends periodic watchdog pings to show that this task's thread is responsive. Returns immediately
@@ -65,7 +82,15 @@ impl Drop for Reload {
 }
 
 fn send_state(states: &[NotifyState<'_>]) {
-    if let Err(error) = notify(states) {
+    let message = states.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    match &*QUEUE {
+        Some(queue) => queue.push(&message),
+        None => send_blocking(&message),
+    }
+}
+
+fn send_blocking(message: &str) {
+    if let Err(error) = notify(&[NotifyState::Custom(message)]) {
         tracing::warn!(
             name: "systemd_not_told", target: "node",
             %error, "cannot notify systemd of the service state; check `NotifyAccess` in the unit"

@@ -7,7 +7,7 @@ use broker_core::ids::NodeId;
 use broker_core::membership::{Change, Directory, Member};
 use quorate_common::config::replica_count;
 use quorate_common::error::Failure;
-use std::io::{self, Write as _};
+use quorate_common::output::write_stderr;
 use tokio::sync::oneshot;
 
 /// Adds the joining `nodes` that are not members yet, and sets the replica count. Waits until all
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 pub(super) async fn reconcile(nodes: Vec<DevNode>, replicas: Option<u8>, joins_printed: oneshot::Sender<()>) {
     if let Err(failure) = try_reconcile(nodes, replicas, joins_printed).await {
         // Not fatal: the other nodes keep running, and the operator can retry.
-        let _ = writeln!(io::stderr(), "cannot set up the members and replicas of the cluster: {failure}");
+        write_stderr(&format!("cannot set up the members and replicas of the cluster: {failure}\n"));
     }
 }
 

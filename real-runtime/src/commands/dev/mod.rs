@@ -12,11 +12,13 @@ pub use args::DevArgs;
 pub(super) use args::command;
 pub(super) use dashboards::{dashboards, data_dirs};
 
+use crate::commands::output::start_queues;
 use crate::commands::prepare::ADMIN_TOKEN_FILE;
 use crate::commands::runtime;
 use clap::ArgMatches;
 use layout::Prepared;
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 use quorate_node::os::signals::StopSignals;
 use std::path::PathBuf;
 use supervise::{Supervisor, Task};
@@ -41,6 +43,11 @@ pub fn run(args: &DevArgs) -> Result<(), Failure> {
 fn run_with_replicas(args: &DevArgs, replicas: Option<u8>) -> Result<(), Failure> {
     let program = program()?;
     let Prepared { nodes, lock: _lock } = layout::prepare(args, replicas)?;
+    let _flush_at_exit = start_queues(|count| {
+        write_stderr(&format!(
+            "dropped {count} log lines, because standard error was not read fast enough\n"
+        ));
+    })?;
     runtime::current_thread()?.block_on(async {
         let signals = StopSignals::install().map_err(|error| runtime::signals_failure(&error))?;
         let is_replicated = layout::is_replicated(args);

@@ -3,11 +3,12 @@
 use super::layout::DevNode;
 use crate::commands::output::print_line;
 use quorate_common::error::Failure;
+use quorate_common::output::write_stderr;
 use quorate_node::node::run::ShutdownSignal as _;
 use quorate_node::os::child::{Child, ChildEvent};
 use quorate_node::os::signals::StopSignals;
 use std::future::Future;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -143,8 +144,7 @@ impl Supervisor {
                     let Poll::Ready(event) = child.poll_event(context) else { return Ok(()) };
                     match event {
                         ChildEvent::Logged(line) => {
-                            // A closed stderr is no reason to exit.
-                            let _ = writeln!(io::stderr(), "node {number}: {line}");
+                            write_stderr(&format!("node {number}: {line}\n"));
                         }
                         ChildEvent::Said(line) => self.on_stdout_line(index, pid, &line)?,
                         ChildEvent::Ended(how) => {
@@ -260,11 +260,7 @@ impl Supervisor {
         stopping.killed = true;
         for supervised in &mut self.nodes {
             if let ChildState::Running(child) = &mut supervised.state {
-                let _ = writeln!(
-                    io::stderr(),
-                    "node {} did not stop in time; killing it",
-                    supervised.node.number
-                );
+                write_stderr(&format!("node {} did not stop in time; killing it\n", supervised.node.number));
                 warn_if_signal_failed(child.kill());
             }
         }
@@ -311,6 +307,6 @@ impl Future for Supervisor {
 /// EOF on stdin.
 fn warn_if_signal_failed(result: io::Result<()>) {
     if let Err(error) = result {
-        let _ = writeln!(io::stderr(), "cannot signal a node to stop: {error}");
+        write_stderr(&format!("cannot signal a node to stop: {error}\n"));
     }
 }

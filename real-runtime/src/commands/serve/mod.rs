@@ -18,7 +18,7 @@ pub use args::ServeArgs;
 pub(super) use args::command;
 pub(super) use dry_run::{DryRunReport, dry_run};
 
-use crate::commands::output::print_line;
+use crate::commands::output::{self, print_line};
 use crate::commands::runtime::{signals_failure, start_failure};
 use broker_core::ids::NodeId;
 use clap::ArgMatches;
@@ -74,6 +74,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// # Errors
 /// If startup fails, which changes nothing on disk, or if the node stops because of an error.
 pub fn run(args: &ServeArgs) -> Result<(), Failure> {
+    let _flush_at_exit = output::start_queues(report_dropped_lines)?;
     let (mut config, extra) = load_config(args)?;
     log::start(&config.log);
     // Joining nodes must inherit the configured limits, so copy the configuration before the limits
@@ -98,7 +99,15 @@ pub fn run(args: &ServeArgs) -> Result<(), Failure> {
     let result = runtime.block_on(serving);
     // Do not wait for running password checks, whose results are no longer needed.
     runtime.shutdown_background();
+    systemd::flush();
     result
+}
+
+fn report_dropped_lines(dropped: u64) {
+    tracing::error!(
+        name: "log_lines_dropped", target: "node",
+        dropped, "dropped log lines, because standard error was not read fast enough; check its reader"
+    );
 }
 
 /// File descriptor budgets for connections beyond `connections_max`.
@@ -285,6 +294,7 @@ async fn serve(
     }
     lines.extend(dashboard_lines);
     lines.iter().try_for_each(|line| print_line(line))?;
+    output::flush()?;
     systemd::ready(if config.cluster.is_some() { "waiting for the other members" } else { SERVING });
     spawn_local(systemd::run_watchdog());
     production::start_socket_tasks(&node, config.net.io_threads_max.into());

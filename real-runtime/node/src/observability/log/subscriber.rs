@@ -3,6 +3,7 @@
 use super::recent::{Recent, name_of};
 use quorate_common::config::{LogFormat, LogLevel, LogOptions};
 use quorate_common::escape::{escape_json, plain};
+use quorate_common::output::write_stderr;
 use std::fmt;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,10 +39,9 @@ struct Control {
 pub fn start(options: &LogOptions) {
     let is_json = Arc::new(AtomicBool::new(options.format == LogFormat::Json));
     let (filter, handle) = reload::Layer::new(targets(options.level));
-    // Ignore write errors, such as a closed pipe. The layer would report them on standard error
-    // too, and panic when that write fails.
+    // The layer would report its own errors with `eprintln!`, which can block or panic.
     let lines = layer()
-        .with_writer(io::stderr)
+        .with_writer(|| Stderr)
         .with_ansi(false)
         .log_internal_errors(false)
         .event_format(LineFormat::new(is_json.clone()));
@@ -64,6 +64,20 @@ pub fn change(options: &LogOptions) {
 /// Builds the filter for `level`. Each log area in the configuration is a `tracing` target.
 fn targets(level: LogLevel) -> Targets {
     Targets::new().with_default(level.rest()).with_targets(level.areas())
+}
+
+/// Adapts [`write_stderr`] to the layer, which passes each line in one call.
+struct Stderr;
+
+impl io::Write for Stderr {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        write_stderr(&String::from_utf8_lossy(line));
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Formats an event as text or JSON, depending on the current setting.
