@@ -2,4 +2,5 @@
 
 mod commands;
 pub(crate) mod nodes;
+mod probes;
 mod routes;

@@ -2,18 +2,21 @@
 
 use super::access_control::{Peer, SharedGuard};
 use super::cluster::Cluster;
+use super::response::Body;
 use super::socket::{self, SocketFile};
 use super::state::Server;
 use super::trace_stream;
 use super::v1::{self, Router};
-use hyper::Request;
+use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
+use hyper::{Request, Response};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use quorate_common::config::{Config, ExtraOptions};
 use quorate_common::secret::Secret;
 use quorate_node::production::{ProductionNet, ProductionNode};
+use quorate_node::transport::connection_slots::{ConnectionSlots, Protection};
 use quorate_node::transport::{Listener, Stream};
 use std::convert::Infallible;
 use std::io;
@@ -23,8 +26,8 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
-/// Maximum number of concurrent connections per listener.
-const CONNECTIONS_MAX: usize = 64;
+/// Maximum size of a connection's read buffer, and thus of a request's headers.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// Timeout for reading the request headers.
 const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time a connection is shut down gracefully, and the client has to reconnect.
@@ -59,7 +62,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     for mut listener in listeners {
         let accept =
             async move || listener.accept().await.map(|(stream, from)| (stream, Peer::Network(from)));
-        spawn_local(serve(accept, server.clone(), router.clone()));
+        spawn_local(serve(accept, net.slots_per_listener(), server.clone(), router.clone()));
     }
     let (listener, file) = socket::bind(&server.config.data)
         .inspect_err(|error| {
@@ -75,19 +78,20 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
         Ok((stream, Peer::Socket { uid }))
     };
-    spawn_local(serve(accept, server, router));
+    spawn_local(serve(accept, net.slots_per_listener(), server, router));
     Some(file)
 }
 
 /// Serves the connections that `accept` returns. Never returns.
 async fn serve<S: Stream>(
     mut accept: impl AsyncFnMut() -> io::Result<(S, Peer)>,
+    connections_max: usize,
     server: Rc<Server>,
     router: Rc<Router>,
 ) {
-    // Each connection holds a clone, so the reference count is the number of connections plus one.
-    let slots = Rc::new(());
+    let mut slots = ConnectionSlots::new(connections_max);
     loop {
+        slots.evict_excess().await;
         let (stream, peer) = match accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -97,44 +101,64 @@ async fn serve<S: Stream>(
                 continue;
             }
         };
-        if Rc::strong_count(&slots) > CONNECTIONS_MAX {
-            tracing::debug!(
-                name: "monitoring_full", target: "monitoring",
-                "closed a monitoring connection: the limit of {CONNECTIONS_MAX} connections is reached; close unused dashboards"
-            );
-            continue;
-        }
-        let (slot, server, router) = (slots.clone(), server.clone(), router.clone());
-        spawn_local(async move {
-            let _slot = slot;
-            let service = service_fn(|request: Request<Incoming>| {
-                let (server, router) = (server.clone(), router.clone());
-                async move {
-                    Ok::<_, Infallible>(match Router::serves(request.uri().path()) {
-                        true => router.dispatch(request, peer).await,
-                        false => server.route(&request, peer).await,
-                    })
-                }
-            });
-            let mut connection = pin!(
-                http1::Builder::new()
-                    .timer(TokioTimer::new())
-                    .header_read_timeout(HEADER_READ_TIMEOUT)
-                    .serve_connection(TokioIo::new(stream), service)
-            );
-            let result = match timeout(CONNECTION_LIFETIME_MAX, connection.as_mut()).await {
-                Ok(result) => result,
-                Err(_) => {
-                    connection.as_mut().graceful_shutdown();
-                    timeout(LAST_RESPONSE_TIMEOUT, connection).await.unwrap_or(Ok(()))
-                }
-            };
-            if let Err(error) = result {
-                tracing::debug!(
-                    name: "monitoring_connection_lost", target: "monitoring",
-                    "a monitoring connection failed: {error}"
-                );
-            }
-        });
+        let address = match peer {
+            Peer::Network(from) => Some(from.ip()),
+            Peer::Socket { .. } => None,
+        };
+        let protection = Protection::default();
+        let task =
+            spawn_local(serve_connection(stream, peer, protection.clone(), server.clone(), router.clone()));
+        slots.insert(task.abort_handle(), address, protection);
     }
+}
+
+async fn serve_connection<S: Stream>(
+    stream: S,
+    peer: Peer,
+    protection: Protection,
+    server: Rc<Server>,
+    router: Rc<Router>,
+) {
+    let service = service_fn(|request| respond(request, peer, &protection, &server, &router));
+    let mut connection = pin!(
+        http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEADER_READ_TIMEOUT)
+            .max_buf_size(BUFFER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service)
+    );
+    let result = match timeout(CONNECTION_LIFETIME_MAX, connection.as_mut()).await {
+        Ok(result) => result,
+        Err(_) => {
+            connection.as_mut().graceful_shutdown();
+            timeout(LAST_RESPONSE_TIMEOUT, connection).await.unwrap_or(Ok(()))
+        }
+    };
+    if let Err(error) = result {
+        tracing::debug!(
+            name: "monitoring_connection_lost", target: "monitoring",
+            "a monitoring connection failed: {error}"
+        );
+    }
+}
+
+/// Answers a request. An authorized one protects its connection from eviction until the response ends.
+async fn respond(
+    request: Request<Incoming>,
+    peer: Peer,
+    protection: &Protection,
+    server: &Rc<Server>,
+    router: &Rc<Router>,
+) -> Result<Response<Body>, Infallible> {
+    let guard = server.guard.borrow().role(request.headers(), peer).is_ok().then(|| protection.guard());
+    let response = match Router::serves(request.uri().path()) {
+        true => router.clone().dispatch(request, peer).await,
+        false => server.route(&request, peer).await,
+    };
+    // The body owns the guard through this closure. `map_frame` would lose the content length.
+    let hold_guard = move |never| {
+        let _guard = &guard;
+        never
+    };
+    Ok(response.map(|body| -> Body { Box::pin(body.map_err(hold_guard)) }))
 }

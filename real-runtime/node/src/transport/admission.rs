@@ -162,7 +162,7 @@ impl Drop for Permit {
 
 /// The key under which `address` is counted. IPv6 addresses are grouped by /64 prefix, because a
 /// provider assigns at least a /64 to each customer.
-fn address_key(address: IpAddr) -> IpAddr {
+pub(super) fn address_key(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() >> 64 << 64)),

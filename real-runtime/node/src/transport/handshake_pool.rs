@@ -1,6 +1,7 @@
 //! Runs the PROXY, TLS or WebSocket handshakes of a listener concurrently, so that a slow peer does
 //! not block the others.
 
+use super::connection_slots::{ConnectionSlots, Protection};
 use super::{Listener, RejectedConnection};
 use std::cell::Cell;
 use std::fmt;
@@ -27,6 +28,8 @@ pub(super) struct HandshakeLimits {
     pub(super) concurrent_max: usize,
     /// The handshake timeout.
     pub(super) handshake_timeout: Duration,
+    /// Whether a new connection evicts an old handshake at the limit, instead of waiting.
+    pub(super) evicts: bool,
 }
 
 pub(super) type HandshakeResult<T> = io::Result<(T, SocketAddr)>;
@@ -37,6 +40,8 @@ pub(super) struct HandshakePool<L: Listener, T> {
     limits: HandshakeLimits,
     running: JoinSet<HandshakeResult<T>>,
     is_under_load: Rc<Cell<bool>>,
+    /// Set if handshakes are evicted at the limit.
+    slots: Option<ConnectionSlots>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -54,7 +59,8 @@ enum Next<S, T> {
 
 impl<L: Listener, T: 'static> HandshakePool<L, T> {
     pub(super) fn new(listener: L, limits: HandshakeLimits) -> Self {
-        HandshakePool { listener, limits, running: JoinSet::new(), is_under_load: Rc::default() }
+        let slots = limits.evicts.then(|| ConnectionSlots::new(limits.concurrent_max));
+        HandshakePool { listener, limits, running: JoinSet::new(), is_under_load: Rc::default(), slots }
     }
 
     /// The listener that accepts the connections.
@@ -87,32 +93,42 @@ impl<L: Listener, T: 'static> HandshakePool<L, T> {
             self.is_under_load.set(2 * self.running.len() >= self.limits.concurrent_max);
             match self.poll_next().await {
                 Next::Completed(Ok(done)) => return done,
+                // The handshake was evicted.
+                Next::Completed(Err(error)) if error.is_cancelled() => {}
                 Next::Completed(Err(error)) => return Err(io::Error::other(error)),
                 Next::Accepted(accepted) => {
                     let (stream, peer) = accepted?;
                     let handshake = begin(stream, peer)?;
                     let (handshake_timeout, is_under_load) =
                         (self.limits.handshake_timeout, self.is_under_load.clone());
-                    self.running.spawn_local(async move {
+                    let task = self.running.spawn_local(async move {
                         let done = with_timeout(handshake, handshake_timeout, &is_under_load).await;
                         done.map_err(|error| {
                             io::Error::other(RejectedConnection { peer, why: error.to_string() })
                         })
                     });
+                    if let Some(slots) = &mut self.slots {
+                        slots.insert(task, Some(peer.ip()), Protection::default());
+                    }
                 }
             }
         }
     }
 
     async fn poll_next(&mut self) -> Next<L::Stream, T> {
-        let HandshakePool { listener, running, limits, .. } = self;
-        let mut accepting = pin!(listener.accept());
+        let HandshakePool { listener, running, limits, slots, .. } = self;
+        let mut accepting = pin!(async {
+            if let Some(slots) = slots {
+                slots.evict_excess().await;
+            }
+            listener.accept().await
+        });
         poll_fn(|context| {
             if let Poll::Ready(Some(done)) = running.poll_join_next(context) {
                 return Poll::Ready(Next::Completed(done));
             }
             // At the limit, stop accepting. The next handshake to finish wakes this task.
-            if running.len() >= limits.concurrent_max {
+            if !limits.evicts && running.len() >= limits.concurrent_max {
                 return Poll::Pending;
             }
             accepting.as_mut().poll(context).map(Next::Accepted)
@@ -139,4 +155,49 @@ async fn with_timeout<T, E>(
         }
     }
     Err(HandshakeFailure::TimedOut)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, HANDSHAKES_MAX, HandshakeLimits, HandshakePool, Listener, SocketAddr, io};
+    use std::future::pending;
+    use tokio::io::{Empty, empty};
+    use tokio::runtime::{Builder, LocalOptions};
+
+    /// A listen backlog whose connections come from descending ports, down to 0.
+    struct Backlog(u16);
+
+    impl Listener for Backlog {
+        type Stream = Empty;
+
+        fn local_addr(&self) -> io::Result<SocketAddr> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        async fn accept(&mut self) -> io::Result<(Empty, SocketAddr)> {
+            let Some(port) = self.0.checked_sub(1) else { return pending().await };
+            self.0 = port;
+            Ok((empty(), ([127, 0, 0, 1], port).into()))
+        }
+    }
+
+    #[test]
+    fn eviction_reaches_the_end_of_a_stalled_backlog_before_any_timeout() {
+        let runtime = Builder::new_current_thread()
+            .enable_time()
+            .start_paused(true)
+            .build_local(LocalOptions::default());
+        let handshake_timeout = Duration::from_secs(10);
+        let limits = HandshakeLimits { concurrent_max: HANDSHAKES_MAX, handshake_timeout, evicts: true };
+        let mut pool = HandshakePool::new(Backlog(1_024), limits);
+        let handshake = |peer: SocketAddr| async move {
+            match peer.port() {
+                0 => Ok::<_, io::Error>(((), peer)),
+                _ => pending().await,
+            }
+        };
+        let first = runtime.expect("a runtime").block_on(pool.next(|_, peer| Ok(handshake(peer))));
+        assert_eq!(first.expect("no handshake times out").1.port(), 0);
+        assert!(pool.in_progress() <= HANDSHAKES_MAX + 1);
+    }
 }

@@ -11,6 +11,8 @@ mod tcp;
 #[cfg(not(madsim))]
 pub mod bridge_dialer;
 #[cfg(not(madsim))]
+pub mod connection_slots;
+#[cfg(not(madsim))]
 mod handshake_pool;
 #[cfg(not(madsim))]
 pub mod host_header;

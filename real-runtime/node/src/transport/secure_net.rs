@@ -36,6 +36,7 @@ pub struct SecureNet<N> {
     net: N,
     keys: Keys,
     handshakes_max: usize,
+    evicts_handshakes: bool,
     /// Admission control for plaintext clients and for TLS clients.
     admissions: (Admission, Admission),
     /// The networks of trusted proxies in front of the client listeners.
@@ -53,6 +54,7 @@ impl<N: Net> SecureNet<N> {
             net,
             keys,
             handshakes_max: HANDSHAKES_MAX,
+            evicts_handshakes: false,
             admissions: Default::default(),
             proxies: Rc::default(),
             proxy_login: LoginPolicy::default(),
@@ -86,6 +88,19 @@ impl<N: Net> SecureNet<N> {
         let proxy_login =
             if listener.protocol.is_encrypted() { LoginPolicy::default() } else { listener.login };
         SecureNet { source: listener.source, proxy_login, ..self.with_proxies(&listener.proxies) }
+    }
+
+    /// Binds monitoring addresses next. Load balancers probe them without a PROXY header, and must not
+    /// be locked out by the limits on MQTT clients or by stalled handshakes.
+    #[doc(hidden)]
+    pub fn for_monitoring(self) -> Self {
+        SecureNet { admissions: Default::default(), evicts_handshakes: true, ..self.with_proxies(&[]) }
+    }
+
+    /// Maximum number of concurrent handshakes of a listener, and of connections of a monitoring listener.
+    #[doc(hidden)]
+    pub fn slots_per_listener(&self) -> usize {
+        self.handshakes_max
     }
 
     /// The admission control of the client listeners.
@@ -171,7 +186,11 @@ impl<N: Net> SecureNet<N> {
     }
 
     fn limits(&self, handshake_timeout: Duration) -> HandshakeLimits {
-        HandshakeLimits { concurrent_max: self.handshakes_max, handshake_timeout }
+        HandshakeLimits {
+            concurrent_max: self.handshakes_max,
+            handshake_timeout,
+            evicts: self.evicts_handshakes,
+        }
     }
 
     fn tls_listener(

@@ -114,8 +114,7 @@ async fn try_bind_all<N: Net + Clone>(
     }
     let mut monitoring = Vec::new();
     if let Some(MonitoringOptions { listen, listen_tls, .. }) = &config.monitoring {
-        // Load balancers query these ports directly, without a PROXY header.
-        let net = &net.clone().with_proxies(&[]);
+        let net = &net.clone().for_monitoring();
         let plain = bind(net, listen, "`monitoring.listen`", async |addr| net.bind(addr).await).await?;
         monitoring.extend(plain.into_iter().map(|listener| ("http", listener)));
         let bind_one = async |addr| net.bind_for_clients(addr, handshake_timeout).await;

@@ -133,7 +133,12 @@ fn reserve_file_descriptors(config: &mut Config, extra: &ExtraOptions) -> Reserv
     let Some(files) = files else { return ReservedDescriptors { refused: None, handshakes: HANDSHAKES_MAX } };
     let peers_use_tls = config.cluster.as_ref().is_some_and(|cluster| cluster.ca.is_some());
     let clients: usize = Listeners::new(config, &extra.listener).iter().map(handshake_pools).sum();
-    let listeners = clients + usize::from(peers_use_tls);
+    // The connections of a monitoring listener count as one pool, and its TLS handshakes as another.
+    let monitoring = config
+        .monitoring
+        .as_ref()
+        .map_or(0, |options| listener_count(&options.listen) + 2 * listener_count(&options.listen_tls));
+    let listeners = clients + monitoring + usize::from(peers_use_tls);
     let eighth = usize::try_from(files / 8).unwrap_or(usize::MAX);
     let handshakes = HANDSHAKES_MAX.min(eighth / listeners.max(1));
     let share = FdBudget::new(files - (handshakes * listeners) as u64, config.cluster.is_some());
