@@ -3,6 +3,7 @@
 mod backup;
 mod cluster;
 mod listeners;
+mod password_cost;
 mod reload;
 mod single_node;
 

@@ -1,14 +1,15 @@
 //! The hash formats supported in a password file: Argon2id and SCRAM-SHA-256, written by `quorate
 //! passwd`, and the two formats written by `mosquitto_passwd`.
 
+use super::argon2_memory::hash_into;
 use super::scram::{METHOD, Verifier};
-use argon2::password_hash::phc::PasswordHash;
-use argon2::{Algorithm, Argon2, Block, Params, Version};
+use argon2::password_hash::phc::{Output, ParamsString, PasswordHash, Salt};
+use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pbkdf2::pbkdf2_hmac;
 use sha2::{Digest as _, Sha512};
-use std::cell::RefCell;
+use std::error::Error;
 use subtle::ConstantTimeEq as _;
 
 /// The Argon2 version assumed if a hash does not state one: the original version 1.0.
@@ -91,11 +92,19 @@ impl StoredHash {
     }
 }
 
-thread_local! {
-    /// Argon2's working memory, 19 MiB by default. It is reused for the thread's next check,
-    /// because freeing it each time fragments the heap and the allocator does not return the space
-    /// to the OS.
-    static BLOCKS: RefCell<Vec<Block>> = const { RefCell::new(Vec::new()) };
+/// Hashes `password` with Argon2id, the default parameters and a random salt.
+pub(super) fn new_argon2(password: &[u8]) -> Result<PasswordHash, Box<dyn Error>> {
+    let (mut salt, mut output) = ([0; Salt::RECOMMENDED_LENGTH], [0; Params::DEFAULT_OUTPUT_LEN]);
+    getrandom::fill(&mut salt)?;
+    let argon2 = Argon2::default();
+    hash_into(&argon2, password, &salt, &mut output)?;
+    Ok(PasswordHash {
+        algorithm: Algorithm::default().ident(),
+        version: Some(Version::default().into()),
+        params: ParamsString::try_from(argon2.params())?,
+        salt: Some(Salt::new(&salt)?),
+        hash: Some(Output::new(&output)?),
+    })
 }
 
 /// Whether `password` matches `hash`. `None` if the hash is incomplete or its parameters are
@@ -104,29 +113,29 @@ fn verify_argon2(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
     let (salt, expected) = (hash.salt.as_ref()?, hash.hash.as_ref()?.as_bytes());
     let version = Version::try_from(hash.version?).ok()?;
     let params = Params::try_from(hash).ok()?;
-    let count = params.block_count();
     let argon2 = Argon2::new(Algorithm::Argon2id, version, params);
     let mut computed = vec![0; expected.len()];
-    BLOCKS.with_borrow_mut(|blocks| {
-        if blocks.len() < count {
-            // Allocate fallibly: the hash's parameters may demand more memory than is available.
-            blocks.try_reserve_exact(count - blocks.len()).ok()?;
-            blocks.resize(count, Block::new());
-        }
-        argon2.hash_password_into_with_memory(password, salt, &mut computed, &mut blocks[..count]).ok()
-    })?;
+    hash_into(&argon2, password, salt, &mut computed).ok()?;
     Some(computed.ct_eq(expected).into())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::StoredHash;
+    use super::{Argon2, StoredHash, new_argon2};
+    use argon2::password_hash::PasswordHasher as _;
 
     /// Written by `mosquitto_passwd` of mosquitto 2.0 for the password `secret`.
     const BY_MOSQUITTO: [&str; 2] = [
         "$7$101$a+ay5v6FsZHXpS8N$fjgTqmXxL7qPoZWCi/ANy3QmIQQ/5aDPKn858gnHbHRpEM28uEn4dM9GdtFEq/E6MKa4WtpPpZ7fS0SrVgcuUQ==",
         "$6$PdCs/Zj+uNslmrSk$LtoWlYWjJzRJB/sa2QLkjg+OFvT8NnKXLvMvY70pU5QIHqiAuOfBoWQgfDav7UpIbbxRzx3LeUIMngI3dFuG7g==",
     ];
+
+    #[test]
+    fn new_hash_equals_that_of_the_argon2_crate() {
+        let hash = new_argon2(b"secret").expect("a hash");
+        let salt = hash.salt.expect("a salt");
+        assert_eq!(Argon2::default().hash_password_with_salt(b"secret", &salt), Ok(hash));
+    }
 
     #[test]
     fn passwords_from_mosquitto_are_checked() {

@@ -1,5 +1,6 @@
 //! Client authentication: anonymous access, or a password file.
 
+mod argon2_memory;
 mod gate;
 mod hashes;
 mod password_cache;

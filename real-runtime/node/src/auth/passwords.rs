@@ -4,12 +4,9 @@
 //! Edits preserve empty lines and comment lines, which begin with `#`. The file is replaced
 //! atomically, so neither a crash nor a concurrent reader can observe a partial file.
 
-use super::hashes::StoredHash;
+use super::hashes::{StoredHash, new_argon2};
 use super::password_line;
 use super::scram::{Exchange, METHOD, ScramError, Verifier};
-use argon2::Argon2;
-use argon2::password_hash::PasswordHasher as _;
-use argon2::password_hash::phc::PasswordHash;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -268,9 +265,7 @@ fn is_entry_of(line: &str, user: &str) -> bool {
 }
 
 fn hash(password: &[u8]) -> Result<String, PasswordFileError> {
-    let hashed: PasswordHash = Argon2::default()
-        .hash_password(password)
-        .map_err(|error| PasswordFileError::Hash(error.to_string()))?;
+    let hashed = new_argon2(password).map_err(|error| PasswordFileError::Hash(error.to_string()))?;
     Ok(hashed.to_string())
 }
 
