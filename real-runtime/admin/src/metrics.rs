@@ -27,15 +27,23 @@ pub(crate) struct AlertMetrics {
     pub(crate) certificates: Vec<(String, u64)>,
 }
 
+/// The state of the password cache.
+#[derive(Debug)]
+pub(crate) struct PasswordCacheMetrics {
+    pub(crate) users: u64,
+    pub(crate) misses: u64,
+}
+
 /// Renders the metrics in the Prometheus text format.
 pub(crate) fn text(
     node: NodeMetrics,
     health: Health,
     bridges: Vec<BridgeStatus>,
     alert_metrics: AlertMetrics,
+    password_cache: PasswordCacheMetrics,
 ) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(Scrape { node, health, bridges, alert_metrics }));
+    registry.register_collector(Box::new(Scrape { node, health, bridges, alert_metrics, password_cache }));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).expect("writing to a String cannot fail");
     text
@@ -47,6 +55,7 @@ struct Scrape {
     health: Health,
     bridges: Vec<BridgeStatus>,
     alert_metrics: AlertMetrics,
+    password_cache: PasswordCacheMetrics,
 }
 
 impl Collector for Scrape {
@@ -94,6 +103,9 @@ impl Collector for Scrape {
         let refused =
             counters.refused.iter().map(|(code, count)| ([("code", format!("{code:#04x}"))], *count));
         out.counters("quorate_refused", "Refused client connections, by reason code", refused)?;
+        let PasswordCacheMetrics { users, misses } = self.password_cache;
+        out.gauge("quorate_password_cache_users", "Users whose password is cached", users)?;
+        out.counter("quorate_password_cache_misses", "Logins queued for a slow password check", misses)?;
         out.counter(
             "quorate_log_lines_dropped",
             "Log lines dropped because of a slow reader",

@@ -110,6 +110,23 @@ impl<N: Net + Clone + 'static> Cluster<N> {
         Gathered { has_all_members: responses.len() == results.len(), responses }
     }
 
+    /// Runs a call that only reads on one other member.
+    pub(super) async fn read_one<C: MemberCall>(
+        &self,
+        node: NodeId,
+        request: &C,
+    ) -> Result<C::Response, String> {
+        let link = self.member_links().remove(&node).ok_or("the node is not a member")?;
+        let json = to_json(request).to_string();
+        decode_response(&self.call_member(node, &link, C::NAME, &json, READ_TIMEOUT).await?)
+    }
+
+    /// The other members to which this node has a link.
+    pub(super) fn connected_peers(&self) -> Vec<NodeId> {
+        let links = self.member_links().into_iter();
+        links.filter(|(node, link)| link.is_connected && *node != self.own).map(|(node, _)| node).collect()
+    }
+
     /// Whether the members keep their own sessions and their own copies of the retained messages.
     pub(super) fn is_federated(&self) -> bool {
         self.membership.is_some() && !self.node.borrow().health().has_quorums()

@@ -27,6 +27,7 @@ mod trace_stream;
 mod v1;
 
 pub use access::calls::ReloadFiles;
+pub use access::password_tags::PasswordTagSync;
 pub use access_control::{Guard, SharedGuard};
 pub use balancing::ROUND_INTERVAL;
 pub use server::start;

@@ -6,7 +6,7 @@ use super::response::{Body, respond, text, with_headers};
 use super::state::Server;
 use super::trace_stream;
 use crate::dashboard;
-use crate::metrics::{self, AlertMetrics};
+use crate::metrics::{self, AlertMetrics, PasswordCacheMetrics};
 use broker_core::internal::base::collect::CollectBTree as _;
 use bytes::Bytes;
 use hyper::Request;
@@ -77,7 +77,17 @@ impl Server {
         let mut node = self.cluster.node().borrow_mut();
         let alerts = node.alert_tracker().active().map(|alert| alert.alert).collect_btree();
         let alert_metrics = AlertMetrics { alerts, certificates: self.certificates() };
-        let text = metrics::text(node.metrics(), node.health(), node.bridge_statuses(), alert_metrics);
+        let password_cache = PasswordCacheMetrics {
+            users: node.password_cache().map_or(0, |cache| cache.users() as u64),
+            misses: node.password_cache_misses(),
+        };
+        let text = metrics::text(
+            node.metrics(),
+            node.health(),
+            node.bridge_statuses(),
+            alert_metrics,
+            password_cache,
+        );
         respond(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text.into())
     }
 

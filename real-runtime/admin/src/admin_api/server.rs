@@ -1,5 +1,6 @@
 //! The HTTP server of a node: startup, the accept loop and connection limits.
 
+use super::access::password_tags::PasswordTagSync;
 use super::access_control::{Peer, SharedGuard};
 use super::cluster::Cluster;
 use super::response::Body;
@@ -41,7 +42,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Spawns a server task for each listener and for the admin socket. The tasks run until the runtime
 /// shuts down. The caller must hold the lock on the data directory.
 ///
-/// Returns the socket's file, or `None` if the socket cannot be created.
+/// Returns the socket's file, unless the socket cannot be created, and the handle for sharing password tags.
 pub fn start<L: Listener<Stream: Stream> + 'static>(
     node: &ProductionNode,
     net: &ProductionNet,
@@ -50,13 +51,14 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     secret: Secret,
     guard: SharedGuard,
     listeners: Vec<L>,
-) -> Option<SocketFile> {
+) -> (Option<SocketFile>, Rc<PasswordTagSync>) {
     node.borrow_mut().set_data_dir(config.data.clone());
-    let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret);
+    let cluster = Cluster::new(node.clone(), net, config.cluster.as_ref(), secret.clone());
     v1::start_member(node, cluster.own_id().0);
     let (keys, config, extra) = (net.keys().clone(), config.clone(), extra.clone());
     let server = Rc::new(Server { cluster, guard, keys, config, extra });
     super::access::start(&server);
+    let password_tags = PasswordTagSync::start(&server, secret);
     super::balancing::start(&server);
     let router = Rc::new(Router::new(server.clone()));
     for mut listener in listeners {
@@ -64,6 +66,10 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
             async move || listener.accept().await.map(|(stream, from)| (stream, Peer::Network(from)));
         spawn_local(serve(accept, net.slots_per_listener(), server.clone(), router.clone()));
     }
+    (serve_socket(net.slots_per_listener(), server, router), password_tags)
+}
+
+fn serve_socket(connections_max: usize, server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
     let (listener, file) = socket::bind(&server.config.data)
         .inspect_err(|error| {
             tracing::warn!(
@@ -78,7 +84,7 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
         let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
         Ok((stream, Peer::Socket { uid }))
     };
-    spawn_local(serve(accept, net.slots_per_listener(), server, router));
+    spawn_local(serve(accept, connections_max, server, router));
     Some(file)
 }
 

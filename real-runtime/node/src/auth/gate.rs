@@ -73,13 +73,14 @@ impl PasswordGate {
     /// Creates a provider that authorizes clients with `acl`. If `allows_anonymous` is set, it also
     /// accepts clients without a user name.
     pub fn new(acl: Arc<[AclRule]>, passwords: Arc<Passwords>, allows_anonymous: bool) -> Self {
-        PasswordGate { acl, passwords, cache: Arc::new(PasswordCache::new()), allows_anonymous }
+        let cache = Arc::new(PasswordCache::new(passwords.clone()));
+        PasswordGate { acl, passwords, cache, allows_anonymous }
     }
 
     /// Replaces the passwords and clears the cache. Checks in progress finish with the old
     /// passwords.
     pub fn replace(&mut self, passwords: Arc<Passwords>) {
-        (self.passwords, self.cache) = (passwords, Arc::new(PasswordCache::new()));
+        (self.passwords, self.cache) = (passwords.clone(), Arc::new(PasswordCache::new(passwords)));
     }
 
     /// Replaces the passwords, and returns the users who were added, removed or given another
@@ -91,9 +92,14 @@ impl PasswordGate {
             names.filter(|name| old.hash_of(name) != new.hash_of(name)).map(str::to_owned).collect_btree();
         if !changed.is_empty() {
             // Checks in progress keep the old cache, so they cannot add an old password to this one.
-            (self.passwords, self.cache) = (passwords, Arc::new(self.cache.without(&changed)));
+            (self.passwords, self.cache) =
+                (passwords.clone(), Arc::new(self.cache.updated(passwords, &changed)));
         }
         changed
+    }
+
+    pub(crate) fn cache(&self) -> &Arc<PasswordCache> {
+        &self.cache
     }
 
     pub(crate) fn passwords(&self) -> &Arc<Passwords> {

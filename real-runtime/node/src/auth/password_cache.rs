@@ -1,60 +1,149 @@
 //! A cache of verified passwords, so that reconnecting devices are authenticated immediately.
 //!
-//! A password check deliberately takes tens of milliseconds, so after a network outage thousands of
-//! devices would wait for minutes. The cache is in memory only, and holds one HMAC-SHA-256 tag per
-//! user under a random key. Wrong passwords always get the full check.
+//! A password check deliberately takes tens of milliseconds, so after a failover thousands of devices
+//! would wait for minutes. The cache holds one tag per user: an HMAC of the name, the stored hash and
+//! the password. A tag is therefore valid at every member with the same stored hash, and at no other.
+//! Wrong passwords always get the full check.
+//!
+//! Tags do not expire, because a device may stay connected for months before it needs its tag. With
+//! the stored hash, a tag allows fast guessing: never write one to disk or send one unencrypted.
 
-use hmac::{Hmac, KeyInit as _, Mac as _};
-use sha2::Sha256;
+use super::passwords::Passwords;
+use quorate_common::secret::{PROOF_BYTES, Secret};
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use subtle::ConstantTimeEq as _;
 
-type Tag = Hmac<Sha256>;
+/// A page ends at this size, which bounds the work of one event-loop turn.
+const PAGE_BYTES: usize = 32 << 10;
 
-/// An HMAC tag of each user's most recently verified password.
-pub(super) struct PasswordCache {
-    /// The random HMAC key. `None` if no key could be generated, which disables the cache.
-    key: Option<[u8; 32]>,
-    tags: Mutex<BTreeMap<String, [u8; 32]>>,
+type Digest = [u8; PROOF_BYTES];
+
+/// The tags for one version of the users and their stored hashes.
+pub struct PasswordCache {
+    passwords: Arc<Passwords>,
+    /// A random number that distinguishes this cache's sequence numbers from those before a restart.
+    epoch: u64,
+    entries: Mutex<Entries>,
+}
+
+#[derive(Clone, Default)]
+struct Entries {
+    tags: BTreeMap<Arc<str>, Digest>,
+    /// The keys of `tags` with their sequence numbers, in order of insertion.
+    order: Vec<(u64, Arc<str>)>,
+    last_sequence: u64,
+}
+
+/// A position in another member's cache. The default is the start.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct TagCursor {
+    epoch: u64,
+    sequence: u64,
+}
+
+/// Consecutive tags of a cache. Members of different versions exchange it, so its layout is fixed.
+#[derive(Default, Serialize, Deserialize)]
+pub struct TagPage {
+    tags: Vec<SharedTag>,
+    /// The position after this page.
+    pub next: TagCursor,
+    pub has_more: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SharedTag {
+    user: String,
+    /// Identifies the stored hash without revealing it.
+    fingerprint: Digest,
+    tag: Digest,
 }
 
 impl PasswordCache {
-    pub(super) fn new() -> Self {
-        let mut key = [0; 32];
-        let key = getrandom::fill(&mut key).is_ok().then_some(key);
-        PasswordCache { key, tags: Mutex::default() }
+    pub(super) fn new(passwords: Arc<Passwords>) -> Self {
+        // Without a random epoch, other members merely miss some tags after a restart.
+        PasswordCache { passwords, epoch: getrandom::u64().unwrap_or_default(), entries: Mutex::default() }
     }
 
-    /// A copy of this cache without the entries of `users`.
-    pub(super) fn without(&self, users: &BTreeSet<String>) -> Self {
-        let mut tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        tags.retain(|user, _| !users.contains(user));
-        PasswordCache { key: self.key, tags: Mutex::new(tags) }
+    /// A copy of this cache for `passwords`, without the entries of the `changed` users.
+    pub(super) fn updated(&self, passwords: Arc<Passwords>, changed: &BTreeSet<String>) -> Self {
+        let mut entries = self.entries().clone();
+        entries.tags.retain(|user, _| !changed.contains(&**user));
+        entries.order.retain(|(_, user)| !changed.contains(&**user));
+        PasswordCache { passwords, epoch: self.epoch, entries: Mutex::new(entries) }
     }
 
     /// Records `password` as verified for `user`.
     pub(super) fn add(&self, user: &str, password: &[u8]) {
-        if let Some(tag) = self.tag(user, password) {
-            let mut tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
-            tags.insert(user.to_owned(), tag.finalize().into_bytes().into());
+        let tag = self.tag(user, password);
+        self.entries().insert(user, tag);
+    }
+
+    /// Whether `password` is the verified password of `user`.
+    pub(super) fn has(&self, user: &str, password: &[u8]) -> bool {
+        let known = self.entries().tags.get(user).copied();
+        known.is_some_and(|known| known.ct_eq(&self.tag(user, password)).into())
+    }
+
+    /// The number of users with a tag.
+    pub fn users(&self) -> usize {
+        self.entries().tags.len()
+    }
+
+    /// The first tags after `cursor`, including imported ones. `None` if there are none.
+    pub fn export(&self, cursor: TagCursor) -> Option<TagPage> {
+        let entries = self.entries();
+        let after = if cursor.epoch == self.epoch { cursor.sequence } else { 0 };
+        let start = entries.order.partition_point(|(sequence, _)| *sequence <= after);
+        let (mut page, mut bytes) = (TagPage::default(), 0);
+        for (sequence, user) in &entries.order[start..] {
+            if bytes >= PAGE_BYTES {
+                page.has_more = true;
+                break;
+            }
+            bytes += user.len() + 2 * PROOF_BYTES;
+            page.next = TagCursor { epoch: self.epoch, sequence: *sequence };
+            if let Some(fingerprint) = self.fingerprint(user) {
+                page.tags.push(SharedTag { user: user.to_string(), fingerprint, tag: entries.tags[user] });
+            }
+        }
+        (bytes > 0).then_some(page)
+    }
+
+    /// Adds the tags of the users who have no tag yet, and the same stored hash as at the sender.
+    pub fn import(&self, page: &TagPage) {
+        let mut entries = self.entries();
+        for SharedTag { user, fingerprint, tag } in &page.tags {
+            if !entries.tags.contains_key(&**user) && self.fingerprint(user) == Some(*fingerprint) {
+                entries.insert(user, *tag);
+            }
         }
     }
 
-    /// Whether `password` is the most recently verified password of `user`.
-    pub(super) fn has(&self, user: &str, password: &[u8]) -> bool {
-        let tags = self.tags.lock().unwrap_or_else(PoisonError::into_inner);
-        let (Some(known), Some(tag)) = (tags.get(user), self.tag(user, password)) else { return false };
-        // `verify_slice` compares in constant time.
-        tag.verify_slice(known).is_ok()
+    fn tag(&self, user: &str, password: &[u8]) -> Digest {
+        let stored = self.passwords.hash_of(user).unwrap_or_default();
+        Secret::from_bytes("quorate password tag").prove(&[stored.as_bytes(), user.as_bytes(), password])
     }
 
-    fn tag(&self, user: &str, password: &[u8]) -> Option<Tag> {
-        let mut tag = Tag::new_from_slice(self.key.as_ref()?).expect("HMAC takes keys of any length");
-        tag.update(&user.len().to_le_bytes());
-        tag.update(user.as_bytes());
-        tag.update(password);
-        Some(tag)
+    fn fingerprint(&self, user: &str) -> Option<Digest> {
+        let stored = self.passwords.hash_of(user)?;
+        Some(Secret::from_bytes("quorate hash fingerprint").prove(&[stored.as_bytes(), user.as_bytes()]))
+    }
+
+    fn entries(&self) -> MutexGuard<'_, Entries> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Entries {
+    fn insert(&mut self, user: &str, tag: Digest) {
+        let user: Arc<str> = user.into();
+        if self.tags.insert(user.clone(), tag).is_none() {
+            self.last_sequence += 1;
+            self.order.push((self.last_sequence, user));
+        }
     }
 }
 
@@ -66,16 +155,55 @@ impl fmt::Debug for PasswordCache {
 
 #[cfg(test)]
 mod tests {
-    use super::PasswordCache;
+    use super::{Arc, PasswordCache, Passwords, TagCursor};
+
+    fn passwords(users: &[&str], hash: &str) -> Arc<Passwords> {
+        Arc::new(Passwords::default().overlaid(users.iter().map(|user| (*user, Some(hash.to_owned())))))
+    }
+
+    /// A cache in which all `users` have logged in with the password `one`.
+    fn warm(users: &[&str]) -> PasswordCache {
+        let cache = PasswordCache::new(passwords(users, "hash"));
+        users.iter().for_each(|user| cache.add(user, b"one"));
+        cache
+    }
 
     #[test]
     fn only_the_last_verified_password_is_cached() {
-        let cache = PasswordCache::new();
-        assert!(!cache.has("alice", b"one"));
-        cache.add("alice", b"one");
+        let cache = warm(&["alice"]);
         assert!(cache.has("alice", b"one"));
         assert!(!cache.has("alice", b"on") && !cache.has("alic", b"eone"));
         cache.add("alice", b"two");
         assert!(cache.has("alice", b"two") && !cache.has("alice", b"one"));
+    }
+
+    #[test]
+    fn stale_member_cannot_restore_a_changed_or_removed_password() {
+        let stale = warm(&["alice", "bob"]);
+        let current = stale.updated(passwords(&["alice"], "new"), &["alice".into(), "bob".into()].into());
+        let mut page = stale.export(TagCursor::default()).expect("two tags");
+        current.import(&page);
+        assert!(current.users() == 0 && current.export(TagCursor::default()).is_none());
+        page.tags[0].fingerprint = current.fingerprint("alice").expect("a user");
+        current.import(&page);
+        assert!(!current.has("alice", b"one"), "the tag itself is bound to the stored hash");
+    }
+
+    #[test]
+    fn tags_are_paged_and_do_not_circulate() {
+        let names: Vec<String> = (0..1_000).map(|number| format!("device-{number}")).collect();
+        let users: Vec<&str> = names.iter().map(String::as_str).collect();
+        let (from, to) = (warm(&users), PasswordCache::new(passwords(&users, "hash")));
+        let (mut cursor, mut has_more) = (TagCursor::default(), Vec::new());
+        while let Some(page) = from.export(cursor) {
+            to.import(&page);
+            cursor = page.next;
+            has_more.push(page.has_more);
+        }
+        assert_eq!(has_more, [true, true, false]);
+        assert!(users.iter().all(|user| to.has(user, b"one")));
+        from.import(&to.export(TagCursor::default()).expect("imported tags are passed on"));
+        assert!(from.export(cursor).is_none());
+        assert!(warm(&["alice"]).export(cursor).is_some(), "a restart invalidates the cursor");
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{Node, SharedNode};
 use crate::access::FileAccess;
-use crate::auth::{Anonymous, Exchange, PasswordGate, Passwords, decision, permissions_under};
+use crate::auth::{Anonymous, Exchange, PasswordCache, PasswordGate, Passwords, decision, permissions_under};
 use crate::transport::Stream;
 use crate::util::tasks::spawn_blocking;
 use broker_core::auth::{AuthAnswer, AuthProvider as _, AuthRequest, Credentials, Decision, Permissions};
@@ -30,6 +30,8 @@ pub struct Authenticator {
     overrides: BTreeMap<ConnId, LoginPolicy>,
     /// Number of password checks in progress.
     running: u32,
+    /// Number of logins that missed the password cache.
+    cache_misses: u64,
     /// Clients waiting for a password check.
     waiting: VecDeque<(ConnId, Credentials)>,
     /// SCRAM exchanges in progress.
@@ -99,6 +101,7 @@ impl Authenticator {
             listeners: Listeners::default(),
             overrides: BTreeMap::new(),
             running: 0,
+            cache_misses: 0,
             waiting: VecDeque::new(),
             exchanges: BTreeMap::new(),
             scram_verified: BTreeMap::new(),
@@ -298,6 +301,19 @@ impl Authenticator {
 }
 
 impl<S: Stream> Node<S> {
+    /// The cache of verified passwords, which each change of users replaces. `None` without passwords.
+    #[doc(hidden)]
+    pub fn password_cache(&self) -> Option<Arc<PasswordCache>> {
+        let Gate::Passwords(gate) = &self.authenticator.gate else { return None };
+        Some(gate.cache().clone())
+    }
+
+    /// The number of logins that were queued for a slow password check.
+    #[doc(hidden)]
+    pub fn password_cache_misses(&self) -> u64 {
+        self.authenticator.cache_misses
+    }
+
     /// Applies a listener's policy to the connection that was just opened, before its task first runs.
     pub(super) fn set_policy_of_last_client(&mut self, login: LoginPolicy) {
         let conn = self.last_conn;
@@ -354,6 +370,7 @@ pub(super) fn authenticate<S: Stream>(shared: &SharedNode<S>, conn: ConnId, cred
             node.authenticated(conn, Decision::Unavailable);
         }
         FastPath::NeedsCheck => {
+            node.authenticator.cache_misses += 1;
             node.authenticator.waiting.push_back((conn, credentials));
             drop(node);
             check_next(shared);

@@ -254,7 +254,7 @@ async fn serve(
     }
     let monitoring_listeners = monitoring_listeners.into_iter().map(|(_, listener)| listener).collect();
     let guard = Rc::new(RefCell::new(monitoring));
-    let admin_socket =
+    let (admin_socket, password_tags) =
         admin_api::start(&node, net, config, extra, secret.clone(), guard.clone(), monitoring_listeners);
     watch_alerts(node.clone(), damaged_snapshots);
     if let Some(path) = &config.audit_file {
@@ -295,7 +295,7 @@ async fn serve(
         spawn_local(discover(net.clone(), cluster.clone(), secret.clone(), node.clone()));
         peers = Some((listener, membership(cluster, secret, boot_epoch)?));
         node.borrow_mut().set_member_addresses(cluster.member_addresses());
-        spawn_local(announce_ready(node.clone()));
+        spawn_local(announce_ready(node.clone(), password_tags));
     }
     lines.extend(dashboard_lines);
     lines.iter().try_for_each(|line| print_line(line))?;
@@ -349,10 +349,12 @@ fn membership(cluster: &ClusterOptions, secret: Secret, boot_epoch: u64) -> Resu
 
 /// Prints "cluster ready" once this member knows a leader for every shard or, without shards, has
 /// linked with every other member. A pending raise of the feature level completes first.
-async fn announce_ready<S: Stream>(node: SharedNode<S>) {
+async fn announce_ready<S: Stream>(node: SharedNode<S>, password_tags: Rc<admin_api::PasswordTagSync>) {
     Node::leaders_known(&node).await;
     Node::await_level_raise(&node).await;
     Node::await_bridge_subscriptions(&node).await;
+    // A rolling restart stops the next member now, whose devices then move here.
+    password_tags.catch_up().await;
     systemd::status(SERVING);
     if let Err(error) = print_line("cluster ready") {
         tracing::warn!(

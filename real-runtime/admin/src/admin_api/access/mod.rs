@@ -1,8 +1,11 @@
 //! The parts of access administration that involve other members: calls on all of them, the
-//! deletion of removed users' sessions, and the comparison of their files.
+//! deletion of removed users' sessions, the comparison of their files, and the sharing of their
+//! password caches.
 
 pub(crate) mod calls;
 mod drift;
+pub(super) mod password_tags;
+mod sealed;
 pub(super) mod session_cleanup;
 
 use super::state::Server;

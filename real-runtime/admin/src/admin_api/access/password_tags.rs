@@ -1,0 +1,122 @@
+//! Copies the other members' password caches, so that a device that fails over needs no slow hash.
+//!
+//! Each member pulls from all others, by a cursor. No call adds a tag to the cache of the called member.
+
+use super::sealed::{KeyPair, PublicKey, Sealed};
+use crate::admin_api::member_handlers::register;
+use crate::admin_api::state::Server;
+use broker_core::ids::NodeId;
+use futures_util::future::join_all;
+use quorate_common::secret::Secret;
+use quorate_node::auth::{PasswordCache, TagCursor, TagPage};
+use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use serde::{Deserialize, Serialize};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::task::spawn_local;
+use tokio::time::{Instant, sleep, timeout};
+
+/// The first interval between pulls. It doubles up to [`PULL_INTERVAL`], so a restarted member is warm
+/// soon after its links are up.
+const FIRST_PULL_INTERVAL: Duration = Duration::from_millis(25);
+const PULL_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between pulls from a member of an older version. Each costs a new connection.
+const UNSUPPORTED_INTERVAL: Duration = Duration::from_secs(5);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Asks for the next [`TagPage`], encoded with postcard. The response is `None` if there are no new tags.
+#[derive(Serialize, Deserialize)]
+struct GetPasswordTags {
+    after: TagCursor,
+    recipient: PublicKey,
+}
+
+impl MemberCall for GetPasswordTags {
+    const NAME: &'static str = "password_tags";
+    type Response = Option<Sealed>;
+}
+
+/// Keeps this node's password cache up to date with those of the other members.
+pub struct PasswordTagSync {
+    server: Rc<Server>,
+    secret: Secret,
+    members: RefCell<BTreeMap<NodeId, Progress>>,
+}
+
+/// The progress of the pulls from one member.
+#[derive(Clone, Default)]
+struct Progress {
+    cursor: TagCursor,
+    /// The local cache that has received the tags before `cursor`.
+    cache: Weak<PasswordCache>,
+    paused_until: Option<Instant>,
+}
+
+impl PasswordTagSync {
+    /// Registers the member call and, in a cluster, spawns the task that pulls.
+    pub(in crate::admin_api) fn start(server: &Rc<Server>, secret: Secret) -> Rc<Self> {
+        let sync = Rc::new(PasswordTagSync {
+            server: server.clone(),
+            secret: secret.clone(),
+            members: RefCell::default(),
+        });
+        register(server.cluster.node(), async move |GetPasswordTags { after, recipient }, node| {
+            let page = node.borrow().password_cache().and_then(|cache| cache.export(after));
+            Ok(page.and_then(|page| Sealed::new(postcard::to_allocvec(&page).ok()?, recipient, &secret)))
+        });
+        if server.config.cluster.is_some() {
+            spawn_local(sync.clone().run());
+        }
+        sync
+    }
+
+    /// Pulls the tags of all connected members now. Gives up after a few seconds.
+    pub async fn catch_up(self: Rc<Self>) {
+        let _ = timeout(CATCH_UP_TIMEOUT, self.pull_all()).await;
+    }
+
+    async fn run(self: Rc<Self>) {
+        let mut interval = FIRST_PULL_INTERVAL;
+        loop {
+            sleep(interval).await;
+            self.pull_all().await;
+            interval = PULL_INTERVAL.min(2 * interval);
+        }
+    }
+
+    async fn pull_all(&self) {
+        let peers = self.server.cluster.connected_peers();
+        self.members.borrow_mut().retain(|member, _| peers.contains(member));
+        let pull = async |member| while self.pull_page(member).await.is_some_and(|page| page.has_more) {};
+        join_all(peers.into_iter().map(pull)).await;
+    }
+
+    /// Imports the next page of `member`. `None` if there is none, or on a failure, which the next
+    /// round retries.
+    async fn pull_page(&self, member: NodeId) -> Option<TagPage> {
+        let cluster = &self.server.cluster;
+        let cache = cluster.node().borrow().password_cache()?;
+        let progress = self.members.borrow().get(&member).cloned().unwrap_or_default();
+        if progress.paused_until.is_some_and(|until| Instant::now() < until) {
+            return None;
+        }
+        // A change of users replaces the cache. Tags that were skipped may match now, so start over.
+        let current = Arc::downgrade(&cache);
+        let after = if progress.cache.ptr_eq(&current) { progress.cursor } else { TagCursor::default() };
+        let key = KeyPair::generate()?;
+        let response = cluster.read_one(member, &GetPasswordTags { after, recipient: key.public }).await;
+        if response.as_ref().is_err_and(|error| error == UNKNOWN_CALL) {
+            self.members.borrow_mut().entry(member).or_default().paused_until =
+                Some(Instant::now() + UNSUPPORTED_INTERVAL);
+        }
+        let page: TagPage = postcard::from_bytes(&response.ok()??.open(key, &self.secret)?).ok()?;
+        cache.import(&page);
+        self.members
+            .borrow_mut()
+            .insert(member, Progress { cursor: page.next, cache: current, paused_until: None });
+        Some(page)
+    }
+}
