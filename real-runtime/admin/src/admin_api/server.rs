@@ -27,6 +27,10 @@ use std::time::Duration;
 use tokio::task::spawn_local;
 use tokio::time::{sleep, timeout};
 
+/// A monitoring listener has this many connection slots even under a very low open file limit.
+const CONNECTIONS_MIN: usize = 16;
+/// Maximum number of concurrent connections on the admin socket.
+const SOCKET_CONNECTIONS_MAX: usize = 128;
 /// Maximum size of a connection's read buffer, and thus of a request's headers.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// Timeout for reading the request headers.
@@ -64,12 +68,17 @@ pub fn start<L: Listener<Stream: Stream> + 'static>(
     for mut listener in listeners {
         let accept =
             async move || listener.accept().await.map(|(stream, from)| (stream, Peer::Network(from)));
-        spawn_local(serve(accept, net.slots_per_listener(), server.clone(), router.clone()));
+        spawn_local(serve(
+            accept,
+            net.slots_per_listener().max(CONNECTIONS_MIN),
+            server.clone(),
+            router.clone(),
+        ));
     }
-    (serve_socket(net.slots_per_listener(), server, router), password_tags)
+    (serve_socket(server, router), password_tags)
 }
 
-fn serve_socket(connections_max: usize, server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
+fn serve_socket(server: Rc<Server>, router: Rc<Router>) -> Option<SocketFile> {
     let (listener, file) = socket::bind(&server.config.data)
         .inspect_err(|error| {
             tracing::warn!(
@@ -84,7 +93,7 @@ fn serve_socket(connections_max: usize, server: Rc<Server>, router: Rc<Router>) 
         let uid = stream.peer_cred().ok().map(|credentials| credentials.uid());
         Ok((stream, Peer::Socket { uid }))
     };
-    spawn_local(serve(accept, connections_max, server, router));
+    spawn_local(serve(accept, SOCKET_CONNECTIONS_MAX, server, router));
     Some(file)
 }
 
