@@ -26,7 +26,8 @@ impl SegmentId {
         format!("messages-{:02x}-{:016x}-{:08x}-{:08x}", self.shard.0, self.first.0, self.len, self.checksum)
     }
 
-    fn parse(name: &str) -> Option<Self> {
+    /// The segment that a file of this name holds.
+    pub fn parse(name: &str) -> Option<Self> {
         let mut fields = name.strip_prefix("messages-")?.split('-');
         let mut next = || u64::from_str_radix(fields.next()?, 16).ok();
         let id = SegmentId {

@@ -56,7 +56,7 @@ impl Handles {
         }
     }
 
-    /// Closes the handle of a deleted file.
+    /// Closes the handle of a file that is deleted or synced.
     pub(super) fn remove(&mut self, name: &str) {
         self.files.remove(name);
     }

@@ -4,6 +4,7 @@ mod handles;
 
 use crate::storage::dir_lock;
 use crate::storage::dir_lock::{DataDirError, DirLock};
+use broker_core::internal::backlog::SegmentId;
 use broker_core::wal::disk::{Disk, DiskError, DiskErrorKind};
 use handles::Handles;
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -178,6 +179,11 @@ impl Disk for FileDisk {
     }
 
     fn read_at(&mut self, name: &str, offset: u64, len: usize) -> Result<Vec<u8>, DiskError> {
+        // An open handle would hide that a message segment was deleted, or that a copy was moved into its place.
+        // A file gets such a name only after its fsync, so closing it hides no write error.
+        if SegmentId::parse(name).is_some() {
+            self.open.remove(name);
+        }
         let file_len = self.len(name).map_err(|error| DiskError { call: "read_at", ..error })?;
         let len = file_len.saturating_sub(offset).min(len as u64);
         let mut bytes = vec![0; usize::try_from(len).expect("the length is at most the requested usize")];
@@ -306,6 +312,19 @@ mod tests {
         let names = FileDisk::open(&path).unwrap().list().unwrap();
         assert!(names.iter().filter(|name| name.starts_with("wal-")).count() < 5, "not recycled: {names:?}");
         assert_eq!(names.iter().filter(|name| name.starts_with("snapshot-")).count(), 2, "{names:?}");
+    }
+
+    #[test]
+    fn replaced_or_deleted_message_segment_is_noticed() {
+        let (folder, name) = (tempfile::tempdir().unwrap(), "messages-00-0000000000000000-00000004-00000000");
+        let mut disk = FileDisk::open(folder.path()).unwrap();
+        for content in [b"junk", b"good"] {
+            std::fs::write(folder.path().join("copy"), content).unwrap();
+            std::fs::rename(folder.path().join("copy"), folder.path().join(name)).unwrap();
+            assert_eq!(disk.read_at(name, 0, 4).unwrap(), content);
+        }
+        std::fs::remove_file(folder.path().join(name)).unwrap();
+        assert!(disk.read_at(name, 0, 4).is_err());
     }
 
     #[test]
