@@ -27,6 +27,9 @@ const SWEEP_INTERVAL: Duration = Duration::from_millis(200);
 /// One file is verified per interval, so that bit rot is found while other replicas are intact.
 const SCRUB_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The number of files that one step of a verification reads.
+const VERIFY_FILES_MAX: usize = 16;
+
 /// The pause after a failed read or write.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -68,8 +71,11 @@ pub(super) struct SegmentFiles {
     compactions: BTreeSet<SegmentId>,
     /// The policy that this node has last proposed for each shard, and in which term.
     proposed: BTreeMap<ShardId, (Term, BacklogPolicy)>,
+    /// For each shard, the assignment epoch of its last verification, and the files that are still unread.
+    verifications: BTreeMap<ShardId, (u64, Vec<SegmentId>)>,
     sweep_cursor: Option<SegmentId>,
     scrub_cursor: Option<SegmentId>,
+    damaged_cursor: Option<SegmentId>,
     sweep_at: Instant,
     scrub_at: Instant,
     retry_at: Instant,
@@ -273,6 +279,27 @@ impl SegmentFiles {
         self.proposed.insert(shard, (term, policy));
     }
 
+    /// Reads each file of `shard` once for the assignment `epoch`, a few in each call. Returns true when all
+    /// have been read, so that [`SegmentFiles::damaged`] lists every bad one.
+    pub(super) fn verify(&mut self, shard: ShardId, epoch: u64) -> bool {
+        let files = || (epoch, self.files.keys().copied().filter(|id| id.shard == shard).collect());
+        let verification = self.verifications.entry(shard).or_insert_with(files);
+        if verification.0 != epoch {
+            *verification = files();
+        }
+        let unread = &mut verification.1;
+        // Shards take turns, because WAL writes wait behind these reads.
+        let in_flight = || self.reading.iter().filter(|extent| **extent == extent.segment.whole());
+        if unread.is_empty() {
+            return in_flight().all(|extent| extent.segment.shard != shard);
+        }
+        let count = VERIFY_FILES_MAX.saturating_sub(in_flight().count());
+        for id in unread.split_off(unread.len().saturating_sub(count)) {
+            self.read(id.whole());
+        }
+        false
+    }
+
     /// Reads the missing files that have not been reported, so that the failures report them.
     pub(super) fn report_missing(&mut self) {
         let missing = self.damaged.iter().filter(|(_, is_reported)| !**is_reported).map(|(id, _)| *id);
@@ -335,6 +362,12 @@ impl SegmentFiles {
             self.scrub_cursor = self.files.range(after(self.scrub_cursor)).next().map(|(id, _)| *id);
             // A restarted replica may refer to deleted files until it has caught up.
             if let Some(id) = self.scrub_cursor.filter(|id| self.damaged.get(id) != Some(&false)) {
+                self.read(id.whole());
+            }
+            // An operator may have put a damaged file back.
+            let mut damaged = self.damaged.range(after(self.damaged_cursor)).chain(&self.damaged);
+            self.damaged_cursor = damaged.find(|(_, is_reported)| **is_reported).map(|(id, _)| *id);
+            if let Some(id) = self.damaged_cursor {
                 self.read(id.whole());
             }
         }

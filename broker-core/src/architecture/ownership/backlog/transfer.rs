@@ -42,6 +42,8 @@ struct Download {
     source: Option<(NodeId, Instant)>,
     /// The number of failed requests, which selects the next peer and segment.
     failures: usize,
+    /// The assignment epoch and the number of damaged files, and `failures` when either last changed.
+    unrepaired: ((u64, usize), usize),
     /// The earliest time of the next request.
     next_at: Instant,
 }
@@ -111,6 +113,26 @@ impl Ownership {
             }
             _ => {}
         }
+    }
+
+    /// Whether this leader has verified its files of `shard` for the assignment `epoch`, and has repaired those
+    /// that a linked member can supply. Until then, a former replica may hold the only intact copy.
+    pub(in crate::architecture::ownership) fn has_verified_segments(
+        &mut self,
+        shard: ShardId,
+        epoch: u64,
+    ) -> bool {
+        let is_read = self.segment_files.verify(shard, epoch);
+        let damaged = self.segment_files.damaged().filter(|id| id.shard == shard).count();
+        let Some(download) = self.segment_transfers.downloads.get_mut(&shard) else {
+            return is_read && damaged == 0;
+        };
+        // Only the failures since the last change in the damage show that a repair is hopeless.
+        if download.unrepaired.0 != (epoch, damaged) {
+            download.unrepaired = ((epoch, damaged), download.failures);
+        }
+        is_read
+            && (damaged == 0 || download.failures - download.unrepaired.1 >= self.up.len() * (damaged + 1))
     }
 
     /// A repair, and a replica without which the shard has no quorum, may use half of the disk's reserve.

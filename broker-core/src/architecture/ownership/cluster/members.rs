@@ -154,6 +154,8 @@ impl Ownership {
                 settled.push((shard, wanted.epoch));
             }
         }
+        // Former replicas delete their files once the assignment is settled.
+        settled.retain(|(shard, epoch)| self.has_verified_segments(*shard, *epoch));
         if let (Some(meta), Some(wanted)) = (&mut self.meta, self.directory.assignments().get(&META))
             && meta.serving_since().is_some()
             && meta.group.reconfigure_towards(&wanted.replicas, wanted.epoch)
