@@ -315,6 +315,10 @@ pub enum Event {
         /// The cause.
         reason: String,
     },
+    /// This member's disk hangs, or is much slower than those of the others. It gives up its leaderships.
+    DiskStalled,
+    /// This member's disk is no longer stalled.
+    DiskRecovered,
 }
 
 /// The identity of a client, as far as it is known.

@@ -8,6 +8,7 @@ use broker_core::event::Event;
 use broker_core::ids::ConnId;
 use broker_core::internal::admin::Command;
 use broker_core::internal::backlog::Overflow;
+use broker_core::membership::Change;
 use broker_core::time::Duration;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -197,4 +198,69 @@ fn refused_publish_of_mqtt_3_is_not_acknowledged() {
         );
         assert_eq!(lab.next(sensor), None);
     }
+}
+
+#[test]
+fn one_member_with_little_space_causes_no_drop() {
+    let (mut lab, sensor) = lab(THREE, Overflow::DropNewest);
+    publish(&mut lab, sensor, 0..60);
+    for (node, number) in (1..=3).zip(60..) {
+        lab.set_free_space_of(node, 1 << 29);
+        publish(&mut lab, sensor, number..number + 1);
+        lab.set_free_space_of(node, 1 << 32);
+    }
+    assert_eq!(logged(&mut lab), readings(0..63));
+}
+
+#[test]
+fn absent_session_is_full_across_shards_until_it_returns() {
+    for shape in [SINGLE, THREE] {
+        let (mut lab, sensor) = lab(shape, Overflow::DropNewest);
+        lab.add_absent_subscriber("guard", "lab/0");
+        let spread = |lab: &mut Testbed, count: usize| {
+            (0..count).for_each(|number| lab.publish(sensor, message(&format!("lab/{number}"), "21.5")));
+        };
+        spread(&mut lab, LIMIT);
+        lab.set_free_space(1 << 29);
+        spread(&mut lab, 10);
+        assert_eq!(lab.payloads_of("guard").len(), 2);
+        let logger = lab.connect("logger", true);
+        assert_eq!(lab.drain(logger).len(), LIMIT, "{shape:?}");
+        lab.hang_up(logger);
+        spread(&mut lab, 10);
+        assert_eq!(logged(&mut lab).len(), 10);
+    }
+}
+
+#[test]
+fn remaining_replica_is_repaired_before_the_others_are_given_up() {
+    // A file without any intact copy must not block the change.
+    for is_one_lost in [false, true] {
+        let (mut lab, sensor) = lab(Shape(3, 1, 3), Overflow::DropNewest);
+        publish(&mut lab, sensor, 0..200);
+        let mut intact = files(&mut lab, 1);
+        for (node, name) in (1..=3).cycle().zip(intact.keys()) {
+            lab.disk(node).0.remove(name);
+        }
+        if is_one_lost {
+            let (name, _) = intact.pop_first().expect("a file");
+            (1..=3).for_each(|node| drop(lab.disk(node).0.remove(&name)));
+        }
+        lab.change_members(Change::Replicas(1));
+        let left: Vec<String> = (1..=3).flat_map(|node| files(&mut lab, node).into_keys()).collect();
+        assert_eq!(left, Vec::from_iter(intact.into_keys()));
+    }
+}
+
+#[test]
+fn file_that_is_put_back_ends_the_alert() {
+    let (mut lab, sensor) = lab(SINGLE, Overflow::DropNewest);
+    lab.add_absent_subscriber("archive", "lab/#");
+    publish(&mut lab, sensor, 0..200);
+    let intact = files(&mut lab, 1);
+    corrupt(&mut lab, 1, "reading 0150");
+    assert_eq!((logged(&mut lab), lab.damaged_files(1)), (readings(0..150), 1));
+    lab.disk(1).0.extend(intact);
+    lab.advance(2 * WAIT);
+    assert_eq!(lab.damaged_files(1), 0);
 }

@@ -3,6 +3,8 @@
 mod backlog;
 mod backup;
 mod bridge;
+mod crowds;
+mod disk_stalls;
 mod fan_out;
 mod federated_groups;
 mod federated_links;

@@ -185,7 +185,7 @@ impl Fuzz {
 /// Bytes of each kind as they were written by all versions.
 fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     let mut kinds: BTreeMap<String, Vec<Vec<Bytes>>> = BTreeMap::new();
-    for file in ["9b8caab.txt", "level-2.txt", "level-3.txt"] {
+    for file in ["9b8caab.txt", "level-2.txt", "level-3.txt", "level-4.txt"] {
         let text =
             fs::read_to_string(root().join("broker-core/tests/formats").join(file)).expect("it is there");
         for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {

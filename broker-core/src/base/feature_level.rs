@@ -4,7 +4,7 @@
 //! new behavior of the replicated state machine belongs to a feature level. It is used only after
 //! the cluster has reached that level, which requires every member to support it.
 //!
-//! Levels 1 to 3 are released, and must not change. The next new format starts level 4.
+//! Levels 1 to 3 are released, and must not change. New formats belong to level 4.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -24,8 +24,11 @@ impl FeatureLevel {
     /// exchange their cluster identity, disk space and status. Also adds message segments, replicated
     /// settings, the shard key and bridges.
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
+    /// Hub queues never drop a message, long queues are released in steps, an absent session can be full
+    /// across shards, and members exchange their disk latency.
+    pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     /// The highest feature level that this build supports.
-    pub const NEWEST: FeatureLevel = FeatureLevel::THIRD;
+    pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 
     /// The feature level with the given number.
     pub const fn new(number: u16) -> Self {

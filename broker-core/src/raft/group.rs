@@ -14,31 +14,16 @@ use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
 use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
 use super::snapshot_transfer::{IncomingSnapshot, SnapshotSender, TransferProgress};
+use super::unsynced::Unsynced;
 use super::validate::{self, StepError};
 use super::wire::{Wire, commits_configuration, entry_of_raft};
 use crate::base::ids::{Index, Lsn, NodeId, Term};
 use crate::replication::node_log::NodeLog;
 use crate::replication::replica::{EntryKind, HardState, LogEntry, Replica, SnapshotMeta};
 use bytes::Bytes;
-use raft::eraftpb::{Entry, Message};
+use raft::eraftpb::Entry;
 use raft::{RawNode, Ready, SnapshotStatus, StateRole};
 use std::collections::VecDeque;
-
-/// A raft-rs `Ready` whose WAL records may not be synced yet.
-#[derive(Debug)]
-pub(super) struct Unsynced {
-    /// The sequence number of the `Ready`.
-    ready: u64,
-    /// The WAL record that must be synced: the last record of this `Ready`, or the group's previous
-    /// record if this `Ready` wrote none.
-    needs: Lsn,
-    /// Messages to send after the fsync.
-    pub(super) messages: Vec<Message>,
-    /// A received snapshot to apply after the fsync.
-    pub(super) snapshot: Option<(Index, Vec<Bytes>)>,
-    /// Whether the `Ready` commits a configuration change.
-    pub(super) reconfigures: bool,
-}
 
 /// A committed entry or a snapshot that is waiting to be applied.
 #[derive(Debug)]
@@ -446,13 +431,8 @@ impl RaftGroup {
             self.send_before_fsync(ready.take_messages(), out);
         }
         self.commits.extend(ready.take_committed_entries().into_iter().map(PendingCommit::Entry));
-        self.unsynced.push_back(Unsynced {
-            ready: ready.number(),
-            needs: self.recorded,
-            messages,
-            snapshot,
-            reconfigures,
-        });
+        let step = Unsynced { ready: ready.number(), needs: self.recorded, messages, snapshot, reconfigures };
+        step.append_to(&mut self.unsynced);
         self.raw.advance_append_async(ready);
     }
 

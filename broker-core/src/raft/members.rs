@@ -49,6 +49,16 @@ impl RaftGroup {
         }
     }
 
+    /// Makes a leader a follower, if the other voters form a responsive majority without the `stalled` ones.
+    pub(crate) fn step_down_if_replaceable(&mut self, stalled: &[NodeId]) {
+        let can_vote = |voter| voter != self.node() && self.is_responsive(voter, stalled);
+        if self.is_leader() && self.transfer_target().is_none() && self.members().is_majority(can_vote) {
+            self.submit();
+            let term = self.raw.raft.term;
+            self.raw.raft.become_follower(term, INVALID_ID);
+        }
+    }
+
     /// The target of the leadership transfer in progress, if any.
     pub fn transfer_target(&self) -> Option<NodeId> {
         self.raw.raft.lead_transferee.and_then(node_of)
@@ -69,7 +79,7 @@ impl RaftGroup {
     }
 
     /// Sets whether this replica delays campaigning and declines leadership transfers, so that
-    /// another replica becomes the leader. Used while its node is low on disk space.
+    /// another replica becomes the leader. Used while its node has a full or stalled disk.
     pub fn set_avoids_leadership(&mut self, avoids_leadership: bool) {
         (self.avoids_leadership, self.delayed_ticks) = (avoids_leadership, 0);
     }

@@ -31,6 +31,7 @@ mod snapshot_install;
 mod snapshot_transfer;
 #[cfg(test)]
 mod tests;
+mod unsynced;
 mod validate;
 mod wire;
 

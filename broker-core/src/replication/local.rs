@@ -18,8 +18,12 @@ pub use crate::compat::names::replication_local::*;
 
 /// The format versions of an [`Entry`]. They differ from all record versions that cluster members
 /// write, so that the WAL of a standalone node can be told from the WAL of a cluster member.
-pub(super) const VERSIONS: Versions =
-    Versions(&[(5, FeatureLevel::FIRST), (8, FeatureLevel::OWNED_SESSIONS), (16, FeatureLevel::THIRD)]);
+pub(super) const VERSIONS: Versions = Versions(&[
+    (5, FeatureLevel::FIRST),
+    (8, FeatureLevel::OWNED_SESSIONS),
+    (16, FeatureLevel::THIRD),
+    (22, FeatureLevel::FOURTH),
+]);
 
 /// An error decoding a WAL record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -233,6 +233,7 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }
+            Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::FOURTH,
             Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {
                 FeatureLevel::THIRD
             }

@@ -1,7 +1,8 @@
 //! The hub queue: a single queue that a shard keeps for all clean sessions of one gateway.
 //!
 //! The gateway tracks the subscriptions of the individual sessions, so the hub queue stores no QoS,
-//! identifiers or options. It has the same limits as a session's queue.
+//! identifiers or options. From feature level 4 on, it never drops a message: backpressure on publishers
+//! and on new subscriptions bounds it, and the gateway applies the limits of each session.
 
 use super::entry::QueueLimits;
 use super::message_store::MessageStore;
@@ -18,6 +19,17 @@ use std::collections::BTreeMap;
 
 #[doc(hidden)]
 pub use crate::compat::names::shard_hub::*;
+
+/// The number of queued retained messages from which a hub queue defers large subscriptions.
+pub(crate) const RETAINED_WINDOW: u64 = 4_096;
+/// A subscription with at most this many retained messages is small.
+pub(crate) const SMALL_SUBSCRIPTION: u64 = 64;
+/// Small subscriptions have a larger window, so that they do not wait for a crowd of large ones.
+const SMALL_RETAINED_WINDOW: u64 = 16 * RETAINED_WINDOW;
+
+/// The backlog from which a hub queue slows its publishers down.
+const CONGESTED_MESSAGES: u64 = 16_384;
+const CONGESTED_BYTES: u64 = 256 << 20;
 
 /// A message for the clean sessions of a gateway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +48,9 @@ pub struct HubQueue {
     filters: SharedMap<TopicFilter, u32>,
     base: Position,
     entries: SharedQueue<HubEntry>,
+    /// The number of entries with a tag. Recomputed by [`HubQueues::new`].
+    #[serde(skip)]
+    retained: u64,
     bytes: u64,
 }
 
@@ -72,6 +87,24 @@ impl HubQueue {
         self.filters.iter().map(|(filter, count)| (filter, *count))
     }
 
+    /// Whether the publishers of further messages must wait for the gateway.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.entries.len() as u64 - self.retained >= CONGESTED_MESSAGES || self.bytes >= CONGESTED_BYTES
+    }
+
+    /// Whether a subscription may add `count` retained messages now.
+    pub(super) fn admits_retained(&self, count: u64) -> bool {
+        match count {
+            0 => true,
+            1..=SMALL_SUBSCRIPTION => self.retained < SMALL_RETAINED_WINDOW,
+            _ => self.retained < RETAINED_WINDOW,
+        }
+    }
+
+    fn count_retained(&self) -> u64 {
+        self.iter().filter(|entry| entry.tag.is_some()).count() as u64
+    }
+
     /// Adds a subscriber to `filter`. True if it is the first.
     pub(super) fn subscribe(&mut self, filter: &TopicFilter) -> bool {
         let count = self.filters.get_or_insert_with(filter, || 0);
@@ -93,6 +126,7 @@ impl HubQueue {
     pub(super) fn push(&mut self, entry: HubEntry, bytes: u64) {
         self.entries.push_back(entry);
         self.bytes += bytes;
+        self.retained += u64::from(entry.tag.is_some());
     }
 
     /// Removes the first entry if its position is below `upto`, and returns its offset.
@@ -103,6 +137,7 @@ impl HubQueue {
         let entry = self.entries.pop_front()?;
         self.base = self.base.next();
         self.bytes -= bytes(entry.offset);
+        self.retained -= u64::from(entry.tag.is_some());
         Some(entry.offset)
     }
 
@@ -132,9 +167,10 @@ pub(super) struct HubQueues {
 }
 
 impl HubQueues {
-    pub(super) fn new(by_gateway: BTreeMap<GatewayId, HubQueue>, unlogged_ids: UnloggedIds) -> Self {
+    pub(super) fn new(mut by_gateway: BTreeMap<GatewayId, HubQueue>, unlogged_ids: UnloggedIds) -> Self {
         let mut routes = SubscriptionTrie::new();
-        for (gateway, hub) in &by_gateway {
+        for (gateway, hub) in &mut by_gateway {
+            hub.retained = hub.count_retained();
             for filter in hub.filters() {
                 routes.insert(filter, *gateway, ());
             }
@@ -175,22 +211,24 @@ impl HubQueues {
         }
     }
 
-    /// Appends a message to a gateway's queue. If the queue is full, the message is dropped with a
-    /// recorded reason.
+    /// Appends a message to a gateway's queue. If the queue has reached `limits`, the message is dropped
+    /// with a recorded reason.
     pub(super) fn enqueue(
         &mut self,
         gateway: GatewayId,
         entry: HubEntry,
         unlogged_id: Option<UnloggedPublishId>,
         messages: &mut MessageStore,
-        limits: &QueueLimits,
+        limits: Option<&QueueLimits>,
         effects: &mut Vec<Effect>,
     ) {
         let Some(hub) = self.by_gateway.get_mut(&gateway) else { return };
         let message = messages.get(entry.offset);
         let (count, bytes) = hub.backlog();
         let size = message.size();
-        if count >= u64::from(limits.queue_messages_max) || bytes + size > limits.queue_bytes_max {
+        if limits.is_some_and(|limits| {
+            count >= u64::from(limits.queue_messages_max) || bytes + size > limits.queue_bytes_max
+        }) {
             let message = message.clone();
             effects.push(Effect::Dropped { client_id: None, message, reason: DropReason::QueueFull });
             return;
@@ -235,6 +273,7 @@ impl HubQueues {
         for (gateway, hub) in &self.by_gateway {
             let bytes: u64 = hub.iter().map(|entry| messages.get(entry.offset).size()).sum();
             assert_eq!(hub.backlog().1, bytes, "backlog of gateway {gateway}");
+            assert_eq!(hub.retained, hub.count_retained(), "retained messages of gateway {gateway}");
             let is_routed = |filter| self.routes.get(filter, gateway).is_some();
             assert!(hub.filters().all(is_routed), "a filter of gateway {gateway} has no route");
         }

@@ -2,6 +2,7 @@
 //! QoS 2 messages to them.
 
 pub(super) mod overflow;
+pub(super) mod retired;
 
 use super::by_session::BySession;
 use super::deadlines::{Deadlines, TOMBSTONE_TTL, Timeout};
@@ -75,6 +76,11 @@ impl Participant {
             inbound: BTreeSet::new(),
             queue: Queue::default(),
         }
+    }
+
+    /// Whether the connection of `epoch` was the session's last, and has ended.
+    pub(crate) fn is_absent_since(&self, epoch: Epoch) -> bool {
+        self.bound.is_none() && self.epoch == epoch
     }
 
     /// The fields that a snapshot encodes before the session's queued messages.
@@ -156,6 +162,8 @@ pub(super) struct Participants {
     tombstones: SharedMap<Incarnation, WallTime>,
     /// An index of the participants' non-shared subscriptions.
     routes: SubscriptionTrie<Incarnation, Subscription>,
+    /// The absent sessions whose queues in all shards together have reached the limits, in ascending order.
+    pub(super) full_sessions: Vec<Attachment>,
 }
 
 impl Participants {
@@ -177,7 +185,7 @@ impl Participants {
         for (session, until) in tombstones.iter() {
             deadlines.schedule(Some(*until), || Timeout::Tombstone(*session));
         }
-        Participants { by_session, tombstones, routes }
+        Participants { by_session, tombstones, routes, full_sessions: Vec::new() }
     }
 
     pub(super) fn by_session(&self) -> &BySession<Participant> {
@@ -370,9 +378,13 @@ impl Participants {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = messages.get(offset).clone();
-        let Some(participant) = self.get_mut(recipient.session) else { return false };
         // The messages of shared subscriptions stay in memory, so their limits always apply.
-        let limits = if recipient.group.is_some() { *limits } else { overflow::limits(messages, limits) };
+        let limits = if recipient.group.is_some() {
+            *limits
+        } else {
+            overflow::limits_of(recipient.session, self, messages, limits)
+        };
+        let Some(participant) = self.get_mut(recipient.session) else { return false };
         let (count, bytes) = participant.queue.backlog();
         let is_full = count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max;
         if is_full

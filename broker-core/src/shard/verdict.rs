@@ -98,6 +98,15 @@ pub enum Verdict {
     QueueFull,
     /// An `Op::ProgressBatch` was applied, except for these connections, which are fenced.
     PartlyFenced(Vec<Attachment>),
+    /// The gateway's subscription was counted, but its hub queue has no capacity for the retained messages.
+    /// The gateway must repeat the request once it has consumed the queue.
+    #[non_exhaustive]
+    HubBusy {
+        /// The end of the hub queue.
+        tail: Position,
+        /// The number of retained messages that match the filter.
+        retained: u64,
+    },
 }
 
 /// The response to a sequenced request, cached until the producer confirms receiving it.

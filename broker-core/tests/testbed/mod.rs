@@ -1,5 +1,6 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
+mod members;
 pub(crate) mod memory_disk;
 pub(crate) mod remote;
 
@@ -12,7 +13,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, NodeId, PacketId};
+use broker_core::ids::{ConnId, NodeId, PacketId, WriteId};
 use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
@@ -22,7 +23,6 @@ use broker_core::internal::bridge::{BridgeConfig, BridgePort};
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::membership::Member;
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::wal::DiskSpace;
 use broker_core::wal::{DataId, Wal, WalOptions};
 use broker_core::{Broker, ClusterSetup, Durability, Federation, Input, Output, Setup};
 use bytes::{Bytes, BytesMut};
@@ -33,6 +33,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 const TICK: Duration = Duration::from_millis(100);
+/// The variant of a frame, which follows its version byte.
+const COALESCED_HEARTBEAT: u8 = 42;
 pub(crate) const START: WallTime = WallTime::from_millis(1_800_000_000_000);
 
 /// The members, shards and replicas of a cluster. No members means a standalone node.
@@ -63,7 +65,8 @@ pub(crate) struct Testbed {
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
-    /// The number of frames that nodes have received.
+    /// The number of frames that nodes have received, without coalesced heartbeats. The number of those
+    /// depends on whether the quorum checks of a node's groups coincide.
     pub(crate) frame_count: usize,
     pub(crate) groups: GroupLimits,
     /// By default, a few messages fill a segment.
@@ -79,6 +82,10 @@ pub(crate) struct Testbed {
     /// Every call with a multiple of this number takes effect, but its response is lost.
     pub(crate) loses_every: usize,
     calls: usize,
+    /// The time that a WAL write takes at each node with a slow disk.
+    pub(crate) sync_time: BTreeMap<u32, Duration>,
+    /// The writes in flight at those nodes, each with its start.
+    unsynced: Vec<(NodeId, Instant, WriteId)>,
 }
 
 impl Testbed {
@@ -117,6 +124,8 @@ impl Testbed {
             calls_left: usize::MAX,
             loses_every: usize::MAX,
             calls: 0,
+            sync_time: BTreeMap::new(),
+            unsynced: Vec::new(),
         }
     }
 
@@ -186,6 +195,7 @@ impl Testbed {
         let end = self.now + time;
         while self.now < end {
             self.now = self.now + TICK;
+            self.complete_slow_writes();
             self.nodes
                 .keys()
                 .copied()
@@ -204,7 +214,7 @@ impl Testbed {
             {
                 delayed.push_back((from, to, frame));
             } else if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
-                self.frame_count += 1;
+                self.frame_count += usize::from(frame.get(1) != Some(&COALESCED_HEARTBEAT));
                 self.input(to, Input::PeerFrame { peer: from, frame: (self.rewrite)(frame) });
             }
         }
@@ -227,7 +237,11 @@ impl Testbed {
                 match output {
                     Output::Persist { write, records, .. } => {
                         wal.append(&records).and_then(|()| wal.sync()).expect("the disk works");
-                        inputs.push_back(Input::Persisted { write });
+                        if self.sync_time.contains_key(&to.0) {
+                            self.unsynced.push((to, self.now, write));
+                        } else {
+                            inputs.push_back(Input::Persisted { write });
+                        }
                     }
                     Output::Snapshot(snapshot) => {
                         wal.store_snapshot(&snapshot).expect("the disk works");
@@ -260,7 +274,7 @@ impl Testbed {
 
     /// The reason why node 1 is not ready.
     pub(crate) fn why_unready(&self) -> Option<String> {
-        self.nodes[&NodeId(1)].0.view().and_then(|view| view.health()).expect("a health report").why_unready()
+        self.health(1).why_unready()
     }
 
     /// Runs a command at the running node with the lowest ID.
@@ -318,11 +332,17 @@ impl Testbed {
         conn
     }
 
-    #[expect(clippy::needless_pass_by_value, reason = "callers build the packet in place")]
     pub(crate) fn send(&mut self, conn: ConnId, packet: Packet) {
-        let mut bytes = BytesMut::new();
-        encode(self.version, &packet, &mut bytes);
-        self.input(self.received[&conn].0, Input::ClientBytes { conn, bytes: bytes.freeze() });
+        self.send_together(vec![(conn, packet)]);
+    }
+
+    /// Sends all packets before any frame travels between the nodes.
+    pub(crate) fn send_together(&mut self, packets: Vec<(ConnId, Packet)>) {
+        for (conn, packet) in packets {
+            let mut bytes = BytesMut::new();
+            encode(self.version, &packet, &mut bytes);
+            self.input(self.received[&conn].0, Input::ClientBytes { conn, bytes: bytes.freeze() });
+        }
         self.settle();
     }
 
@@ -344,9 +364,7 @@ impl Testbed {
     }
 
     pub(crate) fn subscribe(&mut self, conn: ConnId, filter: &str) {
-        let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-        let filters = vec![SubscribeFilter { filter: filter.into(), options }];
-        self.send(conn, Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters }));
+        self.send(conn, subscription(filter));
         assert!(matches!(self.next(conn), Some(Packet::SubAck(_))), "SUBACK for {filter}");
     }
 
@@ -391,25 +409,6 @@ impl Testbed {
 
     pub(crate) fn disk(&mut self, node: u32) -> &mut MemoryDisk {
         self.nodes.get_mut(&NodeId(node)).expect("the node is running").1.disk_mut()
-    }
-
-    /// Reports `bytes` of free disk space to all nodes.
-    pub(crate) fn set_free_space(&mut self, bytes: u64) {
-        self.nodes
-            .values_mut()
-            .for_each(|(node, _)| node.set_room(self.now, DiskSpace { bytes, reserve: 0 }));
-        self.advance(Duration::from_secs(1));
-    }
-
-    /// The number of segment files for which a node raises an alert.
-    pub(crate) fn damaged_files(&mut self, node: u32) -> usize {
-        let (node, _) = self.nodes.get_mut(&NodeId(node)).expect("the node is running");
-        node.segment_port().expect("a broker has a port").damaged_files
-    }
-
-    /// The shard key of a member.
-    pub(crate) fn key_levels(&self, node: u32) -> u8 {
-        self.nodes[&NodeId(node)].0.directory().expect("a member").placement().key_levels()
     }
 }
 
@@ -457,6 +456,12 @@ pub(crate) fn durable(client_id: &str) -> Connect {
     let mut connect = Connect { clean_start: false, keep_alive_s: 0, ..Connect::new(Version::V5, client_id) };
     connect.properties.session_expiry_s = Some(u32::MAX);
     connect
+}
+
+pub(crate) fn subscription(filter: &str) -> Packet {
+    let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
+    let filters = vec![SubscribeFilter { filter: filter.into(), options }];
+    Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters })
 }
 
 pub(crate) fn message(topic: &str, payload: &str) -> Publish {

@@ -53,7 +53,8 @@ impl Architecture for Ownership {
         Ownership::on_intent(self, intent, gateway);
     }
 
-    fn on_persisted(&mut self, write: WriteId, _: &mut Gateway) {
+    fn on_persisted(&mut self, write: WriteId, gateway: &mut Gateway) {
+        self.disk_stalls.on_synced(self.log.unsynced_age(gateway.now()));
         Ownership::on_persisted(self, write);
     }
 

@@ -104,6 +104,7 @@ impl Ownership {
             members: members.keys().copied().collect_btree(),
             reachable: self.linked.iter().copied().filter(is_reachable).collect_btree(),
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
+            problems: self.disk_stalls.problems(self.node),
             closed: closed.map(str::to_owned),
             ..Health::default()
         }

@@ -1,5 +1,5 @@
 //! Planned leadership transfers: to a group's preferred leader, and away from a node that is
-//! stopping or whose disk is full.
+//! stopping or whose disk is full or stalled.
 //!
 //! ```text
 //!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
@@ -30,9 +30,9 @@ const ANNOUNCEMENT_TIMEOUT_TICKS: u64 = 20;
 /// How long a stopping node waits for other members to take over its groups.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Interval after which a node with a full disk retries the members that it has already asked to
-/// lead.
-const FULL_DISK_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Interval after which a node with a full or stalled disk retries the members that it has already
+/// asked to lead.
+const DISK_FAULT_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A node's state for transferring leadership.
 #[derive(Debug, Default)]
@@ -52,8 +52,8 @@ pub(super) struct LeadershipTransfers {
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
     stop: Option<LeadershipHandoff>,
-    /// Set while the disk is full.
-    full_disk: Option<LeadershipHandoff>,
+    /// Set while the disk is full or stalled.
+    disk_fault: Option<LeadershipHandoff>,
 }
 
 /// The state of a node that must give up all leadership.
@@ -103,7 +103,7 @@ impl Ownership {
     /// leader.
     pub(super) fn balance(&mut self, ticks: u32) {
         self.update_stable_periods(ticks);
-        if self.is_stopping() || self.transfers.full_disk.is_some() || self.is_waiting_for_leader() {
+        if self.is_stopping() || self.transfers.disk_fault.is_some() || self.is_waiting_for_leader() {
             return;
         }
         let Some((group, term, to)) = self.due().or_else(|| self.buggified_transfer()) else { return };
@@ -127,14 +127,24 @@ impl Ownership {
     }
 
     /// Makes this node give up and avoid the leadership of every group that another member can
-    /// lead. `since` is when its disk became full; `None` restores normal behaviour.
-    pub(super) fn avoid_leading(&mut self, since: Option<Instant>) {
+    /// lead, if its disk is full or stalled. Otherwise restores normal behaviour.
+    pub(super) fn update_leadership_avoidance(&mut self, now: Instant) {
+        let since = (self.disk_quota.is_short() || self.disk_stalls.is_stalled()).then_some(now);
         for group in self.groups() {
             self.group_mut(group)
                 .into_iter()
                 .for_each(|replica| replica.set_avoids_leadership(since.is_some()));
         }
-        self.transfers.full_disk = since.map(LeadershipHandoff::new);
+        self.transfers.disk_fault = since.map(LeadershipHandoff::new);
+    }
+
+    /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung disk
+    /// keeps the leader from applying a configuration change, or the entries of earlier terms.
+    pub(super) fn step_down(&mut self) {
+        let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
+        for group in self.groups() {
+            self.group_mut(group).into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
+        }
     }
 
     /// Whether a graceful shutdown has started.
@@ -144,8 +154,8 @@ impl Ownership {
 
     /// Whether the node is shedding all leadership, or has a transfer in progress.
     pub(super) fn is_transferring_leadership(&self) -> bool {
-        let LeadershipTransfers { stop, full_disk, current, .. } = &self.transfers;
-        stop.is_some() || full_disk.is_some() || current.is_some()
+        let LeadershipTransfers { stop, disk_fault, current, .. } = &self.transfers;
+        stop.is_some() || disk_fault.is_some() || current.is_some()
     }
 
     /// Whether the process may exit: all transfers of a graceful shutdown have finished or timed
@@ -155,18 +165,18 @@ impl Ownership {
     }
 
     /// Transfers the leadership of all groups concurrently, if the node is stopping or its disk is
-    /// full. For each group, the other voters are tried in turn until one takes over.
+    /// full or stalled. For each group, the other voters are tried in turn until one takes over.
     pub(super) fn shed_leadership(&mut self, now: Instant) {
-        if let Some(mut full_disk) = self.transfers.full_disk.take() {
-            if now.saturating_since(full_disk.since) >= FULL_DISK_RETRY_INTERVAL {
+        if let Some(mut disk_fault) = self.transfers.disk_fault.take() {
+            if now.saturating_since(disk_fault.since) >= DISK_FAULT_RETRY_INTERVAL {
                 // Start over, because members that could not take over leadership earlier may be
                 // able to by now.
-                full_disk = LeadershipHandoff::new(now);
+                disk_fault = LeadershipHandoff::new(now);
             }
             for group in self.groups() {
-                self.shed_group_leadership(group, &mut full_disk);
+                self.shed_group_leadership(group, &mut disk_fault);
             }
-            self.transfers.full_disk = Some(full_disk);
+            self.transfers.disk_fault = Some(disk_fault);
         }
         let Some(mut stop) = self.transfers.stop.take() else { return };
         if !stop.over {
@@ -209,7 +219,8 @@ impl Ownership {
     /// clients come last.
     fn choose_successor(&self, group: ShardId, replica: &RaftGroup, stop: &LeadershipHandoff) -> Successor {
         let asked = stop.asked.get(&group).map_or(&[][..], |asked| asked);
-        let voters = replica.members().voters.iter().copied();
+        let voters =
+            replica.members().voters.iter().copied().filter(|node| !self.disk_stalls.is_peer_stalled(*node));
         let mut left = voters.filter(|node| self.up.contains(node) && !asked.contains(node)).peekable();
         if left.peek().is_none() {
             return Successor::Nobody;
@@ -277,7 +288,7 @@ impl Ownership {
             return None;
         }
         known.leads.iter().find_map(|(group, (term, since))| {
-            let to = *known.preferred.get(group)?;
+            let to = *known.preferred.get(group).filter(|to| !self.disk_stalls.is_peer_stalled(**to))?;
             let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since));
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
             let settled =

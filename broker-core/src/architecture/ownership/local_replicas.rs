@@ -84,7 +84,7 @@ impl Replicas {
     ) -> bool {
         let mut is_idle = true;
         for (shard, replica) in &mut self.all {
-            if replica.on_tick(elapsed, level, heartbeats, gateway) || !replica.is_settled(log) {
+            if replica.on_tick(log, elapsed, level, heartbeats, gateway) || !replica.is_settled(log) {
                 self.dirty.insert(*shard);
             }
             is_idle &= replica.is_idle(gateway);

@@ -19,6 +19,7 @@ mod clock;
 mod cluster;
 mod dirty;
 mod disk_space;
+mod disk_stall;
 mod health;
 pub(crate) mod inspect;
 mod leader;
@@ -141,6 +142,7 @@ pub struct Ownership {
     encoders: SnapshotEncoders,
     disk_quota: DiskQuota,
     disks: disk_space::Disks,
+    disk_stalls: disk_stall::DiskStalls,
     segment_files: SegmentFiles,
     segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
@@ -225,6 +227,7 @@ impl Ownership {
         self.transfers.on_peer_down(peer);
         self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
+        self.disk_stalls.on_peer_down(peer);
         for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
             *leader = None;
         }
@@ -277,6 +280,7 @@ impl Ownership {
             }
             self.report_founding_level(gateway);
             self.help_stalled_followers();
+            self.check_disk_latency(elapsed.ticks, now, gateway, &mut out);
             self.balance(elapsed.ticks);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
             self.shard_client.expire_leases(gateway);

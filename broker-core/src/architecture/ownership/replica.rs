@@ -402,6 +402,7 @@ impl ShardReplica {
     /// apart from Raft messages.
     pub(super) fn on_tick(
         &mut self,
+        log: &NodeLog,
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
@@ -420,7 +421,7 @@ impl ShardReplica {
         let time = self.time(gateway.now(), gateway.wall());
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
-            leader.on_timer(&self.state, &mut self.group, level, time, gateway.now());
+            leader.on_timer(&self.state, &mut self.group, level, log, time, gateway.now());
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)
     }

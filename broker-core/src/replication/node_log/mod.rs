@@ -17,7 +17,7 @@ use super::replica::{HardState, LogEntry, Replica, SnapshotMeta, pieces};
 use crate::api::{Record, Recovered, Snapshot};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Index, Lsn, NodeId, ShardId, WriteId};
-use crate::base::time::{ClockOffset, Instant};
+use crate::base::time::{ClockOffset, Duration, Instant};
 use crate::membership::identity::{Affiliation, IDENTITY_SLOT};
 use crate::membership::{Directory, IdentityMismatch, Introduction};
 use bytes::Bytes;
@@ -176,6 +176,11 @@ impl NodeLog {
     /// submitted. `None` if no write is waiting for fsync.
     pub fn stalled_since(&self) -> Option<Instant> {
         (!self.writes.is_empty()).then_some(self.durable_since)
+    }
+
+    /// How long the oldest write in flight has waited for its fsync.
+    pub(crate) fn unsynced_age(&self, now: Instant) -> Duration {
+        self.writes.front().map_or(Duration::ZERO, |write| now.saturating_since(write.at))
     }
 
     /// Whether all appended records are synced.

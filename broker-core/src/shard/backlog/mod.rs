@@ -12,6 +12,7 @@ mod tests;
 use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::ids::Offset;
 use crate::message::Message;
+use crate::shard::session::attachment::Attachment;
 use crate::wal::message_files::SegmentId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -33,6 +34,8 @@ pub enum BacklogOp {
     SetPolicy(BacklogPolicy),
     /// Replaces a sparse segment by a segment of its remaining messages.
     Compact(SegmentId, Messages),
+    /// Replaces the list of absent sessions that are full across shards, each with its last connection.
+    SetFullSessions(Vec<Attachment>),
 }
 
 /// The result of looking up a message that may be sealed.

@@ -2,16 +2,20 @@
 
 use super::BacklogOp;
 use crate::base::backlog_policy::{BacklogPolicy, Overflow};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
 use crate::base::ids::{Offset, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
+use crate::shard::entry::Expected;
+use crate::shard::participant::retired::RELEASE_STEP;
 use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
+use crate::shard::session::SessionRecord;
 use crate::shard::tests::{attach_as, message};
-use crate::shard::{Entry, Op, ShardState, Verdict};
+use crate::shard::{Effect, Entry, Op, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use std::collections::VecDeque;
@@ -86,6 +90,47 @@ fn encodings_are_stable() {
     check_golden_nested("BacklogOp", &[("set_policy", BacklogOp::SetPolicy(POLICY)), ("compact", compact)]);
     // The snapshot includes a segment's index and file.
     check_golden_nested("BacklogSnapshot", &[("sealed", state.snapshot())]);
+}
+
+fn apply(state: &mut ShardState, op: Op) -> Vec<Effect> {
+    let mut effects = Vec::new();
+    state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut effects);
+    effects
+}
+
+#[test]
+fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot() {
+    let mut state = upgraded(2 * RELEASE_STEP + 5);
+    apply(&mut state, Op::Level(FeatureLevel::FOURTH));
+    let mut clean_start = attach_as("alice");
+    let Op::AttachAs { attach, .. } = &mut clean_start else { panic!("an attach") };
+    (attach.clean_start, attach.expected) =
+        (true, Expected::Last(state.sessions().next().map(SessionRecord::attachment)));
+    let steps = [(clean_start, 0), (Op::Tick, RELEASE_STEP), (Op::Tick, RELEASE_STEP), (Op::Tick, 5)];
+    for (op, expected) in steps {
+        let counts = apply(&mut state, op).into_iter().map(|effect| match effect {
+            Effect::Dropped { .. } => 1,
+            Effect::BacklogDropped { count, .. } => count as usize,
+            _ => 0,
+        });
+        assert_eq!(counts.sum::<usize>(), expected);
+        assert_eq!(state.next_deadline() == Some(state.time()), expected != 5, "a tick is due until the end");
+        let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+        restored.check();
+        assert!(state.first_difference(&restored).is_none());
+    }
+    assert!(state.segments().is_empty());
+}
+
+#[test]
+fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
+    let mut state = upgraded(4);
+    let op = BacklogOp::SetFullSessions(state.sessions().map(SessionRecord::attachment).collect());
+    apply(&mut state, Op::Backlog(Box::new(op.clone())));
+    assert!(ShardState::check_snapshot(FeatureLevel::THIRD, &state.snapshot()).is_err());
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    assert_eq!(restored.full_sessions().len(), 1);
+    check_golden_nested("FullSessions", &[("op_and_snapshot", (op, state.snapshot()))]);
 }
 
 proptest! {

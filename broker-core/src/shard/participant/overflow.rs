@@ -1,6 +1,7 @@
 //! The limits of a session's queue, and the handling of a message that exceeds them.
 
 use crate::base::backlog_policy::Overflow;
+use crate::base::ids::Incarnation;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
 use crate::message::{Message, is_node};
@@ -20,6 +21,23 @@ pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits
     }
 }
 
+/// Like [`limits`], but allows no growth if `session` is full across shards.
+pub(super) fn limits_of(
+    session: Incarnation,
+    participants: &Participants,
+    messages: &MessageStore,
+    configured: &QueueLimits,
+) -> QueueLimits {
+    let full = &participants.full_sessions;
+    let is_full = full.binary_search_by_key(&session, |last| last.incarnation).is_ok_and(|index| {
+        participants.get(session).is_some_and(|participant| participant.is_absent_since(full[index].epoch))
+    });
+    if is_full {
+        return limits(messages, &QueueLimits { queue_messages_max: 0, queue_bytes_max: 0, ..*configured });
+    }
+    limits(messages, configured)
+}
+
 /// Whether a publish must be refused. A federated peer has already acknowledged its messages.
 pub(in crate::shard) fn refuses(
     message: &Message,
@@ -30,9 +48,9 @@ pub(in crate::shard) fn refuses(
     if !has_policy(messages, Overflow::Refuse) || is_node(&message.publisher) {
         return false;
     }
-    let limits = limits(messages, configured);
     participants.recipients(message).iter().filter(|recipient| recipient.qos > QoS::AtMostOnce).any(
         |recipient| {
+            let limits = limits_of(recipient.session, participants, messages, configured);
             let (count, bytes) = participants.by_session()[&recipient.session].queue.backlog();
             count >= limits.queue_messages_max || bytes + message.size() > limits.queue_bytes_max
         },

@@ -108,6 +108,15 @@ impl Slots {
         self.get(0)
     }
 
+    /// Whether any message came through a shared subscription. Unpacks no block.
+    pub(in crate::shard) fn has_shared(&self) -> bool {
+        let is_shared = |slot: &Slot| matches!(slot, Slot::Waiting(queued) if queued.group.is_some());
+        self.head.iter().any(is_shared)
+            || self.rest.as_ref().is_some_and(|rest| {
+                rest.blocks.iter().flat_map(|block| block.templates.iter()).chain(&rest.tail).any(is_shared)
+            })
+    }
+
     /// Borrows a slot, which keeps its block unpacked. Use [`Slots::scan`] to read far ahead.
     pub(in crate::shard) fn get(&self, index: usize) -> Option<&Slot> {
         let Some(index) = index.checked_sub(self.head.len()) else { return self.head.get(index) };

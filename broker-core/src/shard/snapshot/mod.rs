@@ -9,7 +9,7 @@ pub(super) mod encoder;
 use super::admin::AdminState;
 use super::by_session::BySession;
 use super::deduplication::Streams;
-use super::entry::QueueLimits;
+use super::entry::{Attachment, QueueLimits};
 use super::hub::{HubQueue, UnloggedIds};
 use super::message_store::MessageStore;
 use super::outbox::Outboxes;
@@ -41,6 +41,7 @@ pub(super) const VERSIONS: Versions = Versions(&[
     (WITH_READ_RULES, FeatureLevel::THIRD),
     (WITH_ADMIN, FeatureLevel::THIRD),
     (WITH_BACKLOG, FeatureLevel::THIRD),
+    (WITH_RETIRED, FeatureLevel::FOURTH),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].
@@ -54,6 +55,10 @@ pub(super) const WITH_ADMIN: u8 = 20;
 
 /// The format version of a snapshot that ends with message segments, and whose queues are packed.
 pub(super) const WITH_BACKLOG: u8 = 21;
+
+/// The format version of a snapshot with [`SnapshotExtension::retired`] and [`SnapshotExtension::full_sessions`].
+/// The message segments follow as an option.
+pub(super) const WITH_RETIRED: u8 = 23;
 
 /// The part of a snapshot that is present at every feature level.
 #[derive(Deserialize)]
@@ -93,9 +98,15 @@ pub(super) struct SnapshotExtension {
     /// `unlogged_ids`, from feature level 3 on.
     #[serde(skip)]
     pub(super) read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
-    /// The state that administrators change. Encoded last, unless it is empty.
+    /// The state that administrators change. Below level 4, it is omitted if it is empty and last.
     #[serde(skip)]
     pub(super) admin: AdminState,
+    /// The queues of ended sessions that are not released yet.
+    #[serde(skip)]
+    pub(super) retired: BySession<Participant>,
+    /// The absent sessions that are full across shards.
+    #[serde(skip)]
+    pub(super) full_sessions: Vec<Attachment>,
 }
 
 /// An error restoring a shard snapshot.
@@ -164,6 +175,18 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtensio
             (
                 Some(BaseSnapshot { log, ..state }),
                 SnapshotExtension { unlogged_ids, read_rules, admin, ..extension },
+            )
+        }
+        Some((&WITH_RETIRED, state)) => {
+            let (mut state, rest): (BaseSnapshot, _) =
+                format::exactly(state).ok_or(SnapshotError::Malformed)?;
+            let (extension, unlogged_ids, read_rules, admin, retired, full_sessions, backlog) = rest;
+            if let Some(backlog) = backlog {
+                state.log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
+            }
+            (
+                Some(state),
+                SnapshotExtension { unlogged_ids, read_rules, admin, retired, full_sessions, ..extension },
             )
         }
         Some((_, state)) => format::exactly(state)

@@ -8,6 +8,7 @@ use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::backlog::segment::decode_page;
 use crate::shard::backlog::segments::{READ_AHEAD, Segments};
+use crate::shard::entry::Attachment;
 use crate::shard::queue::Slot;
 use std::rc::Rc;
 
@@ -19,6 +20,11 @@ impl ShardState {
     /// For node-local operations only.
     pub(crate) fn segments_mut(&mut self) -> &mut Segments {
         &mut self.topics.messages.segments
+    }
+
+    /// The list of the last [`BacklogOp::SetFullSessions`].
+    pub(crate) fn full_sessions(&self) -> &[Attachment] {
+        &self.topics.participants.full_sessions
     }
 
     /// The offset that the next stored message will get.
@@ -71,6 +77,7 @@ impl Topics {
                 self.messages.segments.policy = Some(*policy);
             }
             BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages),
+            BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
         }
     }
 

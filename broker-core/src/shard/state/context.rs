@@ -23,6 +23,12 @@ pub(super) struct ShardContext {
 }
 
 impl ShardContext {
+    /// The limits of a hub queue. Below level 4 it had those of one session, and such a log must replay to
+    /// the same state.
+    pub(super) fn hub_limits(&self) -> Option<&QueueLimits> {
+        (self.level < FeatureLevel::FOURTH).then_some(&self.limits)
+    }
+
     /// Whether this is the home shard of `session`.
     pub(super) fn is_home_of(&self, session: Incarnation) -> bool {
         session.shard() == self.shard

@@ -24,7 +24,7 @@ impl ShardState {
         // The patterns are exhaustive, so that a new field cannot be left out.
         let ShardState { context, clock, streams, sessions, topics, outboxes, admin, dirty_outboxes } = self;
         let ShardContext { shard, placement, limits, level, time, deadlines } = context;
-        let Topics { messages, participants, publishers, shared, hubs, retained } = topics;
+        let Topics { messages, participants, publishers, shared, hubs, retained, retired } = topics;
         differ("shard", shard, &other.context.shard)
             .or_else(|| differ("placement", placement, &other.context.placement))
             .or_else(|| differ("time", time, &other.context.time))
@@ -34,6 +34,7 @@ impl ShardState {
             .or_else(|| differ("sessions", sessions, &other.sessions))
             .or_else(|| differ("retained", retained, &other.topics.retained))
             .or_else(|| differ("participants", participants, &other.topics.participants))
+            .or_else(|| differ("retired", retired, &other.topics.retired))
             .or_else(|| differ("shared", shared, &other.topics.shared))
             .or_else(|| differ("hubs", hubs, &other.topics.hubs))
             .or_else(|| differ("messages", messages, &other.topics.messages))

@@ -45,7 +45,8 @@ impl ShardState {
 /// correct reference counts.
 fn check_references(topics: &Topics) {
     let retained = topics.retained.by_topic().iter().map(|(_, offset)| *offset);
-    let mut expected = references(topics.participants.by_session(), topics.hubs.by_gateway(), retained);
+    let mut expected =
+        references([topics.participants.by_session(), &topics.retired.0], topics.hubs.by_gateway(), retained);
     assert_eq!(topics.messages.references().collect::<Vec<_>>(), expected, "message reference counts");
     expected.dedup();
     let bytes =

@@ -167,7 +167,11 @@ impl ShardState {
         }
         let gateway = producer.and_then(Producer::gateway).unwrap_or_default();
         match op {
-            Op::Boot(_) | Op::Tick | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => Verdict::Applied,
+            Op::Boot(_) | Op::Lead(_) | Op::GatewayLost(_) | Op::Level(_) => Verdict::Applied,
+            Op::Tick => {
+                self.topics.retired.release_step(&mut self.topics.messages, effects);
+                Verdict::Applied
+            }
             Op::Attach(_) | Op::AttachAs { .. } if self.is_restoring() => {
                 Verdict::Admin(AdminVerdict::Restoring)
             }
@@ -215,7 +219,7 @@ impl ShardState {
             }
             Op::Hear { filter, retained, tag } => {
                 let retained_tag = retained.then_some(*tag);
-                self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context.limits, effects)
+                self.topics.subscribe_gateway(gateway, filter, retained_tag, &self.context, effects)
             }
             Op::Unhear { filter } => {
                 self.topics.hubs.unsubscribe(gateway, filter);

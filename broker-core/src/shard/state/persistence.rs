@@ -11,6 +11,7 @@ use crate::membership::Placement;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::hub::{HubQueue, HubQueues};
+use crate::shard::participant::retired::RetiredQueues;
 use crate::shard::participant::{Participant, Participants};
 use crate::shard::queue::Slot;
 use crate::shard::request_id::GatewayId;
@@ -18,7 +19,9 @@ use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
-use crate::shard::snapshot::{self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_UNLOGGED_IDS};
+use crate::shard::snapshot::{
+    self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_RETIRED, WITH_UNLOGGED_IDS,
+};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
@@ -43,10 +46,12 @@ impl ShardState {
     fn freeze_with(&self, includes_unwritten: bool) -> ShardSnapshotEncoder {
         let level = self.context.level;
         let ShardState { context, sessions, .. } = self;
-        let Topics { messages, participants, publishers, shared, hubs, retained } = &self.topics;
+        let Topics { messages, participants, publishers, shared, hubs, retained, retired } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
         let has_read_rules = level >= FeatureLevel::THIRD;
-        let version = if messages.seals() {
+        let version = if level >= FeatureLevel::FOURTH {
+            WITH_RETIRED
+        } else if messages.seals() {
             WITH_BACKLOG
         } else if !self.admin.is_empty() {
             WITH_ADMIN
@@ -96,6 +101,10 @@ impl ShardState {
         if version >= WITH_ADMIN {
             encoder.value(self.admin.clone());
         }
+        if version >= WITH_RETIRED {
+            encoder.participants(retired.0.len(), retired.0.walk(), true);
+            encoder.value((participants.full_sessions.clone(), messages.seals()));
+        }
         encoder.backlog(messages, includes_unwritten);
         encoder
     }
@@ -120,7 +129,7 @@ impl ShardState {
             return Err(SnapshotError::Shards { held: base.shards, expected: placement.shards() });
         }
         let retained = base.retained.iter().map(|(_, offset)| *offset);
-        let referenced = references(&base.participants, &base.hubs, retained);
+        let referenced = references([&base.participants, &extension.retired], &base.hubs, retained);
         let has_valid_counters =
             base.next_incarnation.shard() == base.shard && base.log.parts().0.0 <= COUNTER_MAX;
         if !has_valid_counters || !base.log.references().eq(referenced) {
@@ -132,7 +141,8 @@ impl ShardState {
         let mut deadlines = Deadlines::default();
         let sessions =
             SessionTable::new(base.next_incarnation, base.sessions, extension.owners, &mut deadlines);
-        let participants = Participants::new(base.participants, base.tombstones, &mut deadlines);
+        let mut participants = Participants::new(base.participants, base.tombstones, &mut deadlines);
+        participants.full_sessions = extension.full_sessions;
         let topics = Topics {
             retained: RetainedMessages::restore(base.retained, &base.log, &mut deadlines),
             messages: base.log,
@@ -140,6 +150,7 @@ impl ShardState {
             shared: SharedSubscriptions::new(base.groups, extension.read_rules).with_peers(&participants),
             participants,
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
+            retired: RetiredQueues(extension.retired),
         };
         Ok(ShardState {
             context: ShardContext {
@@ -180,12 +191,12 @@ impl ShardState {
 
 /// The offsets that queues and retained topics refer to, sorted, with one element per reference.
 pub(super) fn references(
-    participants: &BySession<Participant>,
+    participants: [&BySession<Participant>; 2],
     hubs: &BTreeMap<GatewayId, HubQueue>,
     retained: impl Iterator<Item = Offset>,
 ) -> Vec<Offset> {
-    let slots =
-        participants.values().flat_map(|participant| participant.queue.scan(participant.queue.base()));
+    let participants = participants.into_iter().flat_map(BySession::values);
+    let slots = participants.flat_map(|participant| participant.queue.scan(participant.queue.base()));
     let in_sessions = slots.filter_map(|(_, slot)| match slot {
         Slot::Waiting(queued) => Some(queued.offset),
         _ => None,

@@ -211,6 +211,10 @@ impl ShardState {
 
     /// The next deadline, in shard time.
     pub fn next_deadline(&self) -> Option<WallTime> {
+        // Each `Op::Tick` releases a part of the queues of ended sessions.
+        if !self.topics.retired.is_empty() {
+            return Some(self.context.time);
+        }
         self.context.deadlines.earliest()
     }
 

@@ -15,6 +15,7 @@ use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
 use crate::shard::hub::{HubEntry, HubQueues};
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::overflow;
+use crate::shard::participant::retired::RetiredQueues;
 use crate::shard::participant::{Participants, Recipient, send_span};
 use crate::shard::peer::PeerOp;
 use crate::shard::publisher_fencing::PublisherFencing;
@@ -38,6 +39,7 @@ pub(super) struct Topics {
     pub(super) shared: SharedSubscriptions,
     pub(super) hubs: HubQueues,
     pub(super) retained: RetainedMessages,
+    pub(super) retired: RetiredQueues,
 }
 
 impl Topics {
@@ -49,6 +51,7 @@ impl Topics {
             shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
             hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),
             retained: RetainedMessages::new(),
+            retired: RetiredQueues::default(),
         }
     }
 
@@ -148,14 +151,19 @@ impl Topics {
         gateway: GatewayId,
         filter: &TopicFilter,
         retained_tag: Option<u64>,
-        limits: &QueueLimits,
+        context: &ShardContext,
         effects: &mut Vec<Effect>,
     ) -> Verdict {
         self.hubs.subscribe(gateway, filter);
         if retained_tag.is_some() {
-            for offset in self.retained.matching(filter) {
+            let (hub, offsets) = (&self.hubs.by_gateway()[&gateway], self.retained.matching(filter));
+            let retained = offsets.len() as u64;
+            if context.level >= FeatureLevel::FOURTH && !hub.admits_retained(retained) {
+                return Verdict::HubBusy { tail: hub.tail(), retained };
+            }
+            for offset in offsets {
                 let entry = HubEntry { offset, tag: retained_tag };
-                self.hubs.enqueue(gateway, entry, None, &mut self.messages, limits, effects);
+                self.hubs.enqueue(gateway, entry, None, &mut self.messages, context.hub_limits(), effects);
             }
         }
         Verdict::Hearing { from: self.hubs.by_gateway()[&gateway].tail() }
@@ -299,6 +307,9 @@ impl Topics {
         for filter in participant.routes.keys() {
             self.remove_route(filter, session);
         }
+        if context.level >= FeatureLevel::FOURTH && RetiredQueues::accepts(&participant.queue) {
+            return self.retired.insert(session, participant);
+        }
         for (queued, maybe_sent) in participant.queue.drain() {
             // A QoS 2 message that may have been sent must not go to another member. [MQTT-4.8.2-5]
             let group = queued.group.clone().filter(|_| !(maybe_sent && queued.qos == QoS::ExactlyOnce));
@@ -422,7 +433,7 @@ impl Topics {
         for gateway in queueing_gateways {
             let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
             let entry = HubEntry { offset, tag: None };
-            self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, &context.limits, effects);
+            self.hubs.enqueue(gateway, entry, unlogged_id, &mut self.messages, context.hub_limits(), effects);
         }
         for offset in stored.into_iter().chain(sealable) {
             self.messages.release(offset);

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A fault that keeps a running node from serving until an operator acts. The node is not ready,
-/// does not count towards the failure tolerance, and raises the alert `node_problem`.
+/// A fault that keeps a running node from serving, and needs an operator's attention. The node is not
+/// ready, does not count towards the failure tolerance, and raises the alert `node_problem`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -23,6 +23,14 @@ pub struct Problem {
     pub kind: String,
     /// The cause and the remedy, in one line.
     pub text: String,
+}
+
+impl Problem {
+    pub(crate) fn stalled_disk(node: NodeId) -> Self {
+        let text = "its disk hangs, or is much slower than those of the other members; check the disk and the \
+                    kernel log. The node returns by itself when the disk recovers";
+        Problem { node, kind: "disk_stalled".to_owned(), text: text.to_owned() }
+    }
 }
 
 impl fmt::Display for Problem {

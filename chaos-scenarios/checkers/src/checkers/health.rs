@@ -7,7 +7,7 @@
 //! A report may be wrong for [`LAG_MAX`] after each change.
 
 use super::{Checker, Verdict, Violation};
-use crate::model::{Model, RecordIndex};
+use crate::model::{Model, RecordIndex, Window};
 use broker_core::FeatureLevel;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   delays a frame by up to 6.2 s.
 /// - While a node reports a problem, because a refused link is up but unused. The checker then only
 ///   requires that a refused node reports its problem and is not ready.
-/// - A partial partition below the newest level, where nodes infer leaders from their own links.
+/// - A partial partition below feature level 3, where nodes infer leaders from their own links.
 /// - Below feature level 3, a restarted node that is no voter of a group may count the target of a replica
 ///   move as a voter. No format of those levels carries the current voters.
 pub(super) const TRUE_HEALTH: Checker = Checker {
@@ -93,7 +93,12 @@ fn unreported_refusal(model: &Model<'_>) -> Option<Violation> {
 /// Whether a fault delayed frames, disks or timers between two records.
 fn is_delayed(model: &Model<'_>, from: RecordIndex, until: RecordIndex) -> bool {
     let windows = model.ground.windows.iter();
-    windows.filter(|window| window.from <= model.at(until) && model.at(from) < window.until).any(|window| {
+    // A sync that begins during the fault keeps its delay.
+    let end = |window: &Window<'_>| match *window.kind {
+        FaultKind::SlowSync { extra_ms, .. } => window.until + Duration::from_millis(extra_ms),
+        _ => window.until,
+    };
+    windows.filter(|window| window.from <= model.at(until) && model.at(from) < end(window)).any(|window| {
         matches!(
             window.kind,
             FaultKind::Pause { .. }
@@ -169,7 +174,7 @@ impl<'a> Truth<'a> {
         });
         let is_judged = |report: &&&Health| {
             report.is_member()
-                && (is_transitive || self.levels.get(&report.node) == Some(&FeatureLevel::NEWEST))
+                && (is_transitive || self.levels.get(&report.node) > Some(&FeatureLevel::OWNED_SESSIONS))
         };
         let mut reports = self.reports.values().filter(is_judged);
         reports.find_map(|report| Some(format!("node {} reported {}", report.node, self.error_in(report)?)))

@@ -7,9 +7,8 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::FaultKind;
 
-/// The newest level of each released program that is below [`FeatureLevel::NEWEST`]. An upgrade
-/// within one level is only a restart here, so level 3 joins this list when level 4 begins.
-const RELEASED: [FeatureLevel; 2] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS];
+/// The newest level of each released program that is below [`FeatureLevel::NEWEST`].
+const RELEASED: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SESSIONS, FeatureLevel::new(3)];
 
 /// Lets half of the scenarios for several nodes start with older programs. Everything else in these
 /// scenarios stays the same.
@@ -47,7 +46,7 @@ pub(crate) fn roll(scenario: &mut Scenario, rng: &mut Rng, old: &[NodeId], (from
 }
 
 /// The upgrade of `node` from one of the released programs. In one seed of four each node draws
-/// its own old program, so that three versions can meet. Otherwise all nodes have the same.
+/// its own old program, so that several versions can meet. Otherwise all nodes have the same.
 pub(crate) fn upgrade(seed: u64, node: NodeId, orderly: bool) -> FaultKind {
     let mut rng = Rng::from_seed(seed).fork("old programs");
     if rng.chance(1, 4) {
@@ -70,12 +69,11 @@ mod tests {
     }
 
     #[test]
-    fn clusters_start_from_each_released_level_and_from_both_at_once() {
+    fn clusters_start_from_each_released_level_and_from_each_mixture() {
         let levels = |seed| -> BTreeSet<FeatureLevel> {
             (1..=3).filter_map(|node| upgrade(seed, NodeId(node), true).upgrades_from()).collect()
         };
-        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..50).map(|seed| Vec::from_iter(levels(seed))).collect();
-        let [first, second] = RELEASED;
-        assert_eq!(drawn, BTreeSet::from([vec![first], vec![second], vec![first, second]]));
+        let drawn: BTreeSet<Vec<FeatureLevel>> = (0..200).map(|seed| Vec::from_iter(levels(seed))).collect();
+        assert_eq!(drawn.len(), (1 << RELEASED.len()) - 1, "{drawn:?}");
     }
 }

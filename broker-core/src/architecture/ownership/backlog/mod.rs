@@ -1,5 +1,6 @@
 //! The message segments of a cluster member.
 
+mod full_sessions;
 mod transfer;
 
 pub(super) use transfer::SegmentTransfers;
@@ -33,7 +34,7 @@ impl Ownership {
             self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
         let is_sweep = self.sweep_segments(gateway);
-        let mut has_work = is_sweep && self.propose_policies(gateway);
+        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.propose_full_sessions(gateway));
         for shard in active.iter() {
             has_work |= self.serve_segments(shard, gateway);
         }
@@ -77,16 +78,16 @@ impl Ownership {
         true
     }
 
-    /// Lifts the queue limits of a shard only while its leader and a majority of its replicas have space.
+    /// Lifts the queue limits of a shard while a majority of its replicas has space. The leader's own disk
+    /// has no special weight: if it fills up, another member takes over.
     fn propose_policies(&mut self, gateway: &Gateway) -> bool {
         if self.directory.level() < FeatureLevel::THIRD {
             return false;
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
             let leadership = (shard, replica.serving_since()?);
-            let majority =
+            let free_bytes =
                 self.shard_client.admission.limits.get(&shard).map_or(u64::MAX, |(_, bytes)| *bytes);
-            let free_bytes = self.disk_quota.space().unreserved().min(majority);
             Some((
                 leadership,
                 self.segment_files.next_policy(leadership, replica.state.segments(), free_bytes)?,

@@ -71,6 +71,7 @@ impl Ownership {
         if level > self.shard_client.level {
             let began = std::mem::replace(&mut self.shard_client.level, level);
             marker!(FeatureLevelRaised);
+            self.owes_level_event = false;
             gateway.event(Event::LevelRisen { level });
             if began < FeatureLevel::OWNED_SESSIONS && level >= FeatureLevel::OWNED_SESSIONS {
                 // Record each connected user as the owner of its session. Otherwise the next user
@@ -89,11 +90,13 @@ impl Ownership {
     }
 
     /// Reports the level at which the cluster was founded, at the time when a cluster founded at level 1
-    /// would raise it. Scripts wait for that event.
+    /// would raise it, unless the level is about to rise. Scripts wait for that event.
     pub(in crate::architecture::ownership) fn report_founding_level(&mut self, gateway: &mut Gateway) {
         if self.owes_level_event
             && self.meta_leader.0.is_some()
             && self.directory.members().keys().all(|member| self.linked.contains(member))
+            && Ownership::common_level(self.max_level, self.node, &self.peer_levels, &self.directory)
+                == Some(self.directory.level())
         {
             self.owes_level_event = false;
             gateway.event(Event::LevelRisen { level: self.directory.level() });

@@ -100,7 +100,7 @@ impl Ownership {
         }
         if is_full != self.disks.own.is_full {
             self.shard_client.admission.full_leaders.extend(is_full.then_some((self.node, now)));
-            self.avoid_leading(is_full.then_some(now));
+            self.update_leadership_avoidance(now);
         }
         (self.disks.own.is_full, self.disks.own.credit_bytes) = (is_full, credit_bytes);
         self.update_limits();
@@ -118,7 +118,7 @@ impl Ownership {
                 self.shard_client.admission.full_leaders.insert(peer, now + TRANSFER_GRACE);
             }
             // Retry the leadership transfers, which the peer may have declined while it was full.
-            (true, false) if self.disks.own.is_full => self.avoid_leading(Some(now)),
+            (true, false) if self.disks.own.is_full => self.update_leadership_avoidance(now),
             _ => {}
         }
         if status == AMPLE {

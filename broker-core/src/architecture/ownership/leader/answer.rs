@@ -3,6 +3,7 @@
 
 use super::outbox::is_confirmed;
 use super::qos0::name_publisher;
+use super::throttle::ThrottledAnswer;
 use super::{LeaderContext, ShardLeader};
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
@@ -67,7 +68,14 @@ impl ShardLeader {
         match entry.stamp {
             Some(Stamp { producer: Producer::Gateway(from), sequence, .. }) => {
                 self.pending.on_applied(from);
-                self.answer(from, sequence, verdict, state, out);
+                match entry.op.publish().and_then(|_| self.congested_hub(effects, state)) {
+                    Some(hub) => self.throttled.entry(hub).or_default().push(ThrottledAnswer {
+                        to: from,
+                        sequence,
+                        verdict,
+                    }),
+                    None => self.answer(from, sequence, verdict, state, out),
+                }
             }
             Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),
             None => {}

@@ -40,6 +40,7 @@ impl ShardLeader {
     ) -> LeaderView<'a> {
         let feeds = self.feeds.values().filter(|feed| feed.to == node);
         let hub_feeds = self.hub_feeds.iter().filter(|(_, feed)| feed.to == node);
+        let throttled = self.throttled.values().flatten().map(|answer| (answer.to, answer.sequence));
         LeaderView {
             term: self.term,
             applied: group.applied(),
@@ -49,7 +50,12 @@ impl ShardLeader {
                 && !self.has_work(),
             feeds: feeds.map(|feed| (feed.session, feed.next.map(|next| (next, feed.end)))).collect(),
             hub_feeds: hub_feeds.map(|(gateway, feed)| (*gateway, feed.next)).collect(),
-            held_answers: self.waiting.requests().filter(|(gateway, _)| gateway.node == node).collect(),
+            held_answers: self
+                .waiting
+                .requests()
+                .chain(throttled)
+                .filter(|(gateway, _)| gateway.node == node)
+                .collect(),
             awaited_closes: self.takeovers.awaited_at(node).collect(),
         }
     }

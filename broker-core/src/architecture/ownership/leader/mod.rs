@@ -12,6 +12,7 @@ mod qos0;
 mod reconnect_buffer;
 mod request;
 mod takeover;
+mod throttle;
 mod timers;
 mod unlogged_publish;
 
@@ -29,6 +30,7 @@ pub(super) use request::propose;
 use std::collections::{BTreeMap, BTreeSet};
 pub(super) use takeover::SessionQuery;
 use takeover::Takeovers;
+use throttle::ThrottledAnswer;
 
 /// A leader's view of the rest of the cluster.
 pub(super) struct LeaderContext<'a> {
@@ -65,6 +67,8 @@ pub(super) struct ShardLeader {
     /// that it has sent. The latest sender is last, but may be a deposed leader.
     forwarders: BTreeMap<ShardId, Vec<(NodeId, u64)>>,
     waiting: WaitingAnswers,
+    /// The answers that wait for each congested hub queue.
+    throttled: BTreeMap<GatewayId, Vec<ThrottledAnswer>>,
     last_seen: BTreeMap<GatewayId, Instant>,
     lost: BTreeSet<GatewayId>,
     last_entry_at: Instant,
@@ -107,6 +111,7 @@ impl ShardLeader {
             trimmed: BTreeMap::new(),
             forwarders: BTreeMap::new(),
             waiting: WaitingAnswers::default(),
+            throttled: BTreeMap::new(),
             last_seen: BTreeMap::new(),
             lost: BTreeSet::new(),
             last_entry_at: now,

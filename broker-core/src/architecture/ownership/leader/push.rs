@@ -78,6 +78,7 @@ impl ShardLeader {
         }
         for gateway in std::mem::take(&mut self.hubs_ready) {
             self.push_hub(gateway, state, time, out);
+            self.release_throttled(gateway, state, out);
         }
         for to in std::mem::take(&mut self.outbox_ready) {
             self.push_outbox(to, state, context, out);

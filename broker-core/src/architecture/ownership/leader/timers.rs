@@ -7,6 +7,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::raft::RaftGroup;
+use crate::replication::node_log::NodeLog;
 use crate::shard::deadlines::{ALIVE_INTERVAL, TOMBSTONE_TTL};
 use crate::shard::{Attachment, Entry, GatewayId, Op, Producer, ShardState};
 
@@ -77,12 +78,14 @@ impl ShardLeader {
         state: &ShardState,
         group: &mut RaftGroup,
         level: FeatureLevel,
+        log: &NodeLog,
         time: WallTime,
         now: Instant,
     ) {
         self.refused.on_timer(group);
         self.ready.extend(self.reconnect_buffer.on_timer(now));
         self.takeovers.on_timer(now);
+        self.hubs_ready.extend(self.throttled.keys());
         self.unlogged.on_timer(now);
         self.publisher_fencing.evict_expired(time, TOMBSTONE_TTL);
         let due = state.next_deadline().is_some_and(|at| at <= time);
@@ -120,7 +123,9 @@ impl ShardLeader {
                 .copied()
                 .unwrap_or(self.since + TRANSFER_LEASE_GRACE)
                 .max(self.since);
-            if now.saturating_since(last_seen) > LEASE && !self.lost.contains(&gateway) {
+            let has_ended =
+                now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
+            if has_ended && !self.lost.contains(&gateway) {
                 let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
                 if self.propose(group, &entry, now) {
                     marker!(GatewayDropProposed);
@@ -137,4 +142,13 @@ impl ShardLeader {
             }
         }
     }
+}
+
+/// Whether a later process has replaced that of `gateway`, whose lease then protects no connection.
+/// `log` belongs to the node `own`.
+fn has_restarted(gateway: GatewayId, own: NodeId, log: &NodeLog) -> bool {
+    if gateway.node == own {
+        return log.boot_epoch() > gateway.life;
+    }
+    log.introduction_of(gateway.node).is_some_and(|introduction| introduction.life > gateway.life)
 }

@@ -328,6 +328,7 @@ impl Ownership {
             }
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
             Frame::Segment(frame) => self.on_segment_frame(from, *frame, now, &mut out),
+            Frame::DiskLatency(report) => self.disk_stalls.on_report(from, report),
             Frame::Status(status) => self.on_status(from, status),
             Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
             Frame::AskSessionInTerm { term, client_id, claim } => {

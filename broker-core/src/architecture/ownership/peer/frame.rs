@@ -7,7 +7,7 @@ pub(super) mod push_batch;
 
 use super::admin_frame::AdminFrame;
 use super::segment_frame::SegmentFrame;
-use super::status::{DiskStatus, Status};
+use super::status::{DiskLatency, DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
 use crate::base::ids::{NodeId, Position, ShardId};
@@ -26,8 +26,12 @@ use std::fmt;
 use std::rc::Rc;
 
 /// The format versions of [`Frame`], each with the feature level that introduced it.
-const VERSIONS: Versions =
-    Versions(&[(5, FeatureLevel::FIRST), (6, FeatureLevel::OWNED_SESSIONS), (7, FeatureLevel::THIRD)]);
+const VERSIONS: Versions = Versions(&[
+    (5, FeatureLevel::FIRST),
+    (6, FeatureLevel::OWNED_SESSIONS),
+    (7, FeatureLevel::THIRD),
+    (8, FeatureLevel::FOURTH),
+]);
 
 /// The leader stops adding messages to a frame for a gateway once they total this many bytes.
 pub(in crate::architecture::ownership) const PUSH_BYTES: u64 = 256 << 10;
@@ -249,6 +253,8 @@ pub(in crate::architecture::ownership) enum Frame {
     PushBatch(Box<PushBatch>),
     /// Encoded frames, in order. None of them is a batch itself.
     Batch(Vec<Bytes>),
+    /// The latency of the sender's WAL writes, sent when it changes.
+    DiskLatency(DiskLatency),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -400,6 +406,9 @@ impl Frame {
             | Frame::VolatilePushFrom { .. }
             | Frame::VolatileInTerm { .. }
             | Frame::AskSessionInTerm { .. } => FeatureLevel::THIRD,
+            Frame::DiskLatency(_) | Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => {
+                FeatureLevel::FOURTH
+            }
             _ => FeatureLevel::FIRST,
         }
     }

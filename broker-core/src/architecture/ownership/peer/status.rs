@@ -27,3 +27,12 @@ pub(in crate::architecture::ownership) struct DiskStatus {
     /// state in bytes.
     pub(in crate::architecture::ownership) stalled: BTreeMap<ShardId, u64>,
 }
+
+/// The latency of a member's WAL writes. The default stands for a fast disk, and is never sent first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) struct DiskLatency {
+    /// The latency in milliseconds, rounded up to a power of two. 0 if the disk is fast.
+    pub(in crate::architecture::ownership) millis: u32,
+    /// Whether the member has given up leading because of its disk.
+    pub(in crate::architecture::ownership) is_stalled: bool,
+}

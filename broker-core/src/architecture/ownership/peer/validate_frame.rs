@@ -90,6 +90,7 @@ impl Frame {
             | Frame::Admin(_)
             | Frame::Segment(_)
             | Frame::ShardKey(_)
+            | Frame::DiskLatency(_)
             | Frame::Identity(_)
             | Frame::OutOfLevel(_)
             | Frame::Change { .. }

@@ -3,7 +3,9 @@
 use super::ShardClient;
 use super::ack_order::PublishSequence;
 use super::client::RefusedPublish;
+use super::gather::GatherPart;
 use super::stream::OnAnswer;
+use super::stream::deferred::DeferredSubscription;
 use crate::architecture::admin::Response;
 use crate::architecture::effects;
 use crate::architecture::ownership::peer::frame::OutgoingFrame;
@@ -113,7 +115,13 @@ impl ShardClient {
             },
             OnAnswer::Part { gather, part } => {
                 let is_hub_request = part.is_hub_request();
-                self.on_part(gather, part, committed, verdict, shard, gateway, out);
+                match (part, verdict) {
+                    (GatherPart::HubSubscribe { filter, tag }, Verdict::HubBusy { tail, retained }) => {
+                        let subscription = DeferredSubscription { gather, filter, tag, retained };
+                        self.defer_hub_subscription(shard, subscription, tail, gateway.now());
+                    }
+                    (part, verdict) => self.on_part(gather, part, committed, verdict, shard, gateway, out),
+                }
                 if is_hub_request {
                     self.on_hub_subscription_answered(shard, out);
                 }

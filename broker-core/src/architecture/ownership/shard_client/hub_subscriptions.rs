@@ -4,6 +4,7 @@
 
 use super::ShardClient;
 use super::gather::GatherPart;
+use super::stream::deferred::DeferredSubscription;
 use super::stream::{OnAnswer, RequestStream, Tag};
 use crate::architecture::ownership::peer::frame::{Frame, HubItem, OutgoingFrame};
 use crate::base::ids::{ConnId, Position, ShardId};
@@ -132,6 +133,7 @@ impl ShardClient {
         let stream = self.stream(shard);
         audit!(stream.audit_hub_position(shard, from));
         stream.tags_end.insert((from, tag));
+        stream.deferred.on_answer(tag, from);
         if stream.hub_next.is_none() {
             stream.hub_next = Some(Position(0));
             if stream.unanswered_subscriptions == 0 {
@@ -156,6 +158,36 @@ impl ShardClient {
             }
             let committed = self.at_once();
             self.finish_gather(number, committed, gateway);
+        }
+        self.repeat_deferred_subscriptions(shard, gateway.now());
+    }
+
+    /// Handles the answer that a subscription must wait until the hub queue is consumed up to `tail`.
+    pub(super) fn defer_hub_subscription(
+        &mut self,
+        shard: ShardId,
+        subscription: DeferredSubscription,
+        tail: Position,
+        now: Instant,
+    ) {
+        let deferred = &mut self.stream(shard).deferred;
+        deferred.on_answer(subscription.tag, tail);
+        deferred.push(subscription);
+        self.repeat_deferred_subscriptions(shard, now);
+    }
+
+    fn repeat_deferred_subscriptions(&mut self, shard: ShardId, now: Instant) {
+        let stream = self.stream(shard);
+        let Some(next) = stream.hub_next else { return };
+        for DeferredSubscription { gather, filter, tag, .. } in stream.deferred.take_batch(next) {
+            self.stream(shard).report_hub_progress(now);
+            let conn = self.stream(shard).tags.get(&tag).map(|subscriber| subscriber.conn);
+            let retained = conn.is_some_and(|conn| self.clients.contains_key(&conn));
+            let op = Op::Hear { filter: filter.clone(), retained, tag };
+            let part = GatherPart::HubSubscribe { filter: filter.clone(), tag };
+            self.request(shard, op, OnAnswer::Part { gather, part }, now);
+            // The first attempt has already counted the subscriber.
+            self.request(shard, Op::Unhear { filter }, OnAnswer::Silent, now);
         }
     }
 

@@ -33,6 +33,7 @@ impl RequestStream {
             OnAnswer::Part { part: GatherPart::HubSubscribe { tag, .. }, .. } => Some(*tag),
             _ => None,
         });
+        let unanswered = unanswered.chain(self.deferred.iter().map(|subscription| subscription.tag));
         let pending: BTreeSet<u64> =
             unanswered.chain(self.tags_end.iter().map(|(_, tag)| *tag)).collect_btree();
         self.tags.iter().find(|(tag, _)| !pending.contains(tag)).map_or(Ok(()), |(_, Tag { conn, .. })| {

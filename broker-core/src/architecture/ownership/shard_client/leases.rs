@@ -90,6 +90,9 @@ impl ShardClient {
         for ((_, gather), _) in std::mem::take(&mut self.stream(shard).ending) {
             lost.extend(self.gathers.abandon(gather));
         }
+        for subscription in std::mem::take(&mut self.stream(shard).deferred).iter() {
+            lost.extend(self.gathers.abandon(subscription.gather));
+        }
         lost.extend(self.stream(shard).unlogged.take_all().iter().map(|(_, pending)| pending.conn));
         self.admission.on_stream_restart(shard);
         for ticket in self.stream(shard).start_next_generation() {

@@ -1,5 +1,7 @@
 //! The stream of requests from this gateway to one shard.
 
+pub(super) mod deferred;
+
 use super::ack_order::PublishSequence;
 use super::gather::GatherPart;
 use crate::architecture::ownership::unlogged_publish::UnloggedPublishes;
@@ -9,6 +11,7 @@ use crate::codec::packet::QoS;
 use crate::replication::{Receipt, Upstream};
 use crate::shard::{Attach, Attachment, Claim, GatewayId, Op, UnloggedPublishId};
 use crate::topic::TopicFilter;
+use deferred::DeferredSubscriptions;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The context needed to handle the answer to a request.
@@ -103,6 +106,7 @@ pub(super) struct RequestStream {
     /// When to remove each entry of `tags`, as (the subscription's start position in the queue, key
     /// in `tags`). An entry is needed only for retained messages, which all precede that position.
     pub(super) tags_end: BTreeSet<(Position, u64)>,
+    pub(super) deferred: DeferredSubscriptions,
 }
 
 impl RequestStream {
@@ -121,6 +125,7 @@ impl RequestStream {
             ending: BTreeMap::new(),
             tags: BTreeMap::new(),
             tags_end: BTreeSet::new(),
+            deferred: DeferredSubscriptions::default(),
         }
     }
 

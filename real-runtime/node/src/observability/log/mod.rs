@@ -200,6 +200,15 @@ impl EventLog {
             Event::SegmentRepaired { file } => {
                 info!(name: "segment_repaired", target: "storage", file, "a file of queued messages is intact again");
             }
+            Event::DiskStalled => {
+                error!(
+                    name: "disk_stalled", target: "storage",
+                    "the disk hangs, or is much slower than those of the other members; this node stops leading"
+                );
+            }
+            Event::DiskRecovered => {
+                info!(name: "disk_recovered", target: "storage", "the disk is no longer stalled");
+            }
             Event::LimitReached { limit, client_id } => {
                 self.limit_reached(now, limit, client_id.as_deref().unwrap_or_default());
             }

@@ -152,3 +152,14 @@ fn encodings_of_batches_and_segments_are_stable() {
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
 }
+
+#[test]
+fn frames_of_level_4_are_stable_and_refused_at_level_3() {
+    let verdict = Verdict::HubBusy { tail: Position(5_000), retained: 300 };
+    let new = [
+        ("DiskLatency", Frame::DiskLatency(super::DiskLatency { millis: 2_048, is_stalled: true })),
+        ("HubBusy", Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict }),
+    ];
+    check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
+    assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::THIRD, &frame.encode()).is_err()));
+}

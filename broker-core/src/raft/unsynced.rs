@@ -1,0 +1,53 @@
+//! The steps of a Raft group that wait for an fsync.
+
+use crate::base::ids::{Index, Lsn};
+use bytes::Bytes;
+use raft::eraftpb::Message;
+use std::collections::VecDeque;
+
+/// The number of consecutive steps that may wait for the same WAL record.
+const WAITING_MAX: usize = 1_024;
+
+/// A raft-rs `Ready` whose WAL records may not be synced yet.
+#[derive(Debug)]
+pub(super) struct Unsynced {
+    /// The sequence number of the `Ready`.
+    pub(super) ready: u64,
+    /// The WAL record that must be synced: the last record of this `Ready`, or the group's previous
+    /// record if this `Ready` wrote none.
+    pub(super) needs: Lsn,
+    /// Messages to send after the fsync.
+    pub(super) messages: Vec<Message>,
+    /// A received snapshot to apply after the fsync.
+    pub(super) snapshot: Option<(Index, Vec<Bytes>)>,
+    /// Whether the `Ready` commits a configuration change.
+    pub(super) reconfigures: bool,
+}
+
+impl Unsynced {
+    /// Appends this step to `steps`. Behind a hung write, each heartbeat adds a response for as long as the hang
+    /// lasts. Raft tolerates lost messages, so beyond a bound the step replaces its predecessor.
+    pub(super) fn append_to(self, steps: &mut VecDeque<Unsynced>) {
+        // The replaced step has written nothing, so it has neither a snapshot nor a configuration change.
+        if steps.len().checked_sub(WAITING_MAX).is_some_and(|first| steps[first].needs == self.needs) {
+            steps.pop_back();
+        }
+        steps.push_back(self);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Lsn, Unsynced, VecDeque, WAITING_MAX};
+
+    #[test]
+    fn steps_behind_one_record_are_bounded_and_end_with_the_latest() {
+        let mut steps = VecDeque::new();
+        for ready in 0..10_000 {
+            let needs = Lsn(ready.min(2_000));
+            Unsynced { ready, needs, messages: Vec::new(), snapshot: None, reconfigures: false }
+                .append_to(&mut steps);
+        }
+        assert!(steps.iter().map(|step| step.ready).eq((0..1_999 + WAITING_MAX as u64).chain([9_999])));
+    }
+}
