@@ -22,7 +22,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 63] = [
+const OWN: [ScenarioFamily; 65] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -86,6 +86,8 @@ const OWN: [ScenarioFamily; 63] = [
     super::storage::backlog_fills_disk::IN_CLUSTER,
     super::delivery::unseen_refusal::IN_CLUSTER,
     super::storage::long_backlog::LAGGING,
+    failover::stalled_disk::FAMILY,
+    clients::clean_crowd::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

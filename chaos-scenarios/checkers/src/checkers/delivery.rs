@@ -36,9 +36,10 @@ pub(super) const ACK_OWNED: Checker = Checker {
 ///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
 ///   session expiry.
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
-///   dropped, or a new session began; during a fault, for longer. For the queue of a gateway or of
-///   another node, everything sent so far counts; for a gateway, also each retained message that a
-///   clean session has requested. Subscribers of `$SYS` are not judged.
+///   dropped, or a new session began; during a fault, for longer. For the queue of another node,
+///   everything sent so far counts. Subscribers of `$SYS` are not judged.
+/// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and
+///   all requested retained messages count. A shard has reached its cluster's level after 2 s without a fault.
 /// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
 ///   that may have had QoS 0.
 /// - `NotAuthorized` follows the access rules of the last second or, for a member of a shared

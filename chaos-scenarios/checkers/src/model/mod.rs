@@ -29,6 +29,7 @@ pub use writes::Write;
 #[doc(hidden)]
 pub use crate::compat::model::*;
 
+use broker_core::FeatureLevel;
 use broker_core::TopicName;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
@@ -140,6 +141,12 @@ impl<'a> Model<'a> {
     /// When the record at `place` was made.
     pub fn at(&self, place: RecordIndex) -> Instant {
         self.history.records[place].at
+    }
+
+    /// When a member first reported that its cluster has at least this feature level.
+    pub(crate) fn level_reached_at(&self, wanted: FeatureLevel) -> Option<Instant> {
+        let mut records = self.history.records.iter();
+        Some(records.find(|record| matches!(record.what, What::Cluster { level, .. } if level >= wanted))?.at)
     }
 
     /// The lives with their subscriptions and deliveries.

@@ -7,6 +7,7 @@ use super::period::Period;
 use super::{exchanges, occupancy};
 use crate::checkers::Violation;
 use crate::model::{Conn, Model, Published, RecordIndex, Sub};
+use broker_core::FeatureLevel;
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::NodeId;
@@ -78,12 +79,24 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             DropReason::Apart => {
                 unless(refuses_in_partition(cx, self.period), "all nodes could reach each other")
             }
+            DropReason::QueueFull if self.has_lossless_hub_queues() => {
+                Some("the queue limits apply to each session, and not to a gateway".to_owned())
+            }
             DropReason::QueueFull => self.fits_queue(cx.backlogs().of_gateway(self.period.until)),
             DropReason::Expired => self.has_not_expired(),
             DropReason::SlowConsumer | DropReason::SessionEnded | DropReason::PacketTooLarge => {
                 Some("that reason requires a session".to_owned())
             }
         }
+    }
+
+    /// Whether all shards had surely logged feature level 4 before the message was sent, or before it was dropped.
+    fn has_lossless_hub_queues(&self) -> bool {
+        let Some(raised_at) = self.cx.model.level_reached_at(FeatureLevel::new(4)) else { return false };
+        let delay = Duration::from_secs(2);
+        [self.period.from, self.period.until]
+            .into_iter()
+            .any(|at| raised_at + delay <= at && !self.cx.is_disrupted(Period::ending(at, delay)))
     }
 
     /// Judges a message that a federated node did not forward.

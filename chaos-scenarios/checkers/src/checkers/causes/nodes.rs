@@ -39,6 +39,19 @@ pub(super) fn first_unjustified(cx: &Conditions<'_, '_>) -> Option<Violation> {
     })
 }
 
+/// A write can wait for several syncs, so syncs of a tenth of a second count as slow.
+fn has_had_slow_disk(cx: &Conditions<'_, '_>, node: NodeId, at: Instant) -> bool {
+    let mut faults = cx.model.ground.windows.iter().filter(|window| window.from <= at);
+    faults.any(|window| matches!(*window.kind, FaultKind::SlowSync { node: slow, .. } if slow == node))
+        || cx
+            .model
+            .scenario
+            .topology
+            .nodes
+            .iter()
+            .any(|spec| spec.node == node && spec.sync_us.max >= 100_000)
+}
+
 fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: Instant) -> Option<String> {
     let ground = &cx.model.ground;
     let has_lost_data = |node| cx.has_lost_data(node, at) || ground.forgetful().is_some();
@@ -47,6 +60,9 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
     Some(match *event {
         Event::NoRoom if !cx.lacks_disk_space(node, Period::ending(at, Duration::ZERO)) => {
             format!("node {node} reported a full disk, but its disk had space")
+        }
+        Event::DiskStalled if !has_had_slow_disk(cx, node, at) => {
+            format!("node {node} reported a stalled disk, but no fault had slowed its disk down")
         }
         Event::EmptyMemberFenced { by } if !has_lost_data(node) => {
             format!("node {node} fenced itself after a report of node {by}, but its disk had lost no data")

@@ -5,6 +5,7 @@
 //! the bounds.
 
 pub(super) mod deliveries;
+pub(super) mod disks;
 pub(super) mod elections;
 pub(super) mod requests;
 #[cfg(test)]

@@ -13,3 +13,4 @@ pub(super) mod recovered;
 pub(super) mod restarts;
 pub(super) mod stale_entries;
 pub(super) mod stale_requests;
+pub(super) mod stalled_disk;

@@ -1,0 +1,67 @@
+//! A member with a stalled disk counts as failed.
+
+use super::{if_exact, seconds};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, before};
+use crate::model::{Model, Window};
+use broker_core::FeatureLevel;
+use broker_core::time::Duration;
+use sim::history::What;
+use sim::scenario::{Architecture, FaultKind};
+use std::collections::BTreeMap;
+
+/// Exemptions:
+/// - Other engines than the simulator, clusters below feature level 4, and clusters with fewer than three
+///   members or in which a member lacks a replica of some shard.
+/// - Any other impairment of a node or link, from 2 s before the fault to its end, and clusters whose
+///   other disks take 0.1 s or more for a sync.
+/// - A stall shows only with a write, so the 5 s begin with the first CONNACK for a connection that was
+///   opened during the fault.
+pub(in crate::checkers) const STALL_HANDLED_IN_TIME: Checker = Checker {
+    number: 77,
+    name: "StallHandledInTime",
+    statement: "within 5 s, a member whose syncs take 1.5 s longer than those of the others leads no group, and every member reports its problem",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            model.ground.windows.iter().find_map(|window| unhandled_stall(model, availability, window))
+        })
+    },
+};
+
+const DEADLINE: Duration = Duration::from_secs(5);
+
+fn unhandled_stall(model: &Model<'_>, availability: &Availability, fault: &Window<'_>) -> Option<Violation> {
+    let FaultKind::SlowSync { node, extra_ms: 1_500.. } = *fault.kind else { return None };
+    let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
+    let (nodes, calm_from) = (&model.scenario.topology.nodes, before(fault.from, Duration::from_secs(2)));
+    let is_judged = (3..=usize::from(replicas)).contains(&nodes.len())
+        && nodes.iter().all(|spec| spec.sync_us.max < 100_000)
+        && model.level_reached_at(FeatureLevel::new(4))? <= calm_from
+        && availability.impaired(calm_from, fault.until).count() == 1;
+    let connects = model.conns.values().filter(|conn| is_judged && conn.opened_at >= fault.from);
+    let due_at = model.at(connects.filter_map(|conn| conn.accepted()).min()?) + DEADLINE;
+    // Whether the latest report of each member is wrong.
+    let mut reports = BTreeMap::new();
+    for (place, record) in
+        model.history.records.iter().enumerate().take_while(|(_, record)| record.at < fault.until)
+    {
+        if record.at > due_at
+            && let Some((observer, _)) = reports.iter().find(|(_, is_wrong)| **is_wrong)
+        {
+            let what = format!(
+                "at {}, node {observer} reported node {node} as healthy or as a leader, although its disk had stalled at {}",
+                seconds(record.at),
+                seconds(fault.from)
+            );
+            return Some(Violation { client: None, conn: None, ..Violation::at(model, place, what) });
+        }
+        if let What::Health(health) = &record.what
+            && health.has_quorums()
+        {
+            let leads = health.groups.iter().any(|group| group.leader == Some(node));
+            reports.insert(health.node, leads || !health.is_broken(node));
+        }
+    }
+    None
+}

@@ -1,0 +1,36 @@
+//! The disk of one member hangs or crawls until the end of the workload.
+
+use crate::families::ScenarioFamily;
+use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use broker_core::time::Instant;
+use sim::history::Qos;
+use sim::scenario::{FaultKind, Scenario};
+
+pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+    "stalled-disk",
+    "a member with a hung disk keeps leading, and stalls the clients of the healthy members",
+    "ours",
+    make,
+);
+
+const TOPICS: [&str; 4] = ["t/a", "t/b", "t/c", "t/d"];
+const END_MS: u64 = 12_000;
+
+fn make(seed: u64) -> Scenario {
+    let mut builder = ScenarioBuilder::on_three_nodes(FAMILY.name, seed, &[2, 4]);
+    let subscriber = builder.durable("subscriber");
+    builder.subscribe(50, subscriber, "t/#", Qos::ExactlyOnce);
+    let publisher = builder.durable("publisher");
+    builder.work(publisher, (2_000, END_MS), (100, 300), RELIABLE, &TOPICS);
+    let (node, from_ms) = (builder.any_node(), builder.ms(3_000, 4_000));
+    let extra_ms = if builder.rng.chance(1, 2) { END_MS - from_ms } else { builder.ms(1_500, 3_000) };
+    builder.fault(from_ms, END_MS, FaultKind::SlowSync { node, extra_ms });
+    for (number, at_ms) in
+        [from_ms + 50, from_ms + 100, from_ms + 150, END_MS - 1_500].into_iter().enumerate()
+    {
+        let newcomer = builder.durable(&format!("newcomer{number}"));
+        builder.spec(newcomer).connect_at = Some(Instant::from_millis(at_ms));
+    }
+    // A sync that begins just before the end of the fault keeps its delay, and a snapshot takes two.
+    builder.ends(END_MS + 2 * extra_ms)
+}
