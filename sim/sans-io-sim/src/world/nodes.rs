@@ -162,8 +162,11 @@ impl<S: System> World<S> {
         if slot.host.is_paused() {
             return slot.postponed.push(Event::Process(process, event));
         }
-        if let Err(exit) = system.handle_process_event(self, process.node, event) {
-            self.exit(system, process.node, exit);
+        match system.handle_process_event(self, process.node, event) {
+            Ok(()) => {}
+            // The system has stopped the process in this event, and a process ends only once.
+            Err(Exit::Error(_)) if !self.is_running(process.node) => {}
+            Err(exit) => self.exit(system, process.node, exit),
         }
     }
 
