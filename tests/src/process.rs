@@ -93,8 +93,16 @@ impl Process {
     /// # Panics
     /// If it cannot be asked.
     pub fn ask_to_end(&self) {
-        let status = Command::new("kill").arg(self.pid().to_string()).status();
-        assert!(status.expect("there is a kill").success(), "{} cannot be asked to end", self.name);
+        self.signal("TERM");
+    }
+
+    /// Sends the signal `name` with the shell's built-in command. A minimal system has no `kill` program.
+    ///
+    /// # Panics
+    /// If the signal cannot be sent.
+    pub fn signal(&self, name: &str) {
+        let status = Command::new("sh").arg("-c").arg(format!("kill -s {name} {}", self.pid())).status();
+        assert!(status.expect("the shell starts").success(), "cannot send SIG{name} to {}", self.name);
     }
 
     /// Ends it as `kill -9` does, and waits until it is gone.

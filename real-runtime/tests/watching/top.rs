@@ -32,11 +32,11 @@ struct Terminal(TempDir);
 impl Terminal {
     /// `None` if tmux is not installed.
     fn open() -> Option<Self> {
-        let terminal = Terminal(tempfile::tempdir().expect("there is room for a folder"));
         if Command::new("tmux").arg("-V").output().is_err() {
             eprintln!("SKIPPED: tmux is not installed");
             return None;
         }
+        let terminal = Terminal(tempfile::tempdir().expect("there is room for a folder"));
         terminal.tmux(&["new-session", "-d", "-x", "80", "-y", "24", "env PS1='$ ' sh"]);
         Some(terminal)
     }

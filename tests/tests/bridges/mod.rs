@@ -100,7 +100,7 @@ fn bridge_to_mosquitto(protocol: &str) {
     let flows =
         [Flow::start("out/3", AtLeastOnce, &near, &far), Flow::start("out/4", ExactlyOnce, &near, &far)];
     flows.iter().for_each(Flow::await_acknowledgements);
-    run(&folder, Path::new("kill"), &format!("-USR1 {}", broker.pid()));
+    broker.signal("USR1");
     eventually("mosquitto's save", || folder.join("mosquitto.db").exists());
     broker.kill_9();
     wan.set_cut(false);
