@@ -127,7 +127,7 @@ fn compare(guide: &str, said: &str) {
 /// The commands in FINDINGS.md show what it tells of.
 #[test]
 fn what_was_found_is_found_again() {
-    // target/debug/deps/guide-0123456789abcdef, and target/debug/examples/NAME
+    // target/debug/deps/integration-0123456789abcdef, and target/debug/examples/NAME
     let program = env::current_exe().expect("a test has a path");
     let examples = program.ancestors().nth(2).expect("it is two folders down").join("examples");
     let findings = read(&file("FINDINGS.md"));

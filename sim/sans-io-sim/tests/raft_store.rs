@@ -3,7 +3,7 @@
 use std::process::{Command, Output};
 
 fn raft_store(arguments: &[&str], seeds: &str) -> Output {
-    // target/debug/deps/raft_store-0123456789abcdef, and target/debug/examples/raft_store
+    // target/debug/deps/integration-0123456789abcdef, and target/debug/examples/raft_store
     let test = std::env::current_exe().expect("a test has a path");
     let example = test.ancestors().nth(2).expect("the test is two folders deep").join("examples/raft_store");
     let output = Command::new(&example).args(arguments).env_clear().env("SIM_SEEDS", seeds).output();

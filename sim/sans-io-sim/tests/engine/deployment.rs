@@ -1,6 +1,6 @@
 //! Configuration, mixed versions, nodes that join, graceful shutdown, and stateful clients.
 
-use crate::{failure, log, observe};
+use super::{failure, log, observe};
 use sans_io_sim::fault::Fault;
 use sans_io_sim::{Campaign, Client, Duration, Event, Halt, Input, Instant, Io, Machine, Node, Rng};
 

@@ -1,6 +1,6 @@
 //! Invariants over all nodes, replica agreement, bounded liveness, markers and `buggify`.
 
-use crate::{failure, observe};
+use super::{failure, observe};
 use sans_io_sim::{Campaign, Duration, Event, FaultClass, Halt, Input, Io, Machine, Node};
 
 /// Counts its requests in memory, and applies each as the next entry of a log that nobody replicates.

@@ -1,6 +1,6 @@
 //! Asynchronous syncs and truncation.
 
-use crate::failure;
+use super::failure;
 use sans_io_sim::disk::{Disk, DiskError};
 use sans_io_sim::{Campaign, Duration, FaultClass, Halt, Input, Io, Machine, RequestId, Rng, SyncId};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Faults that start at an injection point.
 
-use crate::{log, observe};
+use super::{log, observe};
 use sans_io_sim::fault::{Fault, PointKind, PointTrigger};
 use sans_io_sim::{Campaign, Duration, Event, Halt, History, Input, Io, Machine, Node, StopReason};
 
@@ -133,5 +133,5 @@ fn a_fault_of_an_unknown_node_is_refused() {
         DOWNTIME,
         Fault::Kill(Node(3)),
     ));
-    sans_io_sim::world::World::<crate::streams::Download>::new(config);
+    sans_io_sim::world::World::<super::streams::Download>::new(config);
 }

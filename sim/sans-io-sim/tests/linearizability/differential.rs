@@ -1,7 +1,7 @@
 //! Compares verdicts with those of a brute-force search and of the checker in `todc-utils`, an
 //! independent implementation of the Wing-Gong-Lowe algorithm that porcupine uses.
 
-use crate::histories::{Call, Command, Output, State, Workload, check_each_key, check_whole_store, step};
+use super::histories::{Call, Command, Output, State, Workload, check_each_key, check_whole_store, step};
 use sans_io_sim::Rng;
 use sans_io_sim::linearizability::Verdict;
 use todc_utils::{Action, History, Specification, WGLChecker};

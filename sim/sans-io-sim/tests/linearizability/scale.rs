@@ -1,6 +1,6 @@
 //! Long histories. Work is counted in steps, which do not depend on the host.
 
-use crate::histories::{Call, Command, Workload, check_each_key, check_whole_store};
+use super::histories::{Call, Command, Workload, check_each_key, check_whole_store};
 use sans_io_sim::Rng;
 use sans_io_sim::linearizability::{Report, Verdict};
 use std::fmt::Debug;

@@ -1,6 +1,6 @@
 //! Short histories that pin the meaning of verdicts, conflicts and budgets.
 
-use crate::histories::{Call, Command, check_each_key, check_each_key_within, check_whole_store};
+use super::histories::{Call, Command, check_each_key, check_each_key_within, check_whole_store};
 use Command::{Add, Read, Write};
 use sans_io_sim::linearizability::{Budget, Verdict};
 
