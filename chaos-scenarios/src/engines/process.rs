@@ -87,7 +87,7 @@ impl ProcessOptions {
         if quorate.is_file() {
             return Ok(ProcessOptions { quorate, watch });
         }
-        let release = if cfg!(debug_assertions) { "" } else { "--release " };
+        let release = if quorate.ends_with("debug/quorate") { "" } else { "--release " };
         Err(format!(
             "there is no {}, the program under test; `cargo build {release}-p real-runtime --bin quorate` makes it, and --quorate names \
              another one",
