@@ -319,6 +319,16 @@ pub enum Event {
     DiskStalled,
     /// This member's disk is no longer stalled.
     DiskRecovered,
+    /// A retained will was not published, because it was late and another client had retained a newer
+    /// message on its topic.
+    WillSuperseded {
+        /// The client that registered the will.
+        client_id: ByteString,
+        /// The will's topic.
+        topic: ByteString,
+        /// The will's payload.
+        payload: Bytes,
+    },
 }
 
 /// The identity of a client, as far as it is known.

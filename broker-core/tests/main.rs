@@ -11,6 +11,7 @@ mod federated_links;
 mod federated_timeouts;
 mod leadership_transfer;
 mod nodes;
+mod presence;
 mod raft_groups;
 mod recovery;
 mod scenarios;

@@ -28,6 +28,7 @@ pub(super) fn dispatch_effects(effects: &mut Vec<Effect>, gateway: &mut Gateway)
             Effect::Evicted { .. }
             | Effect::Unbound { .. }
             | Effect::HubReady(_)
+            | Effect::WillSuperseded(_)
             | Effect::Forward { .. } => {}
             Effect::Ended { client_id, why, .. } => gateway.event(Event::SessionEnded { client_id, why }),
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),

@@ -27,6 +27,8 @@ impl FeatureLevel {
     /// Hub queues never drop a message, long queues are released in steps, an absent session can be full
     /// across shards, and members exchange their disk latency.
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
+    /// A late retained will does not replace a newer retained message.
+    pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -40,6 +40,11 @@ impl Instant {
     pub const fn saturating_since(self, earlier: Instant) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
+
+    /// The instant `span` earlier, or zero.
+    pub(crate) fn saturating_sub(self, span: Duration) -> Instant {
+        Instant(self.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)))
+    }
 }
 
 impl Add<Duration> for Instant {
@@ -99,6 +104,11 @@ impl WallTime {
         }
         let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60);
         format!("{year}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", days + 1, ms % 1_000)
+    }
+
+    /// The time `span` earlier, or zero.
+    pub(crate) fn saturating_sub(self, span: Duration) -> WallTime {
+        WallTime(self.0.saturating_sub(u64::try_from(span.as_millis()).unwrap_or(u64::MAX)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::admin::AdminOp;
 use super::backlog::BacklogOp;
+use super::late_wills::WillOp;
 use super::peer::PeerOp;
 use super::queue::Queued;
 use super::request_id::{GatewayId, Stamp, UnloggedPublishId};
@@ -203,6 +204,8 @@ pub enum Op {
     Backlog(Box<BacklogOp>),
     /// [`Op::Progress`] for several sessions of one gateway.
     ProgressBatch(Vec<(Attachment, Vec<(Position, DeliveryStep)>)>),
+    /// Dates the end of connections that have a retained will.
+    Will(WillOp),
 }
 
 impl Op {
@@ -230,6 +233,7 @@ impl Op {
         match self {
             Op::Level(level) => *level,
             Op::Peer(op) => op.level(),
+            Op::Will(_) => FeatureLevel::LATE_WILLS,
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }

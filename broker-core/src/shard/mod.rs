@@ -15,6 +15,7 @@ pub(crate) mod deadlines;
 mod deduplication;
 pub mod entry;
 pub mod hub;
+pub(crate) mod late_wills;
 mod message_store;
 mod outbox;
 pub mod participant;

@@ -98,8 +98,7 @@ impl Outboxes {
 /// The key (publisher's client identifier, destination shard) under which `op` is indexed, if it
 /// publishes a will.
 fn will_key(to: ShardId, op: &PeerOp) -> Option<(ByteString, ShardId)> {
-    let PeerOp::Publish { message, .. } = op else { return None };
-    Some((message.publisher.clone(), to))
+    op.will().map(|(message, _)| (message.publisher.clone(), to))
 }
 
 #[cfg(test)]

@@ -1,11 +1,13 @@
 //! Operations that a session's home shard sends to the shards of the session's topics.
 
+use super::late_wills::WillDue;
 use super::request_id::GatewayId;
 use super::session::attachment::Attachment;
 use super::session::read_rules::ReadRules;
 use super::session::subscription::Subscription;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Position};
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::topic::TopicFilter;
 use bytestring::ByteString;
@@ -73,13 +75,44 @@ pub enum PeerOp {
         /// The rules. `None` allows every topic.
         rules: Option<Rc<ReadRules>>,
     },
+    /// Like [`PeerOp::Publish`], for a retained will that a newer retained message may have superseded.
+    #[non_exhaustive]
+    PublishDue {
+        /// The message, without its expiry.
+        message: Rc<Message>,
+        /// The message expiry interval in seconds.
+        expiry_s: Option<u32>,
+        /// When the will was due.
+        due: WillDue,
+    },
 }
 
 impl PeerOp {
+    /// The will that this operation publishes, and its expiry interval.
+    #[doc(hidden)]
+    pub fn will(&self) -> Option<(&Rc<Message>, Option<u32>)> {
+        match self {
+            PeerOp::Publish { message, expiry_s } | PeerOp::PublishDue { message, expiry_s, .. } => {
+                Some((message, *expiry_s))
+            }
+            _ => None,
+        }
+    }
+
+    /// The copy of this outbox operation to send at the shard time `time`.
+    pub(crate) fn sent_at(&self, time: WallTime) -> PeerOp {
+        let mut op = self.clone();
+        if let PeerOp::PublishDue { due, .. } = &mut op {
+            due.sent_at = time;
+        }
+        op
+    }
+
     /// The feature level required to apply this operation.
     pub(crate) fn level(&self) -> FeatureLevel {
         match self {
             PeerOp::ReadRules { .. } => FeatureLevel::THIRD,
+            PeerOp::PublishDue { .. } => FeatureLevel::LATE_WILLS,
             PeerOp::Bind { .. }
             | PeerOp::Unbind { .. }
             | PeerOp::Route { .. }

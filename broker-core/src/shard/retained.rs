@@ -7,8 +7,10 @@
 
 use super::deadlines::{Deadlines, Timeout};
 use super::entry::QueueLimits;
+use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
 use crate::base::ids::Offset;
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
 use std::rc::Rc;
@@ -19,20 +21,22 @@ pub(super) struct RetainedMessages {
     by_topic: RetainedTopics<Offset>,
     /// The total size of the retained messages.
     bytes: u64,
+    writes: RetainedWrites,
 }
 
 impl RetainedMessages {
     pub(super) fn new() -> Self {
-        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0 }
+        RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes: RetainedWrites::default() }
     }
 
     /// Rebuilds the retained messages from a snapshot, and schedules their expiry.
     pub(super) fn restore(
         retained: Vec<(TopicName, Offset)>,
+        writes: RetainedWrites,
         messages: &MessageStore,
         deadlines: &mut Deadlines,
     ) -> Self {
-        let mut restored = RetainedMessages::new();
+        let mut restored = RetainedMessages { writes, ..RetainedMessages::new() };
         for (topic, offset) in retained {
             restored.insert(topic, offset, messages, deadlines);
         }
@@ -41,6 +45,32 @@ impl RetainedMessages {
 
     pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {
         &self.by_topic
+    }
+
+    pub(super) fn writes(&self) -> &RetainedWrites {
+        &self.writes
+    }
+
+    /// Records that the last [`RetainedMessages::set`], of `message`, was a client's publish at `at`.
+    pub(super) fn date_write(&mut self, message: &Message, at: WallTime) {
+        match self.by_topic.get(&message.topic) {
+            Some(offset) => _ = self.writes.stored_at.insert(*offset, at),
+            None => self.writes.on_deleted(message, at),
+        }
+    }
+
+    /// Whether the last write of the topic of `will` came from another client, and after `due_at`.
+    ///
+    /// The will's own client is no rival. Its old connection may have written after `due_at`, which is only a
+    /// lower bound, and its next connection gets no CONNACK before the will is applied.
+    pub(super) fn supersedes(&self, will: &Message, due_at: WallTime, messages: &MessageStore) -> bool {
+        match self.by_topic.get(&will.topic) {
+            Some(offset) => {
+                self.writes.stored_at.get(offset).is_some_and(|at| *at > due_at)
+                    && messages.get(*offset).publisher != will.publisher
+            }
+            None => self.writes.is_deleted_after(will, due_at),
+        }
     }
 
     /// The retained messages that match a filter.
@@ -96,13 +126,15 @@ impl RetainedMessages {
 
     /// Asserts that each message is stored under its topic and that the total size is correct.
     pub(super) fn check(&self, messages: &MessageStore) {
-        let mut bytes = 0;
+        let (mut bytes, mut dated) = (0, 0);
         for (topic, offset) in self.by_topic.iter() {
+            dated += usize::from(self.writes.stored_at.contains_key(offset));
             let message = messages.get(*offset);
             assert_eq!(*topic, message.topic, "a retained message must be stored under its topic");
             bytes += message.size();
         }
         assert_eq!(self.bytes, bytes, "total size of retained messages");
+        assert_eq!(self.writes.stored_at.len(), dated, "a write time outlived its retained message");
     }
 
     fn insert(
@@ -123,6 +155,7 @@ impl RetainedMessages {
         let message = messages.get(offset);
         self.bytes -= message.size();
         deadlines.cancel(message.expires_at, || Timeout::Retained(topic.clone(), offset));
+        self.writes.stored_at.remove(&offset);
         messages.release(offset);
     }
 }

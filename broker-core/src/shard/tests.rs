@@ -1,5 +1,6 @@
 use super::admin::AdminOp;
 use super::admin::tests::settings_change;
+use super::late_wills::{RetainedWrites, WillOp, WillTimes};
 use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
@@ -18,7 +19,7 @@ use crate::base::format::{
     tests::{check_golden_nested, hold},
 };
 use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
-use crate::base::time::{ClockOffset, WallTime};
+use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};
 use crate::membership::Placement;
@@ -174,6 +175,21 @@ fn op_and_verdict_encodings_are_stable() {
         ("ProgressBatch", Op::ProgressBatch(vec![(session, vec![(Position(7), DeliveryStep::Done)])])),
     ];
     check_golden_nested("Op", &new);
+    let at = WallTime::from_millis(300);
+    let closed = Op::Will(WillOp::Closed { session, at, is_gateway_lost: true });
+    let alive = Op::Will(WillOp::GatewaysAlive(vec![(GatewayId::default(), at)]));
+    check_golden_nested("Op", &[("WillClosed", closed), ("GatewaysAlive", alive)]);
+    let mut times = WillTimes::default();
+    times.on_closed(session.incarnation, at, true);
+    times.on_alive(GatewayId::default(), at);
+    let mut writes = RetainedWrites::default();
+    writes.on_deleted(&message(), at);
+    writes.stored_at.insert(Offset(7), at);
+    check_golden_nested("LateWills", &[("state", (times.clone(), writes))]);
+    let due = times.take_due(session.incarnation, Duration::ZERO, at + Duration::from_secs(1));
+    let will =
+        PeerOp::PublishDue { message: message().into(), expiry_s: None, due: due.expect("closed above") };
+    check_golden_nested("PeerOp", &[("PublishDue", will)]);
     check_golden_nested(
         "PeerOp",
         &[("ReadRules", PeerOp::ReadRules { incarnation: session.incarnation, rules: read_rules() })],

@@ -39,6 +39,11 @@ fn disk_with_snapshot() -> Recovered {
     nodes.start(ONE);
     nodes.publish_retained(TWO, ShardId(0));
     nodes.advance(ELECTIONS);
+    // This harness wakes a node, and so encodes a slice of its snapshot, only ten times a second.
+    while nodes.disks[&ONE].snapshot.is_none() {
+        assert!(nodes.now.as_millis() < 60_000, "no snapshot was taken");
+        nodes.advance(Duration::from_secs(1));
+    }
     Recovered { records: Vec::new(), ..nodes.disks[&ONE].clone() }
 }
 

@@ -1,7 +1,7 @@
 //! The disks, health and membership of a testbed's nodes.
 
 use super::Testbed;
-use broker_core::ids::NodeId;
+use broker_core::ids::{ConnId, NodeId};
 use broker_core::membership::Change;
 use broker_core::time::Duration;
 use broker_core::view::health::Health;
@@ -64,6 +64,37 @@ impl Testbed {
         self.advance(Duration::from_secs(30));
         let directory = self.nodes[&NodeId(1)].0.directory().expect("a member");
         assert!(directory.assignments().values().all(|assignment| assignment.settled), "{directory:?}");
+    }
+
+    /// Breaks all links of `node`.
+    pub(crate) fn isolate(&mut self, node: u32) {
+        self.isolated = Some(NodeId(node));
+        self.report_links(NodeId(node), |peer| Input::PeerDown { peer });
+    }
+
+    /// Restores the links of the isolated node, if there is one.
+    pub(crate) fn rejoin(&mut self) {
+        if let Some(node) = self.isolated.take() {
+            self.report_links(node, |peer| Input::PeerUp { peer });
+        }
+    }
+
+    fn report_links(&mut self, node: NodeId, input: fn(NodeId) -> Input) {
+        for peer in self.nodes.keys().copied().filter(|peer| *peer != node).collect::<Vec<_>>() {
+            self.input(node, input(peer));
+            self.input(peer, input(node));
+        }
+    }
+
+    /// The time since the testbed was created.
+    pub(crate) fn uptime(&self) -> Duration {
+        Duration::from_nanos(self.now.as_nanos())
+    }
+
+    /// Closes connections at once, and lets `time` pass before any frame travels between the nodes.
+    pub(crate) fn hang_up_together(&mut self, conns: &[ConnId], time: Duration) {
+        conns.iter().for_each(|&conn| self.input(self.received[&conn].0, Input::ClientClosed { conn }));
+        self.now = self.now + time;
     }
 
     pub(super) fn complete_slow_writes(&mut self) {

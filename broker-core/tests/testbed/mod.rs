@@ -62,6 +62,8 @@ pub(crate) struct Testbed {
     pub(crate) delayed: Option<(u32, u32)>,
     /// The delay starts with the first frame of at least this size.
     pub(crate) delayed_from_bytes: usize,
+    /// The node whose links are all down.
+    isolated: Option<NodeId>,
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
@@ -106,6 +108,7 @@ impl Testbed {
             federation: None,
             permissions: Permissions::all(),
             delayed: None,
+            isolated: None,
             delayed_from_bytes: 0,
             rewrite: |frame| frame,
             frame_count: 0,
@@ -213,7 +216,8 @@ impl Testbed {
                 && (frame.len() >= self.delayed_from_bytes || !delayed.is_empty())
             {
                 delayed.push_back((from, to, frame));
-            } else if self.nodes.contains_key(&to) && self.nodes.contains_key(&from) {
+            } else if [from, to].iter().all(|end| self.nodes.contains_key(end) && self.isolated != Some(*end))
+            {
                 self.frame_count += usize::from(frame.get(1) != Some(&COALESCED_HEARTBEAT));
                 self.input(to, Input::PeerFrame { peer: from, frame: (self.rewrite)(frame) });
             }

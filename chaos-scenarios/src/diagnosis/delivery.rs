@@ -25,7 +25,7 @@ pub(super) fn extra(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) -> Option<S
     }
     if evidence.model.published.get(&tag)?.will_of.is_some() {
         let is_sent = |effect: &Effect| matches!(effect, Effect::WillSent { .. });
-        let holds = |op: &PeerOp| matches!(op, PeerOp::Publish { message, .. } if is(message, tag));
+        let holds = |op: &PeerOp| op.will().is_some_and(|(message, _)| is(message, tag));
         let mut senders = evidence.entries.iter().filter(|applied| applied.effects.iter().any(is_sent));
         let sender = senders
             .find(|applied| applied.publishes(tag) || applied.forwarded.iter().any(|(.., op)| holds(op)))?;

@@ -36,7 +36,7 @@ pub(super) fn unpublished_will(evidence: &Evidence<'_>, tag: Tag, conn: ConnId) 
             stored.index
         ));
     };
-    let is_will = |op: &PeerOp| matches!(op, PeerOp::Publish { message, .. } if is(message, tag));
+    let is_will = |op: &PeerOp| op.will().is_some_and(|(message, _)| is(message, tag));
     if let Some((to, sequence, _)) = removal.forwarded.iter().find(|(.., op)| is_will(op)) {
         return Some(format!(
             "{removal} put the will {tag} into the outbox as operation {sequence}, which shard {to} never \

@@ -22,7 +22,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 65] = [
+const OWN: [ScenarioFamily; 66] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -88,6 +88,7 @@ const OWN: [ScenarioFamily; 65] = [
     super::storage::long_backlog::LAGGING,
     failover::stalled_disk::FAMILY,
     clients::clean_crowd::FAMILY,
+    clients::presence::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

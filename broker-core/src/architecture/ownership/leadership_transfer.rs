@@ -294,8 +294,15 @@ impl Ownership {
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
             let eligible = linked && settled && self.group(*group)?.can_transfer_to(to);
-            (eligible && known.is_stable(*since)).then_some((*group, *term, to))
+            (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
+    }
+
+    /// Whether the shard still has the gateway of an unreachable node. A new leader would start that
+    /// gateway's lease again, and double the delay of its wills.
+    fn awaits_lease(&self, group: ShardId) -> bool {
+        let mut gateways = self.replicas.get(group).into_iter().flat_map(|replica| replica.state.gateways());
+        gateways.any(|gateway| !self.linked.contains(&gateway.node))
     }
 
     /// A transfer that the simulator asks for. Always `None` in production.

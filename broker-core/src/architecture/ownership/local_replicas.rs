@@ -1,6 +1,7 @@
 //! The shard replicas on this node, with dirty tracking: most event-loop turns affect only a few.
 
 use super::leader::LeaderContext;
+use super::peer::contacts::Contacts;
 use super::peer::frame::OutgoingFrame;
 use super::peer::heartbeats::Heartbeats;
 use super::replica::ShardReplica;
@@ -76,7 +77,7 @@ impl Replicas {
     /// tick.
     pub(super) fn on_tick(
         &mut self,
-        log: &NodeLog,
+        (log, contacts): (&NodeLog, &Contacts),
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
@@ -84,7 +85,9 @@ impl Replicas {
     ) -> bool {
         let mut is_idle = true;
         for (shard, replica) in &mut self.all {
-            if replica.on_tick(log, elapsed, level, heartbeats, gateway) || !replica.is_settled(log) {
+            if replica.on_tick((log, contacts), elapsed, level, heartbeats, gateway)
+                || !replica.is_settled(log)
+            {
                 self.dirty.insert(*shard);
             }
             is_idle &= replica.is_idle(gateway);

@@ -53,6 +53,7 @@ use health::Statuses;
 use leadership_transfer::LeadershipTransfers;
 use local_replicas::Replicas;
 pub use open::{MemberOpenError, MemberSetup};
+use peer::contacts::Contacts;
 pub use peer::frame::describe_frame;
 use peer::frame::{Frame, OutgoingFrame};
 use peer::handshake::PeerHandshake;
@@ -125,6 +126,7 @@ pub struct Ownership {
     up: BTreeSet<NodeId>,
     /// The reachable nodes: this node, and the connected peers that have completed the handshake.
     linked: Vec<NodeId>,
+    contacts: Contacts,
     transfers: LeadershipTransfers,
     /// A reusable buffer for outgoing frames.
     frame_buffer: Vec<OutgoingFrame>,
@@ -222,6 +224,7 @@ impl Ownership {
         self.peer_levels.remove(&peer);
         self.up.remove(&peer);
         self.update_linked();
+        self.contacts.on_peer_down(peer);
         self.piggyback.on_peer_down(peer);
         self.statuses.on_peer_down(peer);
         self.transfers.on_peer_down(peer);
@@ -264,7 +267,8 @@ impl Ownership {
             let level = self.directory.level();
             let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
             let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
-            let mut is_idle = self.replicas.on_tick(&self.log, elapsed, level, &mut heartbeats, gateway);
+            let mut is_idle =
+                self.replicas.on_tick((&self.log, &self.contacts), elapsed, level, &mut heartbeats, gateway);
             self.is_meta_dirty = true;
             if let Some(meta) = &mut self.meta {
                 if !heartbeats.coalesce(META, &mut meta.group) {

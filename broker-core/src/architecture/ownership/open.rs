@@ -198,6 +198,7 @@ impl Ownership {
             snapshots: SnapshotPolicy::new(snapshot_log_bytes, 0),
             encoders: SnapshotEncoders::default(),
             disk_quota: DiskQuota::default(),
+            contacts: super::Contacts::default(),
             disk_stalls: super::disk_stall::DiskStalls::default(),
             disks: super::disk_space::Disks::default(),
             segment_files: SegmentFiles::default(),

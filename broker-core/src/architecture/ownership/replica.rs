@@ -5,6 +5,7 @@ use super::arrivals::Arrivals;
 use super::clock::ShardClock;
 use super::dirty::Dirty;
 use super::leader::{LeaderContext, ShardLeader, propose};
+use super::peer::contacts::Contacts;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::heartbeats::Heartbeats;
 use super::ticks::Elapsed;
@@ -387,6 +388,11 @@ impl ShardReplica {
                 Effect::BacklogDropped { client_id, count, reason } => {
                     Event::BacklogDropped { client_id: client_id.clone(), count: *count, reason: *reason }
                 }
+                Effect::WillSuperseded(will) => Event::WillSuperseded {
+                    client_id: will.publisher.clone(),
+                    topic: will.topic.as_str().into(),
+                    payload: will.payload.clone(),
+                },
                 _ => continue,
             };
             if counts { gateway.event(dropped) } else { gateway.record(dropped) }
@@ -402,7 +408,7 @@ impl ShardReplica {
     /// apart from Raft messages.
     pub(super) fn on_tick(
         &mut self,
-        log: &NodeLog,
+        peers: (&NodeLog, &Contacts),
         elapsed: Elapsed,
         level: FeatureLevel,
         heartbeats: &mut Heartbeats<'_>,
@@ -421,7 +427,7 @@ impl ShardReplica {
         let time = self.time(gateway.now(), gateway.wall());
         if let Some(leader) = self.leader.as_mut().filter(|leader| leader.serves()) {
             audit!(leader.audit(&self.state, &self.group));
-            leader.on_timer(&self.state, &mut self.group, level, log, time, gateway.now());
+            leader.on_timer(&self.state, &mut self.group, level, peers, time, gateway.now());
         }
         self.leader.as_ref().is_some_and(ShardLeader::has_work)
     }

@@ -160,6 +160,11 @@ impl Gateway {
         self.admission.is_draining()
     }
 
+    /// Whether the node closes all its clients, because it is stopping or draining.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.is_stopping || self.is_draining()
+    }
+
     /// While the node is draining, disconnects at most `count` clients. The limit avoids a
     /// reconnect storm on the other nodes.
     pub fn redirect_clients(&mut self, count: usize) {

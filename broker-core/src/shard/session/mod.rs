@@ -77,6 +77,10 @@ impl SessionRecord {
         self.gateway.is_some() && self.expiry_s > 0 && (self.expiry_s != NEVER_S || delayed)
     }
 
+    pub(super) fn has_retained_will(&self) -> bool {
+        self.will.as_ref().is_some_and(|will| will.message.retain)
+    }
+
     /// Marks the session as disconnected at `closed_at`, and starts its expiry and will delay.
     pub(super) fn detach(&mut self, closed_at: WallTime) {
         self.gateway = None;

@@ -11,6 +11,7 @@ use super::by_session::BySession;
 use super::deduplication::Streams;
 use super::entry::{Attachment, QueueLimits};
 use super::hub::{HubQueue, UnloggedIds};
+use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
 use super::outbox::Outboxes;
 use super::participant::Participant;
@@ -56,8 +57,8 @@ pub(super) const WITH_ADMIN: u8 = 20;
 /// The format version of a snapshot that ends with message segments, and whose queues are packed.
 pub(super) const WITH_BACKLOG: u8 = 21;
 
-/// The format version of a snapshot with [`SnapshotExtension::retired`] and [`SnapshotExtension::full_sessions`].
-/// The message segments follow as an option.
+/// The format version of a snapshot with all of [`SnapshotExtension`]. The message segments follow as an
+/// option.
 pub(super) const WITH_RETIRED: u8 = 23;
 
 /// The part of a snapshot that is present at every feature level.
@@ -104,6 +105,9 @@ pub(super) struct SnapshotExtension {
     /// The queues of ended sessions that are not released yet.
     #[serde(skip)]
     pub(super) retired: BySession<Participant>,
+    /// The times that decide whether a late will is superseded.
+    #[serde(skip)]
+    pub(super) late_wills: (WillTimes, RetainedWrites),
     /// The absent sessions that are full across shards.
     #[serde(skip)]
     pub(super) full_sessions: Vec<Attachment>,
@@ -180,13 +184,22 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtensio
         Some((&WITH_RETIRED, state)) => {
             let (mut state, rest): (BaseSnapshot, _) =
                 format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let (extension, unlogged_ids, read_rules, admin, retired, full_sessions, backlog) = rest;
+            let (extension, unlogged_ids, read_rules, admin, retired, late_wills, full_sessions, backlog) =
+                rest;
             if let Some(backlog) = backlog {
                 state.log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
             }
             (
                 Some(state),
-                SnapshotExtension { unlogged_ids, read_rules, admin, retired, full_sessions, ..extension },
+                SnapshotExtension {
+                    unlogged_ids,
+                    read_rules,
+                    admin,
+                    retired,
+                    late_wills,
+                    full_sessions,
+                    ..extension
+                },
             )
         }
         Some((_, state)) => format::exactly(state)

@@ -13,7 +13,6 @@ use crate::shard::admin::record::{Delivery, Exchanges, ITEM_BYTES, Record, Sessi
 use crate::shard::backlog::Lookup;
 use crate::shard::message_store::MessageStore;
 use crate::shard::participant::Participant;
-use crate::shard::peer::PeerOp;
 use crate::shard::queue::Slot;
 use crate::shard::session::SessionRecord;
 use crate::shard::session::owner::Owner;
@@ -88,13 +87,8 @@ impl ShardState {
     /// The wills in the outboxes, which the shards of their topics may not have applied yet.
     fn unconfirmed_wills(&self) -> Vec<WillBackup> {
         let ops = self.outboxes.waiting().flat_map(|to| self.outboxes.from(to, 0));
-        let wills = ops.filter_map(|(_, op)| match op {
-            PeerOp::Publish { message, expiry_s } => {
-                Some(WillBackup { message: message.clone(), expiry_s: *expiry_s })
-            }
-            _ => None,
-        });
-        wills.collect()
+        let wills = ops.filter_map(|(_, op)| op.will());
+        wills.map(|(message, expiry_s)| WillBackup { message: message.clone(), expiry_s }).collect()
     }
 }
 

@@ -17,6 +17,7 @@ mod context;
 pub mod export;
 pub(crate) mod inspect;
 mod invariants;
+mod late_wills;
 mod persistence;
 pub mod read;
 mod restore;
@@ -31,6 +32,7 @@ use super::admin::{AdminState, AdminVerdict};
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
+use super::late_wills::WillOp;
 use super::outbox::Outboxes;
 use super::request_id::{GatewayId, Producer, Stamp, UnloggedPublishId};
 use super::shard_set::ShardSet;
@@ -154,6 +156,7 @@ impl ShardState {
             return verdict;
         }
         let verdict = self.execute(Some(stamp.producer), op, effects);
+        self.date_request(stamp.producer, op, &verdict);
         let awaits = self.required_confirmations(op);
         self.streams.applied(stamp, CachedResponse { verdict: verdict.clone(), awaits });
         verdict
@@ -258,6 +261,10 @@ impl ShardState {
                 self.topics.apply_backlog_op(op);
                 Verdict::Applied
             }
+            Op::Will(op) => {
+                self.apply_will_op(op);
+                Verdict::Applied
+            }
             Op::Clock(offset) => {
                 self.clock = *offset;
                 Verdict::Applied
@@ -327,6 +334,7 @@ impl ShardState {
     fn drop_gateway(&mut self, lost: GatewayId, last_entry_at: WallTime, effects: &mut Vec<Effect>) {
         self.lifecycle(effects).close_all(last_entry_at, |gateway| gateway.is_covered_by(lost));
         self.topics.hubs.remove_gateway(lost, &mut self.topics.messages);
+        self.sessions.will_times.remove_gateway(lost);
         self.streams.drop_gateway(lost);
     }
 
@@ -383,6 +391,8 @@ fn may_request(producer: Option<Producer>, op: &Op) -> bool {
         Op::Hear { .. } | Op::Unhear { .. } | Op::Heard { .. } | Op::PublishAgain { .. } => {
             matches!(producer, Some(Producer::Gateway(_)))
         }
+        Op::Will(WillOp::GatewaysAlive(_)) => producer.is_none(),
+        Op::Will(WillOp::Closed { .. }) => matches!(producer, Some(Producer::Gateway(_))),
         Op::Peer(_) => matches!(producer, Some(Producer::Shard(_))),
         Op::Attach(_)
         | Op::AttachAs { .. }

@@ -83,7 +83,7 @@ impl ShardState {
             encoder.value(*gateway);
             encoder.hub(hub);
         }
-        let retained = retained.by_topic();
+        let (writes, retained) = (retained.writes(), retained.by_topic());
         encoder.each(retained.len(), retained.walk(), |topic, offset, out| {
             format::append(&(topic, offset), out);
         });
@@ -103,6 +103,10 @@ impl ShardState {
         }
         if version >= WITH_RETIRED {
             encoder.participants(retired.0.len(), retired.0.walk(), true);
+            encoder.value(sessions.will_times.alive_at.clone());
+            encoder.map(&sessions.will_times.ends);
+            encoder.map(&writes.stored_at);
+            encoder.value(writes.deletions.clone());
             encoder.value((participants.full_sessions.clone(), messages.seals()));
         }
         encoder.backlog(messages, includes_unwritten);
@@ -139,12 +143,14 @@ impl ShardState {
             return Err(SnapshotError::Malformed);
         }
         let mut deadlines = Deadlines::default();
-        let sessions =
+        let (will_times, writes) = extension.late_wills;
+        let mut sessions =
             SessionTable::new(base.next_incarnation, base.sessions, extension.owners, &mut deadlines);
+        sessions.will_times = will_times;
         let mut participants = Participants::new(base.participants, base.tombstones, &mut deadlines);
         participants.full_sessions = extension.full_sessions;
         let topics = Topics {
-            retained: RetainedMessages::restore(base.retained, &base.log, &mut deadlines),
+            retained: RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines),
             messages: base.log,
             publishers: base.publishers,
             shared: SharedSubscriptions::new(base.groups, extension.read_rules).with_peers(&participants),

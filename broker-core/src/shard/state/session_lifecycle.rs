@@ -83,7 +83,10 @@ impl SessionLifecycle<'_> {
             touched: record.touched,
         };
         let (shards, bind, is_timed) = (record.involved_shards(), record.bind(), record.is_timed());
+        let has_retained_will = record.has_retained_will();
         self.sessions.set_timed(session, is_timed);
+        self.sessions.set_retained_will(session, has_retained_will);
+        self.sessions.will_times.ends.remove(&session);
         for shard in shards.iter() {
             self.router.send(shard, bind.clone());
         }
@@ -101,6 +104,7 @@ impl SessionLifecycle<'_> {
         }
         if detach.discard_will {
             record.will = None;
+            self.sessions.will_times.ends.remove(&detach.session.incarnation);
         }
         let connection = OldConnection::Sent(detach.session, detach.sent.clone());
         let closed_at = self.router.context.time + Duration::from_millis(detach.grace_ms.into());
@@ -113,9 +117,14 @@ impl SessionLifecycle<'_> {
     pub(super) fn close_all(&mut self, last_entry_at: WallTime, is_lost: impl Fn(GatewayId) -> bool) {
         let closed_at = self.router.context.time.min(last_entry_at + ALIVE_INTERVAL);
         let lost = self.sessions.records().values().filter(|record| record.gateway.is_some_and(&is_lost));
-        let lost: Vec<Incarnation> = lost.map(|record| record.incarnation).collect();
-        for session in lost {
+        let lost: Vec<(Incarnation, Option<GatewayId>)> = lost
+            .map(|record| (record.incarnation, record.gateway.filter(|_| record.has_retained_will())))
+            .collect();
+        for (session, will_gateway) in lost {
             marker!(SessionOrphaned);
+            if let Some(gateway) = will_gateway {
+                self.sessions.will_times.on_orphaned(session, gateway);
+            }
             self.close(session, closed_at, &OldConnection::Unknown);
         }
     }
@@ -155,12 +164,20 @@ impl SessionLifecycle<'_> {
     pub(super) fn send_will(&mut self, session: Incarnation) {
         let Some(record) = self.sessions.get_mut(session) else { return };
         record.will_due = None;
-        let Some(will) = record.will.take() else { return };
+        let Some(will) = record.will.take() else {
+            self.sessions.will_times.ends.remove(&session);
+            return;
+        };
         marker!(WillSent);
         self.router.effects.push(Effect::WillSent { client_id: record.client_id.clone() });
         let shard = self.router.context.placement.topic_shard(&will.message.topic);
+        let delay = Duration::from_secs(will.delay_s.min(record.expiry_s).into());
         let (message, expiry_s) = (Rc::new(will.message), will.expiry_s);
-        self.router.send(shard, PeerOp::Publish { message, expiry_s });
+        let op = match self.sessions.will_times.take_due(session, delay, self.router.context.time) {
+            Some(due) => PeerOp::PublishDue { message, expiry_s, due },
+            None => PeerOp::Publish { message, expiry_s },
+        };
+        self.router.send(shard, op);
     }
 
     /// Adds subscriptions of a durable session, or shared subscriptions of any session.
@@ -301,6 +318,7 @@ impl SessionLifecycle<'_> {
         marker!(SessionDetached);
         let has_immediate_will = record.will.as_ref().is_some_and(|will| will.delay_s == 0);
         self.sessions.set_timed(session, false);
+        self.sessions.set_retained_will(session, false);
         self.unbind_all(attachment, connection);
         if has_immediate_will {
             self.send_will(session);

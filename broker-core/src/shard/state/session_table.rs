@@ -7,6 +7,7 @@ use crate::base::shared_map::SharedMap;
 use crate::base::time::WallTime;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
+use crate::shard::late_wills::WillTimes;
 use crate::shard::session::SessionRecord;
 use crate::shard::session::attachment::Attachment;
 use crate::shard::session::owner::{Claim, Owner};
@@ -24,6 +25,9 @@ pub(super) struct SessionTable {
     by_client_id: NameIndex,
     /// Connected sessions whose disconnect will start an expiry or will delay timer.
     timed: BTreeSet<Incarnation>,
+    /// Connected sessions with a retained will.
+    retained_wills: BTreeSet<Incarnation>,
+    pub(super) will_times: WillTimes,
     close_times: CloseTimes,
 }
 
@@ -52,6 +56,8 @@ impl SessionTable {
             owners,
             by_client_id: NameIndex::default(),
             timed: BTreeSet::new(),
+            retained_wills: BTreeSet::new(),
+            will_times: WillTimes::default(),
             close_times: CloseTimes(SharedMap::new()),
         };
         for record in records {
@@ -59,6 +65,7 @@ impl SessionTable {
             table.by_client_id.insert(&record.client_id, session.0);
             record.schedule_timeouts(deadlines);
             table.set_timed(session, record.is_timed());
+            table.set_retained_will(session, record.gateway.is_some() && record.has_retained_will());
             table.records.insert(session, record);
         }
         table
@@ -137,6 +144,20 @@ impl SessionTable {
         }
     }
 
+    /// Records whether `session` is connected and has a retained will.
+    pub(super) fn set_retained_will(&mut self, session: Incarnation, has_will: bool) {
+        if has_will {
+            self.retained_wills.insert(session);
+        } else {
+            self.retained_wills.remove(&session);
+        }
+    }
+
+    /// Whether any connected session has a retained will.
+    pub(super) fn has_retained_wills(&self) -> bool {
+        !self.retained_wills.is_empty()
+    }
+
     /// Creates a session without a connection, and returns its ID.
     pub(super) fn create(&mut self, client_id: &ByteString, expiry_s: u32) -> Incarnation {
         let incarnation = self.next_incarnation;
@@ -180,6 +201,7 @@ impl SessionTable {
         self.by_client_id.remove(&record.client_id, session.0);
         self.owners.remove(&session);
         self.timed.remove(&session);
+        self.retained_wills.remove(&session);
         self.close_times.0.remove(&session);
         Some(record)
     }
@@ -201,5 +223,11 @@ impl SessionTable {
         let timed = self.records.values().filter(|record| record.is_timed());
         let timed: BTreeSet<Incarnation> = timed.map(|record| record.incarnation).collect();
         assert_eq!(self.timed, timed, "index of sessions whose disconnect starts a timer");
+        let wills =
+            self.records.values().filter(|record| record.gateway.is_some() && record.has_retained_will());
+        assert!(wills.map(|record| &record.incarnation).eq(&self.retained_wills), "index of retained wills");
+        let mut ended = self.will_times.ends.iter().map(|(session, _)| self.get(*session));
+        let has_wills = ended.all(|record| record.is_some_and(SessionRecord::has_retained_will));
+        assert!(has_wills, "the end of a connection is recorded for a session without a retained will");
     }
 }

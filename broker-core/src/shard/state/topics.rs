@@ -217,6 +217,14 @@ impl Topics {
             PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
+            PeerOp::PublishDue { message, expiry_s, due } => {
+                let due_at = due.superseded_after(context.time);
+                if due_at.is_some_and(|due_at| self.retained.supersedes(message, due_at, &self.messages)) {
+                    effects.push(Effect::WillSuperseded(message.clone()));
+                } else {
+                    self.publish_will(message, *expiry_s, context, effects);
+                }
+            }
             // These rules cannot leak: the home shard has registered this shard with a `Bind`
             // first, so it sends a `Retire` that removes them when the session ends.
             PeerOp::ReadRules { incarnation, rules } => {

@@ -200,6 +200,7 @@ pub const ALL: &[Checker] = &[
     backup::RESTORE_ADDS_NOTHING,
     messages::UNALTERED,
     timing::disks::STALL_HANDLED_IN_TIME,
+    timing::presence::PRESENCE_CURRENT,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

@@ -213,7 +213,7 @@ impl ShardLeader {
             Effect::WillSent { client_id } => gateway.event(Event::WillSent { client_id }),
             // Nothing to do: every replica, including this one, logs dropped messages when it
             // applies the entry.
-            Effect::Dropped { .. } | Effect::BacklogDropped { .. } => {}
+            Effect::Dropped { .. } | Effect::BacklogDropped { .. } | Effect::WillSuperseded(_) => {}
         }
     }
 }

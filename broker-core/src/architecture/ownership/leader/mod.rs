@@ -4,6 +4,7 @@
 mod answer;
 mod audit;
 mod backpressure;
+mod liveness;
 mod outbox;
 mod pending_answers;
 mod pending_requests;
@@ -70,6 +71,7 @@ pub(super) struct ShardLeader {
     /// The answers that wait for each congested hub queue.
     throttled: BTreeMap<GatewayId, Vec<ThrottledAnswer>>,
     last_seen: BTreeMap<GatewayId, Instant>,
+    liveness_logged_at: Instant,
     lost: BTreeSet<GatewayId>,
     last_entry_at: Instant,
     tick_proposed: bool,
@@ -113,6 +115,7 @@ impl ShardLeader {
             waiting: WaitingAnswers::default(),
             throttled: BTreeMap::new(),
             last_seen: BTreeMap::new(),
+            liveness_logged_at: Instant::ZERO,
             lost: BTreeSet::new(),
             last_entry_at: now,
             tick_proposed: false,

@@ -109,6 +109,7 @@ impl ShardLeader {
         &mut self,
         to: ShardId,
         state: &ShardState,
+        time: WallTime,
         context: &LeaderContext<'_>,
         out: &mut Vec<OutgoingFrame>,
     ) {
@@ -120,7 +121,7 @@ impl ShardLeader {
         let window = if buggify!(SmallOutboxWindow) { 1 } else { IN_FLIGHT_MAX };
         for (sequence, op) in unsent.take_while(|(sequence, _)| sequence - first < window) {
             marker!(OutboxForwarded);
-            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.clone() };
+            let frame = Frame::Forward { from: self.shard, to, sequence, op: op.sent_at(time) };
             out.push(OutgoingFrame { to: leader, frame });
             *next = sequence + 1;
         }

@@ -81,7 +81,7 @@ impl ShardLeader {
             self.release_throttled(gateway, state, out);
         }
         for to in std::mem::take(&mut self.outbox_ready) {
-            self.push_outbox(to, state, context, out);
+            self.push_outbox(to, state, time, context, out);
         }
     }
 

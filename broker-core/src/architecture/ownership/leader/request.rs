@@ -7,6 +7,7 @@ use crate::probe::Probe;
 use crate::raft::RaftGroup;
 use crate::replication::local;
 use crate::shard::backlog::BacklogOp;
+use crate::shard::late_wills::WillOp;
 use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 
 impl ShardLeader {
@@ -41,6 +42,10 @@ impl ShardLeader {
                 Op::PublishAgain { publish, passage: unlogged_id }
             }
             Op::Report(message) => Op::Report(convert_expiry(message, wall, time)),
+            Op::Will(WillOp::Closed { session, at, is_gateway_lost }) => {
+                let at = time.saturating_sub(wall.saturating_since(at));
+                Op::Will(WillOp::Closed { session, at, is_gateway_lost })
+            }
             op => op,
         };
         let entry = Entry { at: time, stamp: Some(stamp), op };

@@ -2,6 +2,7 @@
 //! retransmission.
 
 use super::ShardLeader;
+use crate::architecture::ownership::peer::contacts::Contacts;
 use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
@@ -78,7 +79,7 @@ impl ShardLeader {
         state: &ShardState,
         group: &mut RaftGroup,
         level: FeatureLevel,
-        log: &NodeLog,
+        (log, contacts): (&NodeLog, &Contacts),
         time: WallTime,
         now: Instant,
     ) {
@@ -110,6 +111,9 @@ impl ShardLeader {
                 self.raised = level;
             }
         }
+        if now.saturating_since(self.liveness_logged_at) >= ALIVE_PERIOD {
+            self.log_liveness(state, group, contacts, (time, now));
+        }
         let silent = now.saturating_since(self.last_entry_at) >= ALIVE_PERIOD;
         let timed = state.timed_sessions().len() > 0;
         if !self.tick_proposed && (due || (silent && timed) || self.follower_needs_time) {
@@ -126,6 +130,7 @@ impl ShardLeader {
             let has_ended =
                 now.saturating_since(last_seen) > LEASE || has_restarted(gateway, group.node(), log);
             if has_ended && !self.lost.contains(&gateway) {
+                self.log_liveness(state, group, contacts, (time, now));
                 let entry = Entry { at: time, stamp: None, op: Op::GatewayLost(gateway) };
                 if self.propose(group, &entry, now) {
                     marker!(GatewayDropProposed);

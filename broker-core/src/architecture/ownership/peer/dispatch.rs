@@ -29,6 +29,9 @@ impl Ownership {
     /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
     /// Before the handshake is complete, all frames except those of the handshake are ignored.
     pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
+        if self.up.contains(&peer) {
+            self.contacts.on_frame(peer, gateway.now());
+        }
         match Frame::decode(self.max_level, bytes) {
             Ok(Frame::Batch(frames)) => {
                 for bytes in &frames {
@@ -425,6 +428,10 @@ impl Ownership {
             Frame::Request { gateway, sequence, answered, wall: theirs, op, .. } => {
                 let Some((leader, state, group)) = replica.leading_to_propose() else { return };
                 group.set_full(!has_space);
+                // The first request under a new gateway ID drops the node's earlier ID.
+                if sequence == 1 {
+                    leader.log_liveness(state, group, &self.contacts, (time, now));
+                }
                 return leader.on_request(group, state, gateway, (sequence, answered), theirs, op, time, now);
             }
             Frame::Forward { from: shard, sequence, op, .. } => {

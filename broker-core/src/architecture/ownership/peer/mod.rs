@@ -1,6 +1,7 @@
 //! The protocol between cluster members: frames, the handshake and heartbeats.
 
 pub(super) mod admin_frame;
+pub(super) mod contacts;
 pub(super) mod dispatch;
 pub(super) mod frame;
 mod frame_view;

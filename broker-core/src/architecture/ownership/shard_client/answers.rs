@@ -77,7 +77,7 @@ impl ShardClient {
                 Verdict::Admin(_) => gateway.refuse_during_restore(receipt, committed),
                 Verdict::AttachedSince { .. } => gateway.abandon_attach(&attach.client_id),
                 verdict => {
-                    self.on_attached(receipt, committed, &verdict, gateway, out);
+                    self.on_attached(receipt, committed, &attach, &verdict, gateway, out);
                     if let Verdict::Attached { session, .. } = verdict
                         && !named
                         && self.level >= FeatureLevel::OWNED_SESSIONS

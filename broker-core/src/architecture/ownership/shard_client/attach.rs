@@ -182,6 +182,7 @@ impl ShardClient {
         &mut self,
         receipt: Receipt,
         committed: Committed,
+        attach: &Attach,
         verdict: &Verdict,
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
@@ -197,7 +198,9 @@ impl ShardClient {
         // holds the session, this connection is closed, and must not overwrite the later
         // connection's state.
         if !self.has_later(session) {
-            self.clients.insert(conn, ClientState::new(session, touched));
+            let has_retained_will = attach.will.as_ref().is_some_and(|will| will.message.retain);
+            self.clients
+                .insert(conn, ClientState { has_retained_will, ..ClientState::new(session, touched) });
             if let Some(earlier) = self.conns.insert(session.incarnation, conn) {
                 self.forget_conn(earlier, gateway.now());
             }

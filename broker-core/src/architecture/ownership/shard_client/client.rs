@@ -61,6 +61,7 @@ pub(super) struct ClientState {
     /// Whether the connection was closed because a publish could not be stored. Its later publishes
     /// are then ignored too.
     pub(super) is_cut_off: bool,
+    pub(super) has_retained_will: bool,
 }
 
 impl ClientState {
@@ -78,6 +79,7 @@ impl ClientState {
             paths: Vec::new(),
             hub_filters: BTreeSet::new(),
             is_cut_off: false,
+            has_retained_will: false,
         }
     }
 

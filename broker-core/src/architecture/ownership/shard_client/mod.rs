@@ -35,6 +35,7 @@ use crate::message::Message;
 use crate::replication::{Committed, Receipt};
 use crate::shard::admin::AdminOp;
 use crate::shard::deadlines::TOMBSTONE_TTL;
+use crate::shard::late_wills::WillOp;
 use crate::shard::{Attachment, Detach, GatewayId, Op, PublisherFencing, ShardSet};
 use crate::topic::TopicFilter;
 pub(super) use admission::Admission;
@@ -180,7 +181,7 @@ impl ShardClient {
             Intent::Progress { session, shard, receipt, steps } => {
                 self.on_progress(session, shard, receipt, steps, now);
             }
-            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, now),
+            Intent::Detach { receipt, detach } => self.on_detach(receipt, detach, gateway),
             Intent::ForgetExchanges { session, releases_too } => {
                 let op = AdminOp::ForgetExchanges { session: session.incarnation, releases_too };
                 self.request(session.incarnation.shard(), Op::Admin(Box::new(op)), OnAnswer::Silent, now);
@@ -191,8 +192,16 @@ impl ShardClient {
         }
     }
 
-    fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, now: Instant) {
-        let session = detach.session;
+    fn on_detach(&mut self, receipt: Option<Receipt>, detach: Detach, gateway: &Gateway) {
+        let (session, now) = (detach.session, gateway.now());
+        let client = self.conns.get(&session.incarnation).and_then(|conn| self.clients.get(conn));
+        let leaves_will = !detach.discard_will
+            && client.is_some_and(|client| client.session == session && client.has_retained_will);
+        // A grace period means a takeover, whose CONNACK waits for the will.
+        if leaves_will && detach.grace_ms == 0 && self.level >= FeatureLevel::LATE_WILLS {
+            let op = WillOp::Closed { session, at: gateway.wall(), is_gateway_lost: gateway.is_leaving() };
+            self.request(session.incarnation.shard(), Op::Will(op), OnAnswer::Silent, now);
+        }
         self.forget_client(session, now);
         self.request(
             session.incarnation.shard(),

@@ -1,6 +1,7 @@
 //! Wills (checkers 29 and 30).
 
 use crate::checkers::delivery::{CALM, reachable};
+use crate::checkers::timing::presence::superseded_at;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
 use crate::model::{Conn, LATE_DETACH, Model, Published, RecordIndex, SessionLifetime};
@@ -20,6 +21,7 @@ use sim::scenario::Architecture;
 ///   from when the nodes had settled and the last node had restarted, and a delayed will gets 10 s
 ///   more after a node went down or in a cluster.
 /// - A missing will that has a recorded reason, may have expired, or was not due before the run ended.
+/// - A retained will that was recorded as superseded, which checker 78 judges.
 /// - A missing delivery with QoS 0, which is never resent, unless the subscriber was connected and the
 ///   run calm from 2 s before the last answered request of the will's connection to 2 s after the will
 ///   was due, and no disk ever filled up.
@@ -189,6 +191,9 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
 
 fn unsent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let due_at = due_at(model, will, conn).filter(|due_at| *due_at < model.ground.last_at)?;
+    if superseded_at(model, will).is_some() {
+        return None;
+    }
     let sent = will.first().place;
     for lifetime in model.lives.iter().filter(|lifetime| lifetime.at_rest) {
         let subs = model.subs_of(lifetime.no);

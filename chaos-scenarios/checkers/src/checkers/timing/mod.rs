@@ -7,6 +7,7 @@
 pub(super) mod deliveries;
 pub(super) mod disks;
 pub(super) mod elections;
+pub(super) mod presence;
 pub(super) mod requests;
 #[cfg(test)]
 mod tests;

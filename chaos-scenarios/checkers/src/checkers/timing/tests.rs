@@ -1,5 +1,6 @@
 //! Tests the timing checkers on histories of a cluster with three nodes and one shard.
 
+use super::presence::PRESENCE_CURRENT;
 use super::{deliveries, elections, requests, timers};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::{Checker, Verdict};
@@ -9,7 +10,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Unsubscribe, What};
+use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, Unsubscribe, What, Will};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -282,4 +283,50 @@ fn outages_add_up_only_if_no_renewal_is_due_between_them() {
     let at = |s| Instant::ZERO + Duration::from_secs(s);
     let outages = vec![(at(4), at(7)), (at(0), at(3)), (at(5), at(6)), (at(9), at(10))];
     assert_eq!(coalesce(outages, RENEWAL_INTERVAL), [(at(0), at(7)), (at(9), at(10))]);
+}
+
+/// A run in which `device` has a retained will, and `listener` subscribes to its topic.
+fn retained_will() -> (HistoryBuilder, [ClientNo; 3], Tag) {
+    let mut run = cluster();
+    run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.to_vec() });
+    run.wait_ms(3_000);
+    let (listener, writer) = (run.durable("listener"), run.durable("writer"));
+    run.subscribes(listener, "state", QOS1);
+    let device = run.scenario.client(ClientSpec::clean("device", sim::history::Version::V5));
+    let (tag, will) = run.will(device, "state", 0);
+    run.join_as(
+        device,
+        Connect { will: Some(Will { retain: true, ..will }), ..run.connect_of(device) },
+        false,
+    );
+    (run, [listener, writer, device], tag)
+}
+
+#[test]
+fn will_must_not_follow_a_write_from_after_it_was_due() {
+    for (writes_after_ms, is_violation) in [(0, false), (2_000, true)] {
+        let (mut run, [listener, writer, device], will) = retained_will();
+        let conn = run.conn(device);
+        run.closes(device, Closer::Client);
+        emit(&mut run, 1, Event::Disconnected { conn, client_id: None, code: 0x80, why: String::new() });
+        run.wait_ms(writes_after_ms);
+        let newer = run.retains(writer, "state");
+        run.takes(listener, newer, 1);
+        run.takes(listener, will, 2);
+        assert_eq!(violates(run, &PRESENCE_CURRENT), is_violation);
+    }
+}
+
+#[test]
+fn will_is_superseded_only_by_a_recent_write() {
+    for (written_before_ms, is_violation) in [(1_000, false), (20_000, true)] {
+        let (mut run, [_, writer, device], will) = retained_will();
+        run.retains(writer, "state");
+        run.wait_ms(written_before_ms);
+        run.says(device, "reading", QOS1);
+        run.closes(device, Closer::Client);
+        let (client_id, topic) = ("device".into(), "state".into());
+        emit(&mut run, 2, Event::WillSuperseded { client_id, topic, payload: will.payload(0) });
+        assert_eq!(violates(run, &PRESENCE_CURRENT), is_violation);
+    }
 }

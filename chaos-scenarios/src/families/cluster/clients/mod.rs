@@ -5,6 +5,7 @@ pub(super) mod delegated_ack;
 pub(super) mod gateways;
 pub(super) mod identifiers;
 pub(super) mod partial_fanout;
+pub(super) mod presence;
 pub(super) mod queued;
 pub(super) mod resumed;
 pub(super) mod retained;

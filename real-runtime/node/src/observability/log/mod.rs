@@ -224,6 +224,13 @@ impl EventLog {
                     client = &**client_id, "will message published"
                 );
             }
+            Event::WillSuperseded { client_id, topic, .. } => {
+                info!(
+                    name: "will_superseded", target: "clients",
+                    client = &**client_id, topic = &**topic,
+                    "late will superseded by a newer retained message"
+                );
+            }
             Event::Leading { shard, term } => {
                 debug!(
                     name: "leading", target: "shards",

@@ -1,0 +1,64 @@
+//! When this node lost contact with each peer. That dates the loss of a gateway more exactly than its lease
+//! renewals do, also for a shard that this node did not lead at the time.
+
+use crate::base::ids::NodeId;
+use crate::base::time::{Duration, Instant};
+use std::collections::{BTreeMap, VecDeque};
+
+/// A leader and its followers exchange heartbeats five times in this period.
+const SILENCE: Duration = Duration::from_secs(1);
+
+/// The number of earlier losses that are kept for each peer, so that a flapping link hides none.
+const LOSSES_MAX: usize = 8;
+
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct Contacts(BTreeMap<NodeId, Contact>);
+
+#[derive(Debug)]
+struct Contact {
+    last_frame_at: Instant,
+    /// The arrival of the last frame before each silence or link loss, oldest first.
+    losses: VecDeque<Instant>,
+}
+
+impl Contacts {
+    pub(in crate::architecture::ownership) fn on_frame(&mut self, peer: NodeId, now: Instant) {
+        let contact = self.0.entry(peer).or_insert(Contact { last_frame_at: now, losses: VecDeque::new() });
+        if contact.is_silent(now) {
+            contact.record_loss();
+        }
+        contact.last_frame_at = now;
+    }
+
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+        self.0.get_mut(&peer).into_iter().for_each(Contact::record_loss);
+    }
+
+    /// The first time from `since` on at which contact with `peer` was lost.
+    pub(in crate::architecture::ownership) fn first_loss(
+        &self,
+        peer: NodeId,
+        since: Instant,
+        now: Instant,
+    ) -> Option<Instant> {
+        let contact = self.0.get(&peer)?;
+        let current = contact.is_silent(now).then_some(contact.last_frame_at);
+        contact.losses.iter().copied().chain(current).find(|at| *at >= since)
+    }
+}
+
+impl Contact {
+    fn is_silent(&self, now: Instant) -> bool {
+        now.saturating_since(self.last_frame_at) > SILENCE
+    }
+
+    fn record_loss(&mut self) {
+        if self.losses.back() == Some(&self.last_frame_at) {
+            return;
+        }
+        if self.losses.len() == LOSSES_MAX {
+            self.losses.pop_front();
+        }
+        self.losses.push_back(self.last_frame_at);
+    }
+}

@@ -1,0 +1,200 @@
+//! The presence state of a device: a retained will, and a retained message after each connect.
+
+use super::{if_exact, seconds};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, LEASE, before};
+use crate::model::{Conn, Copy, Model, Published, RecordIndex, Write};
+use broker_core::FeatureLevel;
+use broker_core::event::Event;
+use broker_core::time::{Duration, Instant};
+use sim::history::{Tag, What};
+use sim::scenario::FaultKind;
+
+/// Exemptions:
+/// - Other engines than the simulator, the federated architectures, non-durable runs, and connections
+///   from less than 2 s after their cluster reached feature level 4.
+/// - A message of the will's own client identifier, or one that was sent less than 0.25 s, a response time
+///   and the clock error after the will was due.
+/// - A delayed will on a single node, whose crash may postpone the delay.
+/// - Faults of nodes or their links other than crashes, stops and isolation for more than a lease, from the
+///   will's CONNECT to its delivery. They can delay the frames that carry the time of the loss.
+/// - A will may be superseded by a message from up to 7 s before its connection was last known to work, or
+///   before an impairment at that time.
+pub(in crate::checkers) const PRESENCE_CURRENT: Checker = Checker {
+    number: 78,
+    name: "PresenceCurrent",
+    statement: "a retained will neither replaces nor follows a retained message that another client published after the will was due, and is withheld only for such a message",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            let is_retained_will = |message: &&Published<'_>| message.retain && message.will_of.is_some();
+            let mut wills = model.published.values().filter(is_retained_will);
+            wills.find_map(|will| {
+                let conn = &model.conns[&will.will_of?];
+                overwrites(model, availability, will, conn)
+                    .or_else(|| wrongly_superseded(model, availability, will, conn))
+            })
+        })
+    },
+};
+
+/// A will that is no later than this is always published.
+const ON_TIME: Duration = Duration::from_millis(250);
+/// A shard's record of when a gateway was alive is at most this old.
+const LIVENESS_AGE: Duration = Duration::from_secs(7);
+/// A shard has reached its cluster's feature level after this time.
+const LEVEL_DELAY: Duration = Duration::from_secs(2);
+
+/// The first record that a will was superseded.
+pub(in crate::checkers) fn superseded_at(model: &Model<'_>, will: &Published<'_>) -> Option<RecordIndex> {
+    let is_superseded = |what: &What| match what {
+        What::Broker { event: Event::WillSuperseded { payload, .. }, .. } => {
+            Tag::parse(payload) == Some(will.tag)
+        }
+        _ => false,
+    };
+    let mut records = model.history.records.iter();
+    will.retain.then(|| records.position(|record| is_superseded(&record.what)))?
+}
+
+/// The publishes of other client identifiers that write the retained message of the will's topic.
+fn rival_writes<'m>(model: &'m Model<'_>, will: &'m Published<'_>) -> impl Iterator<Item = &'m Write> {
+    let writes = model.writes.get(will.topic.as_str()).into_iter().flatten();
+    writes.filter(|write| {
+        !write.will && write.sent.iter().any(|(_, conn)| model.conns[conn].client_id() != will.client_id)
+    })
+}
+
+fn overwrites(
+    model: &Model<'_>,
+    availability: &Availability,
+    will: &Published<'_>,
+    conn: &Conn<'_>,
+) -> Option<Violation> {
+    let (_, connected_at, connect) = conn.connect?;
+    let delay = Duration::from_secs(connect.will.as_ref()?.delay_s.min(conn.expiry_s().1).into());
+    let is_guaranteed = match model.ground.is_cluster() {
+        true => model.level_reached_at(FeatureLevel::new(4))? + LEVEL_DELAY <= connected_at,
+        false => delay.is_zero(),
+    };
+    if !is_guaranteed || model.ground.forgetful().is_some() {
+        return None;
+    }
+    let writes = &model.writes[will.topic.as_str()];
+    model.lives.iter().find_map(|life| {
+        let deliveries = model.deliveries_of(life.no);
+        let copy = deliveries.iter().find(|one| one.tag == Some(will.tag) && one.copy == Copy::First)?;
+        let seen_at = model.at(copy.place);
+        let due_at = lost_at(model, conn, seen_at)? + delay;
+        let margin =
+            ON_TIME + availability.budget.response() + model.ground.clock_slack_between(due_at, seen_at);
+        // The will is the stored state, or a listener has received the write before it.
+        let precedes_copy = |write: &Write| match copy.retained {
+            true => model.subs_of(life.no).iter().all(|sub| {
+                !sub.matches(&will.topic)
+                    || (write.surely_done(sub.requested) && !sub.options.retain_as_published)
+            }),
+            false => {
+                let mut earlier = deliveries.iter().take_while(|one| one.place < copy.place);
+                write.tag.is_some() && earlier.any(|one| one.tag == write.tag)
+            }
+        };
+        let newer = rival_writes(model, will).find(|write| {
+            // A later will, or a later write of the will's own client, gives the topic back to the will.
+            let is_replaced = |other: &Write| {
+                other.tag != Some(will.tag)
+                    && (other.will || model.conns[&other.sent[0].1].client_id() == will.client_id)
+                    && !other.surely_before(write)
+                    && (!other.will || was_sent(model, other))
+            };
+            model.at(write.first()) > due_at + margin
+                && write.expiry_s.is_none()
+                && !write.refused
+                && precedes_copy(write)
+                && !writes.iter().any(is_replaced)
+        })?;
+        if may_delay_frames(model, connected_at, seen_at) {
+            return None;
+        }
+        let what = format!(
+            "'{}' was left with the will {} on '{}', which was due at {}, although another client had \
+             written that topic at {}",
+            life.client_id,
+            will.tag,
+            will.topic,
+            seconds(due_at),
+            seconds(model.at(newer.first()))
+        );
+        Some(
+            Violation::at(model, copy.place, what).about(will.tag).after([will.first().place, newer.first()]),
+        )
+    })
+}
+
+/// Whether the broker has reported that it published the will `write`.
+fn was_sent(model: &Model<'_>, write: &Write) -> bool {
+    let client_id = model.conns[&write.sent[0].1].client_id();
+    model.history.records[write.first()..].iter().any(|record| match &record.what {
+        What::Broker { event: Event::WillSent { client_id: id }, .. } => Some(&**id) == client_id,
+        _ => false,
+    })
+}
+
+/// When `conn` was lost, as far as a cluster can know at `until`. A gateway that fails may not have reported
+/// an earlier close.
+fn lost_at(model: &Model<'_>, conn: &Conn<'_>, until: Instant) -> Option<Instant> {
+    let accepted_at = model.at(conn.accepted()?);
+    let crashes = model.ground.crashes().filter(|down| down.node == conn.node).map(|down| down.at);
+    let isolations = model
+        .ground
+        .windows
+        .iter()
+        .filter(|window| matches!(window.kind, FaultKind::Isolate { node } if *node == conn.node));
+    let failures = crashes.chain(isolations.map(|window| window.from));
+    failures.filter(|at| (accepted_at..=until).contains(at)).min().or_else(|| {
+        let mut records = model.history.records[conn.opened..].iter();
+        let is_close = |what: &What| {
+            matches!(what, What::Broker { event: Event::Disconnected { conn: id, .. }, .. } if *id == conn.id)
+        };
+        records.find(|record| is_close(&record.what)).map(|record| record.at)
+    })
+}
+
+fn may_delay_frames(model: &Model<'_>, from: Instant, until: Instant) -> bool {
+    let mut windows =
+        model.ground.windows.iter().filter(|window| window.from <= until && from <= window.until);
+    windows.any(|window| match window.kind {
+        FaultKind::Kill { .. }
+        | FaultKind::PowerLoss { .. }
+        | FaultKind::CrashLeader { .. }
+        | FaultKind::CrashAtDiskOp { .. }
+        | FaultKind::Stop { .. } => false,
+        FaultKind::Isolate { .. } => window.until <= window.from + LEASE + LEVEL_DELAY,
+        kind => kind.client().is_none(),
+    })
+}
+
+fn wrongly_superseded(
+    model: &Model<'_>,
+    availability: &Availability,
+    will: &Published<'_>,
+    conn: &Conn<'_>,
+) -> Option<Violation> {
+    let place = superseded_at(model, will)?;
+    let impairments = availability.impaired(before(conn.alive_at, LIVENESS_AGE), conn.alive_at);
+    let healthy_until = impairments.map(|one| one.from).fold(conn.alive_at, Instant::min);
+    let slack = model.ground.clock_slack_between(Instant::ZERO, model.at(place));
+    let earliest = before(before(healthy_until, LIVENESS_AGE).max(model.at(will.first().place)), slack);
+    let is_newer = |write: &Write| {
+        write.first() < place && write.acknowledged.is_none_or(|done| model.at(done) >= earliest)
+    };
+    (!rival_writes(model, will).any(is_newer)).then(|| {
+        let what = format!(
+            "the will {} on '{}' was withheld, although no other client had written that topic since {}",
+            will.tag,
+            will.topic,
+            seconds(earliest)
+        );
+        Violation::at(model, place, what).about(will.tag).after([will.first().place])
+    })
+}
