@@ -2,6 +2,7 @@
 
 #![cfg(all(target_os = "linux", not(madsim)))]
 
+use crate::support::has_loopback_network;
 use std::process::Command;
 
 /// Runs one round, and returns the rows of the table without its header.
@@ -30,6 +31,22 @@ fn a_busy_node_delivers_everything_with_one_thread_and_with_two() {
 fn a_backlog_is_delivered_after_a_restart() {
     let rows = rows(&["--backlog", "3001", "--only", "one node"]);
     assert_eq!(rows.iter().map(|row| &row[0]).collect::<Vec<_>>(), ["3001, one node"]);
+}
+
+/// `bench --lab` fails on a missing message, a wrong presence state, or a disconnect at a healthy node. Its
+/// faults last for half a minute, so only the full campaign runs it.
+#[test]
+fn a_secured_lab_survives_a_crash_a_hung_disk_and_a_rolling_restart() {
+    if std::env::var_os("QUORATE_CAMPAIGN").is_none_or(|length| length != "full") || !has_loopback_network() {
+        return;
+    }
+    // The deadline suits a busy host. Devices must still be served while each fault lasts.
+    let rows = rows(&["--lab", "60", "--settle", "2", "--deadline", "60"]);
+    let phases: Vec<_> = rows.iter().map(|row| (&*row[0], row[3] != "0")).collect();
+    let [login, kill, (hung_disk, _), restart, audit] = phases[..] else { panic!("{rows:?}") };
+    assert_eq!([login, audit], [("first logins", false), ("retained state", false)]);
+    assert_eq!([kill, restart], [("`kill -9`", true), ("rolling restart", true)], "devices have moved");
+    assert_eq!(hung_disk, "hung disk");
 }
 
 /// `bench --storm` fails unless every device resumes its session and receives a message.

@@ -2,7 +2,7 @@
 
 use super::endpoint::Endpoint;
 use broker_core::codec::packet::{
-    Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
+    Connect, Disconnect, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
 };
 use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version, decode, encode};
 use broker_core::ids::PacketId;
@@ -56,10 +56,15 @@ impl BenchClient {
     /// # Errors
     /// If the broker is unreachable or refuses the connection.
     pub async fn connect(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
-        timeout(CONNECT_TIMEOUT, BenchClient::handshake(endpoint, id, clean)).await?
+        BenchClient::connect_with(endpoint, endpoint.connect_packet(id, clean)).await
     }
 
-    async fn handshake(endpoint: &Endpoint, id: String, clean: bool) -> io::Result<Self> {
+    /// Like [`BenchClient::connect`], with the caller's CONNECT packet.
+    pub(crate) async fn connect_with(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
+        timeout(CONNECT_TIMEOUT, BenchClient::handshake(endpoint, connect)).await?
+    }
+
+    async fn handshake(endpoint: &Endpoint, connect: Connect) -> io::Result<Self> {
         let mut client = BenchClient {
             stream: endpoint.open().await?,
             framer: Framer::new(PACKET_BYTES_MAX),
@@ -69,7 +74,7 @@ impl BenchClient {
             session_present: false,
             read_ahead: Vec::new(),
         };
-        client.queue(&Packet::Connect(Box::new(endpoint.connect_packet(id, clean))));
+        client.queue(&Packet::Connect(Box::new(connect)));
         client.send().await?;
         match client.next_packet().await? {
             Packet::ConnAck(reply) if reply.reason.is_error() => {

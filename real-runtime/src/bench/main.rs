@@ -106,12 +106,25 @@ fn options() -> Options {
         )
         .arg(Arg::new("storm-worker").long("storm-worker").action(ArgAction::SetTrue).hide(true))
         .arg(
+            Arg::new("lab")
+                .long("lab")
+                .value_name("DEVICES")
+                .num_args(0..=1)
+                .default_missing_value("3000")
+                .value_parser(value_parser!(u32).range(30..=10_000))
+                .help("Instead run a secured lab through three faults (3000 devices by default)"),
+        )
+        .arg(
+            number("deadline", "10", "Time in which a device of the lab must publish again")
+                .value_name("SECONDS"),
+        )
+        .arg(
             Arg::new("settle")
                 .long("settle")
                 .value_name("SECONDS")
                 .default_value("15")
                 .value_parser(value_parser!(u32))
-                .help("Time for a new cluster to balance its leaders (durable, scaling, backlog, storm)"),
+                .help("Time for a cluster to balance its leaders (durable, scaling, backlog, storm, lab)"),
         )
         .arg(
             Arg::new("only")
@@ -147,6 +160,9 @@ fn options() -> Options {
         Experiment::Storm(*devices)
     } else if matches.get_flag("storm-worker") {
         Experiment::StormWorker
+    } else if let Some(devices) = matches.get_one::<u32>("lab") {
+        let deadline = Duration::from_secs(number("deadline").into());
+        Experiment::Lab { devices: *devices as usize, deadline }
     } else if matches.get_flag("cores") {
         Experiment::Cores
     } else if matches.get_flag("members") {

@@ -3,12 +3,13 @@
 use super::failed;
 use crate::Endpoint;
 use quorate_common::error::Failure;
+use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
 /// Timeout for a broker to start accepting connections.
@@ -188,8 +189,20 @@ impl BrokerProcess {
         let _ = self.child.wait();
     }
 
-    /// Restarts a killed broker on the same data directory. Its standard error goes to a new, empty
-    /// log file.
+    /// Requests a graceful shutdown with SIGTERM.
+    pub(super) fn terminate(&mut self) -> Result<(), Failure> {
+        // The PID of a process that has been reaped may belong to another process.
+        self.check_running()?;
+        kill_process(Pid::from_child(&self.child), Signal::TERM)
+            .map_err(|error| failed("send SIGTERM", error))
+    }
+
+    /// The exit status, or `None` while the process runs.
+    pub(super) fn exit_status(&mut self) -> Result<Option<ExitStatus>, Failure> {
+        self.child.try_wait().map_err(|error| failed("read the broker's exit status", error))
+    }
+
+    /// Restarts a stopped broker on the same data directory. Its output goes to a new, empty log file.
     pub(super) fn restart(&mut self) -> Result<(), Failure> {
         self.child = spawn_logged(self.name, &mut self.command, self.dir.path())?;
         Ok(())
@@ -209,7 +222,7 @@ impl BrokerProcess {
         self.dir.path().join("data")
     }
 
-    /// The broker's standard error since it was last started.
+    /// The broker's standard output and standard error since it was last started.
     pub(super) fn log(&self) -> io::Result<String> {
         fs::read_to_string(self.dir.path().join(LOG_FILE))
     }
@@ -221,11 +234,9 @@ impl BrokerProcess {
 
     /// Fails with the broker's log if its process has exited.
     pub(super) fn check_running(&mut self) -> Result<(), Failure> {
-        let exit_status =
-            self.child.try_wait().map_err(|error| failed("read the broker's exit status", error))?;
-        if let Some(status) = exit_status {
+        if let Some(status) = self.exit_status()? {
             let log = self.log().unwrap_or_else(|error| format!("cannot read its log: {error}"));
-            let action = format!("start {}", self.name);
+            let action = format!("run {}", self.name);
             return Err(failed(&action, format!("the process exited ({status}): {}", log.trim_end())));
         }
         Ok(())
@@ -250,10 +261,12 @@ impl Drop for BrokerProcess {
     }
 }
 
-/// Spawns `command` with its standard error redirected to a new log file in `dir`.
+/// Spawns `command` with its output redirected to a new log file in `dir`. Its standard input is a pipe
+/// that closes when this process ends, for `quorate serve --until-stdin-ends`.
 fn spawn_logged(name: &str, command: &mut Command, dir: &Path) -> Result<Child, Failure> {
-    let log = fs::File::create(dir.join(LOG_FILE)).map_err(|error| failed("create a log file", error))?;
-    let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn();
+    let log = fs::File::create(dir.join(LOG_FILE)).and_then(|log| Ok((log.try_clone()?, log)));
+    let (stdout, stderr) = log.map_err(|error| failed("create a log file", error))?;
+    let child = command.stdin(Stdio::piped()).stdout(stdout).stderr(stderr).spawn();
     child.map_err(|error| failed(&format!("start {name}"), error))
 }
 

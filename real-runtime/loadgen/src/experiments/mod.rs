@@ -10,6 +10,7 @@ mod cluster;
 mod comparison;
 mod cores;
 mod fixed_load;
+mod lab;
 mod large_state;
 mod members;
 mod misuse;
@@ -57,6 +58,13 @@ pub enum Experiment {
     Storm(u32),
     /// Runs the devices of one node for [`Experiment::Storm`], in a child process.
     StormWorker,
+    /// Runs a secured lab through `kill -9`, a hung disk and a rolling restart, and checks the outcome.
+    Lab {
+        /// The number of devices.
+        devices: usize,
+        /// The time in which a publish must be acknowledged, and a moved device must publish again.
+        deadline: Duration,
+    },
 }
 
 /// The command-line options of the `bench` binary.
@@ -105,6 +113,7 @@ pub fn run(options: &Options) -> Result<(), Failure> {
         Experiment::Calibration => runtime.block_on(timed::calibration::run(options)),
         Experiment::Backlog(counts) => runtime.block_on(large_state::backlog::run(options, counts)),
         Experiment::Storm(devices) => runtime.block_on(large_state::storm::run(options, *devices)),
+        Experiment::Lab { devices, deadline } => runtime.block_on(lab::run(options, *devices, *deadline)),
         Experiment::StormWorker => {
             let result = runtime.block_on(large_state::storm::devices::run());
             return result.map_err(|error| failed("run the devices", error));

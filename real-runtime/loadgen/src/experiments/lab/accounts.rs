@@ -1,0 +1,68 @@
+//! The users of the lab: a random password for each client, and the access rules.
+
+use super::history::Client;
+use crate::experiments::failed;
+use broker_core::auth::Password;
+use futures_util::future::join_all;
+use quorate_common::error::Failure;
+use quorate_common::secret::new_secret;
+use quorate_node::auth::Passwords;
+use std::collections::BTreeMap;
+use tokio::task::spawn_blocking;
+
+/// A device may publish to its own topics. The other users may only subscribe.
+pub(super) const RULES: &str = r#"
+[[acl]]
+user = "device-*"
+access = "allow"
+action = "publish"
+filter = "lab/+/%u/#"
+
+[[acl]]
+user = "device-*"
+access = "deny"
+action = "all"
+filter = "lab/#"
+
+[[acl]]
+anonymous = false
+access = "allow"
+action = "subscribe"
+filter = "lab/#"
+"#;
+
+/// The number of users between two progress lines.
+pub(super) const PROGRESS_STEP: usize = 500;
+
+pub(super) struct Accounts {
+    pub(super) passwords: BTreeMap<Client, Password>,
+    /// The text of the password file.
+    pub(super) file: String,
+}
+
+impl Accounts {
+    /// Hashes a password for each of `clients` as `quorate passwd` does, but on all cores.
+    pub(super) async fn create(clients: &[Client]) -> Result<Self, Failure> {
+        let mut accounts = Accounts { passwords: BTreeMap::new(), file: String::new() };
+        for batch in clients.chunks(std::thread::available_parallelism().map_or(1, usize::from)) {
+            let hashed = join_all(batch.iter().map(|_| spawn_blocking(new_password))).await;
+            for (client, result) in batch.iter().zip(hashed) {
+                let (password, hash) = result.map_err(|error| failed("hash a password", error))??;
+                accounts.file += &format!("{client}:{hash}\n");
+                accounts.passwords.insert(*client, Password::new(password));
+                if accounts.passwords.len().is_multiple_of(PROGRESS_STEP) {
+                    eprintln!("  {} of {}", accounts.passwords.len(), clients.len());
+                }
+            }
+        }
+        Ok(accounts)
+    }
+}
+
+/// A random password and its hash.
+fn new_password() -> Result<(String, String), Failure> {
+    let password = new_secret().map_err(|error| failed("generate a password", error))?;
+    let hash =
+        Passwords::hash(password.as_bytes(), false).map_err(|error| failed("hash a password", error))?;
+    Ok((password, hash))
+}
