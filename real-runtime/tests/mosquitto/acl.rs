@@ -106,6 +106,8 @@ fn names_with_wildcards_get_their_own_rules_but_no_patterns() {
             let mut client = Client::connect(lab.address, V5, id, Some(user), false);
             let mut topics = vec!["pub/a", "$x/a", "own", "d/a/b"];
             topics.retain(|topic| client.publish(message(topic, "x")));
+            // Until the broker has seen this close, the identifier belongs to this user.
+            client.disconnect();
             topics.join(" ")
         })
     };
