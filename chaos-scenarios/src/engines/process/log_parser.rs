@@ -61,6 +61,11 @@ impl Fields<'_> {
                 why: session_end(self.text("why")?)?,
             },
             "will message published" => Event::WillSent { client_id: self.text("client")?.into() },
+            "late will superseded by a newer retained message" => Event::WillSuperseded {
+                client_id: self.text("client")?.into(),
+                topic: self.text("topic")?.into(),
+                payload: Bytes::copy_from_slice(self.text("begins")?.as_bytes()),
+            },
             "became the shard leader" => Event::Leading { shard: self.shard()?, term: self.number("term")? },
             "transferring shard leadership" => {
                 Event::HandingOver { shard: self.shard()?, to: self.node("to")? }
@@ -165,6 +170,7 @@ mod tests {
             dropped(None, DropReason::RetainedFull),
             Event::SessionEnded { client_id: "c".into(), why: SessionEnd::Expired },
             Event::WillSent { client_id: "c".into() },
+            Event::WillSuperseded { client_id: "c".into(), topic: "t".into(), payload: "p3.17|xx".into() },
             Event::Leading { shard, term: 9 },
             Event::HandingOver { shard, to: node },
             Event::GatewayDropped { shard, node },

@@ -224,10 +224,11 @@ impl EventLog {
                     client = &**client_id, "will message published"
                 );
             }
-            Event::WillSuperseded { client_id, topic, .. } => {
-                info!(
+            Event::WillSuperseded { client_id, topic, payload } => {
+                let begins = payload[..payload.len().min(PAYLOAD_PREFIX_BYTES)].escape_ascii();
+                debug!(
                     name: "will_superseded", target: "clients",
-                    client = &**client_id, topic = &**topic,
+                    client = &**client_id, topic = &**topic, %begins,
                     "late will superseded by a newer retained message"
                 );
             }
