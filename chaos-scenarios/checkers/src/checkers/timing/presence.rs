@@ -131,13 +131,17 @@ fn overwrites(
     })
 }
 
-/// Whether the broker has reported that it published the will `write`.
+/// Whether the will `write` was published: a client received it, or the broker accepted its CONNECT and later
+/// reported a will of that client.
 fn was_sent(model: &Model<'_>, write: &Write) -> bool {
-    let client_id = model.conns[&write.sent[0].1].client_id();
-    model.history.records[write.first()..].iter().any(|record| match &record.what {
-        What::Broker { event: Event::WillSent { client_id: id }, .. } => Some(&**id) == client_id,
+    let conn = &model.conns[&write.sent[0].1];
+    let is_reported = |what: &What| match what {
+        What::Broker { event: Event::WillSent { client_id }, .. } => Some(&**client_id) == conn.client_id(),
         _ => false,
-    })
+    };
+    let later = conn.accepted().map_or(&[][..], |place| &model.history.records[place..]);
+    later.iter().any(|record| is_reported(&record.what))
+        || model.sessions().any(|(_, _, deliveries)| deliveries.iter().any(|one| one.tag == write.tag))
 }
 
 /// When `conn` was lost, as far as a cluster can know at `until`. A gateway that fails may not have reported
