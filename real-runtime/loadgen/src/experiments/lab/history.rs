@@ -1,4 +1,4 @@
-//! What the clients of the lab observed, and the faults that were injected. Times count from the start.
+//! The observations of the lab's clients, and the injected faults. Times count from the start.
 
 use std::collections::BTreeMap;
 use std::fmt;

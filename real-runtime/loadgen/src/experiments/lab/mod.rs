@@ -75,7 +75,7 @@ struct Lab {
     nodes: Nodes,
     /// The time without faults after the logins and after each recovery, in which leaderships return.
     settle: Duration,
-    /// What the cluster owed at the last check.
+    /// The outstanding deliveries at the last check.
     outstanding: Findings,
 }
 

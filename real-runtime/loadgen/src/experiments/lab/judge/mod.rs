@@ -33,7 +33,7 @@ pub(super) struct Move<'a> {
     pub(super) outage: Duration,
 }
 
-/// What the cluster still owes for the messages that were first sent up to `cutoff`.
+/// The outstanding deliveries of the messages that were first sent up to `cutoff`.
 pub(super) fn outstanding(history: &History, cutoff: Duration) -> Findings {
     let mut findings = Findings::default();
     check_connected(history, &mut findings);
