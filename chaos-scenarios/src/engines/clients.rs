@@ -21,6 +21,9 @@ use tokio::task::spawn_local;
 const READ_BYTES: usize = 16 << 10;
 /// How often a slow reader reads.
 const SLOW_READ_INTERVAL: Duration = Duration::from_millis(10);
+/// How long a client keeps reading after a failed write. In madsim a write fails as soon as the peer has
+/// closed, whereas a TCP reset arrives behind the peer's last bytes. Exceeds the latency of every engine.
+const READ_AFTER_FAILED_WRITE: Duration = Duration::from_millis(20);
 
 /// Opens each connection that `client` requests; never returns. Closed sockets are kept for `linger`.
 pub(super) async fn connect_client<N: Net + Clone + 'static>(
@@ -96,8 +99,8 @@ struct ConnectionTask<'a, S> {
     inbox: VecDeque<(Instant, Bytes)>,
     /// How the other side ended the connection.
     end: Option<Closer>,
-    /// A write has failed: the peer accepts no more bytes.
-    write_closed: bool,
+    /// When a write failed because the peer accepts no more bytes.
+    write_failed_at: Option<Instant>,
     /// A slow reader does not read before this time.
     next_read_at: Instant,
 }
@@ -105,7 +108,7 @@ struct ConnectionTask<'a, S> {
 impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     fn new(run_context: &'a SharedRunContext, conn: ConnId, stream: S) -> Self {
         let (inbox, next_read_at) = (VecDeque::new(), Instant::ZERO);
-        ConnectionTask { run_context, conn, stream, inbox, end: None, write_closed: false, next_read_at }
+        ConnectionTask { run_context, conn, stream, inbox, end: None, write_failed_at: None, next_read_at }
     }
 
     /// Writes the bytes that are due. Returns an error if the peer accepts no more bytes.
@@ -136,7 +139,7 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
         }
     }
 
-    /// Reads the available bytes. Returns the time at which a slow reader may continue.
+    /// Reads the available bytes. Returns the time at which to read again, if no wake-up will come.
     fn read(&mut self, faults: &Weather, context: &mut Context<'_>) -> Option<Instant> {
         let now = self.run_context.now();
         let mut buffer = [0; READ_BYTES];
@@ -150,8 +153,10 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
             }
             let mut read = ReadBuf::new(&mut buffer[..read_max]);
             match Pin::new(&mut self.stream).poll_read(context, &mut read) {
-                Poll::Pending if self.write_closed => self.end = Some(Closer::Network),
-                Poll::Pending => return None,
+                Poll::Pending => match self.write_failed_at.map(|at| at + READ_AFTER_FAILED_WRITE) {
+                    Some(deadline) if deadline <= now => self.end = Some(Closer::Network),
+                    deadline => return deadline,
+                },
                 Poll::Ready(Ok(())) if read.filled().is_empty() => self.end = Some(Closer::Broker),
                 Poll::Ready(Ok(())) => {
                     self.inbox.push_back((now + faults.extra, Bytes::copy_from_slice(read.filled())));
@@ -190,16 +195,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for ConnectionTask<'_, S> {
                 ConnectionState::Open | ConnectionState::Closing { in_order: true } => {}
             }
             let mut sent = Sent::Some(None);
-            if !faults.stalled_to_broker && !this.write_closed {
+            if !faults.stalled_to_broker && this.write_failed_at.is_none() {
                 match this.send(&faults, context) {
                     Ok(progress) => sent = progress,
                     // Keep reading: the broker's last bytes may still arrive.
-                    Err(()) => this.write_closed = true,
+                    Err(()) => this.write_failed_at = Some(this.run_context.now()),
                 }
             }
             let more_at = if let Sent::Some(at) = sent { at } else { None };
             if state != ConnectionState::Open {
-                let is_done = sent == Sent::All || this.write_closed;
+                let is_done = sent == Sent::All || this.write_failed_at.is_some();
                 if is_done && Pin::new(&mut this.stream).poll_shutdown(context).is_ready() {
                     return Poll::Ready(None);
                 }
