@@ -120,7 +120,7 @@ pub fn open_federated(
     let peers: Vec<NodeId> = founders.unwrap_or_default();
     let peers = peers.into_iter().filter(|node| *node != own).collect();
     let StandaloneParts { routing, mut gateway, time_at_start } =
-        open_standalone_parts(FeatureLevel::NEWEST, setup, recovered, now)?;
+        open_standalone_parts(FeatureLevel::NEWEST, true, setup, recovered, now)?;
     let routing = Federated::new(own, routing, federation, peers, &limits, &mut gateway);
     let routing = Box::new(routing);
     let mut node = Node::new(own, now, time_at_start, gateway, routing);
@@ -167,7 +167,7 @@ fn open_standalone(
 ) -> Result<Node, OpenError> {
     let id = setup.node;
     let StandaloneParts { routing, gateway, time_at_start } =
-        open_standalone_parts(max_level, setup, recovered, now)?;
+        open_standalone_parts(max_level, false, setup, recovered, now)?;
     Ok(Node::new(id, now, time_at_start, gateway, Box::new(routing)))
 }
 
@@ -180,6 +180,7 @@ struct StandaloneParts {
 
 fn open_standalone_parts(
     max_level: FeatureLevel,
+    is_federated: bool,
     setup: Setup,
     recovered: Recovered,
     now: Instant,
@@ -223,6 +224,9 @@ fn open_standalone_parts(
     let standalone = StandaloneState { machine: state, last, log_bytes, snapshot_bytes };
     let mut routing =
         Centralized::new_as(max_level, standalone, setup.durability, setup.snapshot_log_bytes, now);
+    if is_federated {
+        routing.mark_federated();
+    }
     routing.boot(queue_limits, &mut gateway);
     setup.report_every.into_iter().for_each(|period| gateway.report_every(setup.node, period));
     Ok(StandaloneParts { routing, gateway, time_at_start })

@@ -9,6 +9,7 @@ mod fan_out;
 mod federated_groups;
 mod federated_links;
 mod federated_timeouts;
+mod group_queues;
 mod leadership_transfer;
 mod nodes;
 mod presence;

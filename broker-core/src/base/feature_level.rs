@@ -29,6 +29,8 @@ impl FeatureLevel {
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     /// A late retained will does not replace a newer retained message.
     pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
+    /// A shared subscription has a queue of its own, from which its members take messages.
+    pub(crate) const GROUP_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -238,6 +238,7 @@ impl Op {
                 FeatureLevel::THIRD
             }
             Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::FOURTH,
+            Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
             Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {
                 FeatureLevel::THIRD
             }

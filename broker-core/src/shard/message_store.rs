@@ -1,8 +1,8 @@
 //! The shard's message store. Messages are reference-counted, and shared by all queues.
 //!
 //! A message is in one of three places:
-//! - *pinned* in memory, if a later entry may need its content: retained messages, and those for shared
-//!   subscriptions and hub queues;
+//! - *pinned* in memory, if a later entry may need its content: retained messages, those for hub queues,
+//!   and those for shared subscriptions without group queues;
 //! - *unsealed*, in memory, if it is among the newest for other subscriptions;
 //! - *sealed* in a [segment](super::backlog).
 

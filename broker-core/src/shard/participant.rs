@@ -204,6 +204,12 @@ impl Participants {
         self.by_session.get_mut(&session)
     }
 
+    /// The queue of a [lane](super::shared_subscriptions::queues) of `group`, which is created if necessary.
+    pub(super) fn lane_mut(&mut self, lane: Incarnation, group: &TopicFilter) -> &mut Queue {
+        let new = || Participant::new(group.to_string().into(), Epoch(0));
+        &mut self.by_session.get_or_insert_with(lane, new).queue
+    }
+
     pub(super) fn is_connected(&self, session: Incarnation) -> bool {
         self.get(session).is_some_and(|participant| participant.bound.is_some())
     }
@@ -378,7 +384,7 @@ impl Participants {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = messages.get(offset).clone();
-        // The messages of shared subscriptions stay in memory, so their limits always apply.
+        // Without group queues, shared messages stay in memory, so their limits always apply.
         let limits = if recipient.group.is_some() {
             *limits
         } else {

@@ -103,6 +103,11 @@ impl Queue {
         (self.sent, self.waiting, self.bytes)
     }
 
+    /// Copies the messages that came through shared subscriptions.
+    pub(super) fn shared(&self) -> Vec<(Position, Queued)> {
+        self.slots.shared().map(|(index, queued)| (Position(self.base.0 + index as u64), queued)).collect()
+    }
+
     pub(super) fn push(&mut self, queued: Queued, bytes: u64) {
         self.waiting += 1;
         self.bytes += bytes;

@@ -1,6 +1,8 @@
 //! Shared subscriptions: each message goes to one member of each group that matches. \[MQTT-4.8.2\]
 
+pub(super) mod dispatch;
 pub(super) mod peers;
+pub(super) mod queues;
 
 use super::participant::{Participants, Recipient};
 use super::session::Subscription;
@@ -11,6 +13,7 @@ use crate::codec::packet::QoS;
 use crate::message::{Message, is_node};
 use crate::topic::trie::SubscriptionTrie;
 use crate::topic::{TopicFilter, TopicName};
+use queues::GroupQueues;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -26,6 +29,12 @@ pub(super) struct GroupMember {
 pub(crate) struct Reassignment {
     pub(crate) message: Rc<Message>,
     pub(crate) to: Option<Incarnation>,
+}
+
+/// Whether a delivery of an ended session may go to another member. A QoS 2 message that may have been sent
+/// must not. \[MQTT-4.8.2-5\]
+pub(super) fn may_reassign(qos: QoS, maybe_sent: bool) -> bool {
+    !(maybe_sent && qos == QoS::ExactlyOnce)
 }
 
 /// The members with the same share name and filter, and their round-robin cursor.
@@ -58,6 +67,7 @@ pub(super) struct SharedSubscriptions {
     groups: Groups,
     /// The rules of the members that may not read every topic.
     read_rules: SharedMap<Incarnation, Rc<ReadRules>>,
+    pub(super) queues: GroupQueues,
     /// An index of the groups' filters.
     routes: SubscriptionTrie<TopicFilter, ()>,
 }
@@ -68,7 +78,11 @@ impl SharedSubscriptions {
         for filter in groups.filters() {
             routes.insert(filter, filter.clone(), ());
         }
-        SharedSubscriptions { groups, read_rules, routes }
+        SharedSubscriptions { groups, read_rules, queues: GroupQueues::default(), routes }
+    }
+
+    pub(super) fn with_queues(self, queues: GroupQueues) -> Self {
+        SharedSubscriptions { queues, ..self }
     }
 
     /// Restores the number of peers in each group, which a snapshot omits.
@@ -92,6 +106,16 @@ impl SharedSubscriptions {
 
     pub(super) fn is_empty(&self) -> bool {
         self.routes.is_empty()
+    }
+
+    /// Whether the groups have queues. Otherwise each message is assigned at once, and stays in memory.
+    pub(super) fn has_queues(&self) -> bool {
+        self.queues.is_enabled
+    }
+
+    /// Whether the [`Dispatcher`](dispatch::Dispatcher) chooses the members for `message`.
+    pub(super) fn queues_for(&self, message: &Message) -> bool {
+        self.has_queues() && message.qos > QoS::AtMostOnce && !self.is_empty()
     }
 
     /// Whether any group matches `topic`.
@@ -137,9 +161,13 @@ impl SharedSubscriptions {
         }
     }
 
-    /// Chooses the member that gets a logged message. If the stored rules allow no member to read
-    /// it, any member is chosen: either the rules are out of date and the member receives the
-    /// message, or the member's gateway drops the message and records the drop.
+    fn may_read(&self, session: Incarnation, topic: &TopicName) -> bool {
+        self.read_rules.get(&session).is_none_or(|rules| rules.allow(topic))
+    }
+
+    /// Chooses the member that gets a logged message which cannot wait in a group's queue. If the stored
+    /// rules allow no member to read it, any member is chosen: either the rules are out of date and the
+    /// member receives the message, or the member's gateway drops the message and records the drop.
     pub(super) fn pick_member(
         &mut self,
         group: &TopicFilter,
@@ -173,7 +201,7 @@ impl SharedSubscriptions {
         rotation: u64,
         participants: &Participants,
     ) -> Option<GroupMember> {
-        let may_read = |session| self.read_rules.get(&session).is_none_or(|rules| rules.allow(topic));
+        let may_read = |session| self.may_read(session, topic);
         let connected = |session| participants.is_connected(session);
         let reader =
             self.groups.pick_volatile(group, rotation, |session| connected(session) && may_read(session));
@@ -195,6 +223,11 @@ impl SharedSubscriptions {
 }
 
 impl GroupMember {
+    /// Whether messages can be queued for this member.
+    fn queues(&self) -> bool {
+        self.subscription.options.qos > QoS::AtMostOnce
+    }
+
     /// The delivery options for a message that this member receives through `group`.
     pub(super) fn recipient(&self, message: &Message, group: &TopicFilter) -> Recipient {
         let recipient = Recipient::new(message, self.session, &self.subscription);
@@ -213,15 +246,25 @@ impl Group {
         eligible: impl Fn(Incarnation) -> bool,
         connected: impl Fn(Incarnation) -> bool,
     ) -> Option<usize> {
-        let (clients, turn) = (self.clients(), self.turn % NODE_TURN);
-        let count = clients.len() as u64;
-        let index_at = |offset: u64| {
+        let clients = self.clients();
+        let in_rotation = || self.rotation().filter(|&index| eligible(clients[index].session));
+        in_rotation()
+            .find(|&index| connected(clients[index].session))
+            .or_else(|| in_rotation().find(|&index| clients[index].queues()))
+    }
+
+    /// The indexes of the clients, starting at the cursor.
+    fn rotation(&self) -> impl Iterator<Item = usize> + use<> {
+        let (count, turn) = (self.clients().len() as u64, self.turn % NODE_TURN);
+        (0..count).map(move |offset| {
             usize::try_from((turn + offset) % count).expect("the index is below the member count")
-        };
-        let in_rotation = || (0..count).map(index_at).filter(|&index| eligible(clients[index].session));
-        in_rotation().find(|&index| connected(clients[index].session)).or_else(|| {
-            in_rotation().find(|&index| clients[index].subscription.options.qos > QoS::AtMostOnce)
         })
+    }
+
+    /// Returns the client at `index`, and moves the cursor behind it.
+    fn take_turn(&mut self, index: usize) -> GroupMember {
+        self.turn = self.turn - self.turn % NODE_TURN + ((index + 1) % self.clients().len()) as u64;
+        self.clients()[index]
     }
 
     /// Returns the cursor over the nodes, and advances it.
@@ -284,8 +327,7 @@ impl Groups {
     ) -> Option<GroupMember> {
         let group = self.groups.get_mut(filter)?;
         let chosen = group.next_client(eligible, connected)?;
-        group.turn = group.turn - group.turn % NODE_TURN + ((chosen + 1) % group.clients().len()) as u64;
-        Some(group.clients()[chosen])
+        Some(group.take_turn(chosen))
     }
 
     /// Chooses the shared subscription member for a message that bypasses the log: the member at

@@ -11,7 +11,7 @@ use broker_core::internal::shard::{
     ShardState, Verdict,
 };
 use broker_core::time::{Duration, Instant, WallTime};
-use broker_core::{Durability, TopicFilter, TopicName};
+use broker_core::{Durability, FeatureLevel, TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
 use proptest::prelude::*;
@@ -70,6 +70,8 @@ enum Action {
         queue_messages_max: u32,
     },
     Tick,
+    /// Enables the queues of groups.
+    Upgrade,
 }
 
 fn qos() -> impl Strategy<Value = QoS> {
@@ -152,6 +154,7 @@ fn act() -> impl Strategy<Value = Action> {
         5 => progress,
         1 => (1..6_u32).prop_map(|queue_messages_max| Action::Boot { queue_messages_max }),
         1 => Just(Action::Tick),
+        1 => Just(Action::Upgrade),
     ]
 }
 
@@ -264,6 +267,7 @@ fn op(state: &ShardState, act: &Action, stale: bool) -> Option<Op> {
         }
         Action::Boot { queue_messages_max } => Op::Boot(limits(queue_messages_max)),
         Action::Tick => Op::Tick,
+        Action::Upgrade => Op::Level(FeatureLevel::NEWEST),
     })
 }
 

@@ -67,6 +67,8 @@ pub(crate) struct Testbed {
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
+    /// The newest level of the nodes that start from now on.
+    pub(crate) max_level: FeatureLevel,
     /// The number of frames that nodes have received, without coalesced heartbeats. The number of those
     /// depends on whether the quorum checks of a node's groups coincide.
     pub(crate) frame_count: usize,
@@ -105,6 +107,7 @@ impl Testbed {
             limits: Limits::default(),
             version: Version::V5,
             key: FoundingKey::DEFAULT,
+            max_level: FeatureLevel::NEWEST,
             federation: None,
             permissions: Permissions::all(),
             delayed: None,
@@ -161,7 +164,7 @@ impl Testbed {
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         let mut broker = match self.federation {
             Some(federation) => broker::open_federated(federation, setup, recovered, self.now),
-            None => broker::open_with_key(FeatureLevel::NEWEST, self.key, setup, recovered, self.now),
+            None => broker::open_with_key(self.max_level, self.key, setup, recovered, self.now),
         }
         .expect("the node opens");
         let options = BacklogOptions { policy: self.backlog, margin_bytes: 1 << 30 };
@@ -397,6 +400,7 @@ impl Testbed {
                     delivered.push(publish);
                 }
                 Packet::PubRel(release) => self.send(conn, Packet::PubComp(ack(release.id))),
+                Packet::SubAck(_) => {}
                 other => panic!("unexpected {other:?}"),
             }
         }

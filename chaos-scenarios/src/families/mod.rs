@@ -124,6 +124,7 @@ pub const ALL: &[ScenarioFamily] = &[
     delivery::unseen_refusal::FAMILY,
     shared_permissions::FAMILY,
     storage::long_backlog::FAMILY,
+    delivery::shared_backlog::FAMILY,
 ];
 
 impl ScenarioFamily {

@@ -16,7 +16,7 @@ use crate::shard::{Op, Verdict};
 pub(super) struct AdminRequests {
     responses: Responses,
     pub(super) exports: Exports,
-    is_federated: bool,
+    pub(super) is_federated: bool,
 }
 
 impl AdminRequests {
@@ -79,7 +79,7 @@ impl AdminBackend for Centralized {
 
 impl Centralized {
     /// Records that this broker is the local part of a federated node.
-    pub(in crate::architecture) fn mark_federated(&mut self) {
+    pub(crate) fn mark_federated(&mut self) {
         self.admin.is_federated = true;
     }
 

@@ -33,6 +33,7 @@ use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
+use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
@@ -142,6 +143,9 @@ impl Centralized {
     /// since there are no peers to stay compatible with.
     pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
+        if self.admin.is_federated && self.state.level() < FeatureLevel::GROUP_QUEUES {
+            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), Ticket::Silent, true);
+        }
         if self.state.level() < self.max_level {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }

@@ -134,7 +134,6 @@ impl Federated {
             maintenance_at: None,
         };
         federated.remove_former_members(gateway);
-        federated.local.mark_federated();
         if federation.policy == RoutingPolicy::Routes {
             federated.local_filters = Some(federated.recovered_subscriptions());
             federated.local.record_member_changes();

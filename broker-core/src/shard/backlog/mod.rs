@@ -36,6 +36,9 @@ pub enum BacklogOp {
     Compact(SegmentId, Messages),
     /// Replaces the list of absent sessions that are full across shards, each with its last connection.
     SetFullSessions(Vec<Attachment>),
+    /// Raises a federated node to level 4 without enabling group queues. Such a node passes the messages of a
+    /// group on to its peers, and migrates them with sessions, so they must stay assigned and in memory.
+    ForgoGroupQueues,
 }
 
 /// The result of looking up a message that may be sealed.

@@ -15,7 +15,7 @@ use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::SessionRecord;
 use crate::shard::tests::{attach_as, message};
-use crate::shard::{Effect, Entry, Op, ShardState, Verdict};
+use crate::shard::{Effect, Entry, GatewayId, Op, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use std::collections::VecDeque;
@@ -131,6 +131,32 @@ fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert_eq!(restored.full_sessions().len(), 1);
     check_golden_nested("FullSessions", &[("op_and_snapshot", (op, state.snapshot()))]);
+}
+
+#[test]
+fn encodings_of_group_queues_are_stable() {
+    let mut state = ShardState::standalone();
+    apply(&mut state, Op::Level(FeatureLevel::GROUP_QUEUES));
+    apply(&mut state, attach_as("alice"));
+    let session = state.sessions().next().expect("a session").attachment();
+    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+    let filters = vec![(TopicFilter::parse(&"$share/g/t".into()).expect("valid"), options)];
+    apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
+    // The member takes the first message with a lower QoS, and is lost before the second.
+    for op in [
+        Op::Report(Rc::new(message())),
+        Op::GatewayLost(GatewayId::default()),
+        Op::Report(Rc::new(message())),
+    ] {
+        apply(&mut state, op);
+    }
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    assert!(state.first_difference(&restored).is_none());
+    assert_eq!(restored.unattended_groups().len(), 1);
+    check_golden_nested(
+        "GroupQueues",
+        &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],
+    );
 }
 
 proptest! {

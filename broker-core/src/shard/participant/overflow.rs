@@ -12,7 +12,7 @@ use crate::shard::queue::{Queued, Slot};
 use crate::shard::verdict::Effect;
 use bytestring::ByteString;
 
-/// The limits for the messages of non-shared subscriptions.
+/// The limits for messages that can move to disk.
 pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits) -> QueueLimits {
     if messages.segments.policy.is_some_and(|policy| policy.is_unlimited) {
         QueueLimits { queue_messages_max: u32::MAX, queue_bytes_max: u64::MAX, ..*configured }
@@ -32,6 +32,15 @@ pub(super) fn limits_of(
     let is_full = full.binary_search_by_key(&session, |last| last.incarnation).is_ok_and(|index| {
         participants.get(session).is_some_and(|participant| participant.is_absent_since(full[index].epoch))
     });
+    limits_unless_full(is_full, messages, configured)
+}
+
+/// Like [`limits`], but allows no growth if a queue `is_full` across shards.
+pub(in crate::shard) fn limits_unless_full(
+    is_full: bool,
+    messages: &MessageStore,
+    configured: &QueueLimits,
+) -> QueueLimits {
     if is_full {
         return limits(messages, &QueueLimits { queue_messages_max: 0, queue_bytes_max: 0, ..*configured });
     }
@@ -111,6 +120,6 @@ pub(in crate::shard) fn record_drop(
     }
 }
 
-fn has_policy(messages: &MessageStore, overflow: Overflow) -> bool {
+pub(in crate::shard) fn has_policy(messages: &MessageStore, overflow: Overflow) -> bool {
     messages.segments.policy.is_some_and(|policy| policy.overflow == overflow)
 }

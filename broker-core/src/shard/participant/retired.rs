@@ -17,10 +17,9 @@ pub(in crate::shard) const RELEASE_STEP: usize = 8_192;
 pub(in crate::shard) struct RetiredQueues(pub(in crate::shard) BySession<Participant>);
 
 impl RetiredQueues {
-    /// Whether `queue` should be released in steps. The messages of shared subscriptions must reach other
-    /// members at once.
+    /// Whether `queue` should be released in steps.
     pub(in crate::shard) fn accepts(queue: &Queue) -> bool {
-        queue.slots().len() > RELEASE_STEP && !queue.slots().has_shared()
+        queue.slots().len() > RELEASE_STEP
     }
 
     pub(in crate::shard) fn is_empty(&self) -> bool {

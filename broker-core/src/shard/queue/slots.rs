@@ -108,13 +108,27 @@ impl Slots {
         self.get(0)
     }
 
-    /// Whether any message came through a shared subscription. Unpacks no block.
+    /// Whether any message came through a shared subscription.
     pub(in crate::shard) fn has_shared(&self) -> bool {
-        let is_shared = |slot: &Slot| matches!(slot, Slot::Waiting(queued) if queued.group.is_some());
-        self.head.iter().any(is_shared)
-            || self.rest.as_ref().is_some_and(|rest| {
-                rest.blocks.iter().flat_map(|block| block.templates.iter()).chain(&rest.tail).any(is_shared)
-            })
+        self.shared().next().is_some()
+    }
+
+    /// The messages that came through shared subscriptions, with their indexes. Unpacks only their blocks.
+    pub(in crate::shard) fn shared(&self) -> impl Iterator<Item = (usize, Queued)> {
+        fn shared(index: usize, slot: &Slot) -> Option<(usize, Queued)> {
+            let Slot::Waiting(queued) = slot else { return None };
+            queued.group.is_some().then(|| (index, queued.clone()))
+        }
+        let head = self.head.iter().enumerate().filter_map(|(index, slot)| shared(index, slot));
+        head.chain(self.rest.iter().flat_map(|rest| {
+            let blocks = (self.head.len()..).step_by(BLOCK).zip(rest.blocks.iter());
+            let packed = blocks
+                .filter(|(_, block)| block.templates.iter().any(|slot| shared(0, slot).is_some()))
+                .flat_map(|(first, block)| (first..).zip(block.unpack()))
+                .filter_map(|(index, slot)| shared(index, &slot));
+            let tail = (self.len() - rest.tail.len()..).zip(&rest.tail);
+            packed.chain(tail.filter_map(|(index, slot)| shared(index, slot)))
+        }))
     }
 
     /// Borrows a slot, which keeps its block unpacked. Use [`Slots::scan`] to read far ahead.

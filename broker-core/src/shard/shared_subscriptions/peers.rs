@@ -127,7 +127,7 @@ impl SharedSubscriptions {
     }
 
     fn local_rank(&self, group: &Group, message: &Message, participants: &Participants) -> Option<Rank> {
-        let may_read = |session| self.read_rules.get(&session).is_none_or(|it| it.allow(&message.topic));
+        let may_read = |session| self.may_read(session, &message.topic);
         let connected = |session| participants.is_connected(session);
         let is_connected = connected(group.clients()[group.next_client(may_read, connected)?].session);
         let presence = if is_connected { Presence::Connected } else { Presence::Queueing };

@@ -21,6 +21,7 @@ use super::session::SessionRecord;
 use super::session::owner::Owner;
 use super::session::read_rules::ReadRules;
 use super::shared_subscriptions::Groups;
+use super::shared_subscriptions::queues::GroupQueues;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format::{self, Versions};
 use crate::base::ids::{Incarnation, Offset, ShardId};
@@ -108,6 +109,9 @@ pub(super) struct SnapshotExtension {
     /// The times that decide whether a late will is superseded.
     #[serde(skip)]
     pub(super) late_wills: (WillTimes, RetainedWrites),
+    /// The index of the queues of shared subscriptions, whose messages are among the participants.
+    #[serde(skip)]
+    pub(super) group_queues: GroupQueues,
     /// The absent sessions that are full across shards.
     #[serde(skip)]
     pub(super) full_sessions: Vec<Attachment>,
@@ -184,22 +188,14 @@ pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtensio
         Some((&WITH_RETIRED, state)) => {
             let (mut state, rest): (BaseSnapshot, _) =
                 format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let (extension, unlogged_ids, read_rules, admin, retired, late_wills, full_sessions, backlog) =
+            let (extension, unlogged_ids, read_rules, admin, retired, late_wills, group_queues, full_sessions, backlog) =
                 rest;
             if let Some(backlog) = backlog {
                 state.log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
             }
             (
                 Some(state),
-                SnapshotExtension {
-                    unlogged_ids,
-                    read_rules,
-                    admin,
-                    retired,
-                    late_wills,
-                    full_sessions,
-                    ..extension
-                },
+                SnapshotExtension { unlogged_ids, read_rules, admin, retired, late_wills, group_queues, full_sessions, ..extension },
             )
         }
         Some((_, state)) => format::exactly(state)

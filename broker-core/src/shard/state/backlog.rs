@@ -10,6 +10,7 @@ use crate::shard::backlog::segment::decode_page;
 use crate::shard::backlog::segments::{READ_AHEAD, Segments};
 use crate::shard::entry::Attachment;
 use crate::shard::queue::Slot;
+use crate::topic::TopicFilter;
 use std::rc::Rc;
 
 impl ShardState {
@@ -25,6 +26,11 @@ impl ShardState {
     /// The list of the last [`BacklogOp::SetFullSessions`].
     pub(crate) fn full_sessions(&self) -> &[Attachment] {
         &self.topics.participants.full_sessions
+    }
+
+    /// The groups that have a queue and no connected member, each with its lanes, messages and bytes.
+    pub(crate) fn unattended_groups(&self) -> Vec<(&TopicFilter, Vec<Incarnation>, (u64, u64))> {
+        self.topics.shared.unattended(&self.topics.participants)
     }
 
     /// The offset that the next stored message will get.
@@ -78,16 +84,15 @@ impl Topics {
             }
             BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages),
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
+            BacklogOp::ForgoGroupQueues => {}
         }
     }
 
     /// The messages whose content a later entry may need.
     pub(super) fn pinned_offsets(&self) -> impl Iterator<Item = Offset> {
         let queues = self.participants.by_session().values().map(|participant| &participant.queue);
-        let shared = queues.flat_map(|queue| queue.scan(queue.base())).filter_map(|(_, slot)| match slot {
-            Slot::Waiting(queued) if queued.group.is_some() => Some(queued.offset),
-            _ => None,
-        });
+        let queues = queues.filter(|_| !self.shared.has_queues());
+        let shared = queues.flat_map(|queue| queue.slots().shared()).map(|(_, queued)| queued.offset);
         let hubs = self.hubs.by_gateway().values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
         shared.chain(hubs).chain(self.retained.by_topic().iter().map(|(_, offset)| *offset))
     }

@@ -23,6 +23,7 @@ impl ShardState {
         sessions.check();
         topics.participants.check(&topics.messages);
         topics.shared.check(&topics.participants);
+        topics.shared.check_dispatched(&topics.participants, &context.limits);
         topics.hubs.check(&topics.messages);
         topics.retained.check(&topics.messages);
         check_deadlines(context, sessions, topics);

@@ -15,6 +15,7 @@ mod backlog;
 mod browse;
 mod context;
 pub mod export;
+mod groups;
 pub(crate) mod inspect;
 mod invariants;
 mod late_wills;
@@ -29,6 +30,7 @@ mod topics;
 mod view;
 
 use super::admin::{AdminState, AdminVerdict};
+use super::backlog::BacklogOp;
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
@@ -110,7 +112,7 @@ impl ShardState {
         self.context.time = last_entry_at.max(entry.at);
         // Raise the feature level if the operation needs it. This is safe because an operation is
         // proposed only once all replicas support its level.
-        self.context.level = self.context.level.max(entry.op.level());
+        self.raise_level(&entry.op, effects);
         let verdict = match entry.stamp {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
             Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
@@ -123,6 +125,18 @@ impl ShardState {
         verdict
     }
 
+    fn raise_level(&mut self, op: &Op, effects: &mut Vec<Effect>) {
+        let before = self.context.level;
+        self.context.level = before.max(op.level());
+        let is_federated = matches!(op, Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues);
+        if before < FeatureLevel::GROUP_QUEUES
+            && self.context.level >= FeatureLevel::GROUP_QUEUES
+            && !is_federated
+        {
+            self.topics.dispatcher(&self.context.limits, effects).enable();
+        }
+    }
+
     fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
         // Close lost connections before processing deadlines. Their session expiry and will delay
         // start in the past, so they may already be due.
@@ -131,7 +145,10 @@ impl ShardState {
                 self.context.limits = *limits;
                 self.lifecycle(effects).close_all(last_entry_at, |_| true);
             }
-            Op::Lead(limits) => self.context.limits = *limits,
+            Op::Lead(limits) => {
+                self.context.limits = *limits;
+                self.topics.dispatcher(limits, effects).refill_all();
+            }
             Op::GatewayLost(gateway) => self.drop_gateway(*gateway, last_entry_at, effects),
             _ => {}
         }

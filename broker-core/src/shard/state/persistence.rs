@@ -107,6 +107,7 @@ impl ShardState {
             encoder.map(&sessions.will_times.ends);
             encoder.map(&writes.stored_at);
             encoder.value(writes.deletions.clone());
+            encoder.value(shared.queues.clone());
             encoder.value((participants.full_sessions.clone(), messages.seals()));
         }
         encoder.backlog(messages, includes_unwritten);
@@ -153,7 +154,9 @@ impl ShardState {
             retained: RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines),
             messages: base.log,
             publishers: base.publishers,
-            shared: SharedSubscriptions::new(base.groups, extension.read_rules).with_peers(&participants),
+            shared: SharedSubscriptions::new(base.groups, extension.read_rules)
+                .with_peers(&participants)
+                .with_queues(extension.group_queues),
             participants,
             hubs: HubQueues::new(base.hubs, extension.unlogged_ids),
             retired: RetiredQueues(extension.retired),

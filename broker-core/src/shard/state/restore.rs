@@ -100,7 +100,7 @@ impl ShardState {
                 self.load_participant(*session, client_id, routes, read_rules.as_ref());
             }
             RestoreItem::Queued { message, deliveries, keeps_positions } => {
-                return self.load_queued(message, deliveries, *keeps_positions);
+                return self.load_queued(message, deliveries, *keeps_positions, effects);
             }
             RestoreItem::Release { session, position } => {
                 let Some(participant) = self.topics.participants.get_mut(*session) else { return false };
@@ -113,14 +113,19 @@ impl ShardState {
                 self.topics.retained.set(&message, &mut self.topics.messages, &mut self.context.deadlines);
             }
             RestoreItem::Reassigned { message, group } => {
-                let offset = self.topics.messages.append(self.with_shard_expiry(message));
+                let queues = self.topics.shared.queues_for(message);
+                let offset = self.topics.messages.append_as(self.with_shard_expiry(message), !queues);
                 let limits = QueueLimits {
                     queue_messages_max: u32::MAX,
                     queue_bytes_max: u64::MAX,
                     ..self.context.limits
                 };
                 // A group without durable members is owed nothing.
-                self.topics.reassign(group, offset, None, &limits, effects);
+                if queues {
+                    self.topics.dispatcher(&limits, effects).publish(group, offset, false);
+                } else {
+                    self.topics.reassign(group, offset, None, &limits, effects);
+                }
                 self.topics.messages.release(offset);
             }
             RestoreItem::Timers { session, expires_in_ms, will } => {
@@ -196,16 +201,31 @@ impl ShardState {
         }
     }
 
-    fn load_queued(&mut self, message: &Rc<Message>, deliveries: &[Delivery], keeps_positions: bool) -> bool {
+    fn load_queued(
+        &mut self,
+        message: &Rc<Message>,
+        deliveries: &[Delivery],
+        keeps_positions: bool,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
         let is_valid = |delivery: &Delivery| {
             delivery.qos > QoS::AtMostOnce && self.topics.participants.get(delivery.session).is_some()
         };
         if !deliveries.iter().all(is_valid) {
             return false;
         }
-        let is_shared = deliveries.iter().any(|delivery| delivery.group.is_some());
+        let queues = self.topics.shared.queues_for(message);
+        // All members are absent, so the group takes back what was never sent.
+        let returns = |delivery: &Delivery| queues && !delivery.maybe_sent;
+        let is_shared = deliveries.iter().any(|delivery| delivery.group.is_some() && !returns(delivery));
         let offset = self.topics.messages.append_as(self.with_shard_expiry(message), is_shared);
-        for Delivery { session, position, maybe_sent, qos, retain, subscription_ids, group } in deliveries {
+        for delivery in deliveries {
+            let Delivery { session, position, maybe_sent, qos, retain, subscription_ids, group } = delivery;
+            if let Some(group) = group.as_ref().filter(|_| returns(delivery))
+                && self.topics.dispatcher(&self.context.limits, effects).publish(group, offset, false)
+            {
+                continue;
+            }
             let queue =
                 &mut self.topics.participants.get_mut(*session).expect("the delivery was validated").queue;
             if keeps_positions {

@@ -3,11 +3,11 @@
 
 use super::context::ShardContext;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::ids::{Incarnation, Offset, Position};
+use crate::base::ids::{Incarnation, Position};
 use crate::base::shared_map::SharedMap;
 use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
-use crate::message::audience::{Audience, GroupCopy};
+use crate::message::audience::Audience;
 use crate::message::{self, Message};
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
@@ -24,7 +24,7 @@ use crate::shard::request_id::{GatewayId, UnloggedPublishId};
 use crate::shard::retained::RetainedMessages;
 use crate::shard::session::Subscription;
 use crate::shard::shared_subscriptions::peers::Target;
-use crate::shard::shared_subscriptions::{GroupMember, Groups, Reassignment, SharedSubscriptions};
+use crate::shard::shared_subscriptions::{GroupMember, Groups, SharedSubscriptions, may_reassign};
 use crate::shard::verdict::{Effect, Verdict};
 use crate::topic::{TopicFilter, TopicName};
 use std::collections::BTreeMap;
@@ -79,7 +79,9 @@ impl Topics {
         if self.drop_if_retained_full(message, &context.limits, effects) {
             return Verdict::RetainedFull;
         }
-        if overflow::refuses(message, &self.participants, &self.messages, &context.limits) {
+        if overflow::refuses(message, &self.participants, &self.messages, &context.limits)
+            || self.shared.refuses(message, &self.participants, &self.messages, &context.limits)
+        {
             return Verdict::QueueFull;
         }
         if let Some(id) = inbound {
@@ -178,24 +180,19 @@ impl Topics {
         effects: &mut Vec<Effect>,
     ) {
         let Some(participant) = self.participants.get_mut(session) else { return };
-        let mut declined = Vec::new();
+        let mut shared = Vec::new();
         for &(position, step) in steps {
             let size = |queued: &Queued| self.messages.size_of(queued.offset);
             let Some(queued) = participant.queue.finish(position, step == DeliveryStep::Received, size)
             else {
                 continue;
             };
-            match queued.group.filter(|_| step == DeliveryStep::Declined) {
-                Some(group) => declined.push((group, queued.offset)),
+            match queued.group {
+                Some(_) => shared.push((position, queued, step == DeliveryStep::Declined)),
                 None => self.messages.release(queued.offset),
             }
         }
-        // Reassign each declined message to another member of its shared subscription. If there is
-        // none, the message is dropped; the declining gateway has already recorded the drop.
-        for (group, offset) in declined {
-            self.reassign(&group, offset, Some(session), limits, effects);
-            self.messages.release(offset);
-        }
+        self.finish_shared(session, shared, limits, effects);
     }
 
     /// Applies an operation from a session's home shard, which may be this shard.
@@ -209,12 +206,19 @@ impl Topics {
             PeerOp::Bind { attachment, client_id, window, gateway } => {
                 let span = send_span(*window, context.placement.shards());
                 self.participants.bind(*attachment, client_id, span, *gateway, effects);
+                self.dispatcher(&context.limits, effects).refill(attachment.incarnation);
             }
-            PeerOp::Unbind { attachment, sent } => self.participants.unbind(*attachment, *sent, effects),
+            PeerOp::Unbind { attachment, sent } => {
+                self.participants.unbind(*attachment, *sent, effects);
+                self.dispatcher(&context.limits, effects).take_back_unsent(attachment.incarnation);
+            }
             PeerOp::Route { attachment, filter, subscription, existed } => {
                 self.route(attachment.incarnation, filter, *subscription, *existed, context, effects);
             }
-            PeerOp::Unroute { attachment, filter } => self.unroute(attachment.incarnation, filter),
+            PeerOp::Unroute { attachment, filter } => {
+                self.unroute(attachment.incarnation, filter);
+                self.dispatcher(&context.limits, effects).on_member_change(filter);
+            }
             PeerOp::Retire { incarnation } => self.retire(*incarnation, context, effects),
             PeerOp::Publish { message, expiry_s } => self.publish_will(message, *expiry_s, context, effects),
             PeerOp::PublishDue { message, expiry_s, due } => {
@@ -229,6 +233,7 @@ impl Topics {
             // first, so it sends a `Retire` that removes them when the session ends.
             PeerOp::ReadRules { incarnation, rules } => {
                 self.shared.set_read_rules(*incarnation, rules.as_ref());
+                self.dispatcher(&context.limits, effects).on_read_rules(*incarnation);
             }
         }
     }
@@ -252,7 +257,9 @@ impl Topics {
         if filter.share().is_some() {
             let is_peer = message::is_node(&participant.client_id);
             self.shared.subscribe(filter, GroupMember { session, subscription }, is_replaced, is_peer);
-            return;
+            let mut dispatcher = self.dispatcher(&context.limits, effects);
+            dispatcher.on_member_change(filter);
+            return dispatcher.refill(session);
         }
         self.participants.add_route(filter, session, subscription);
         let sends_retained = match subscription.options.retain_handling {
@@ -315,12 +322,20 @@ impl Topics {
         for filter in participant.routes.keys() {
             self.remove_route(filter, session);
         }
-        if context.level >= FeatureLevel::FOURTH && RetiredQueues::accepts(&participant.queue) {
+        let has_queues = self.shared.has_queues();
+        if has_queues {
+            self.dispatcher(&context.limits, effects).on_session_end(session, &mut participant);
+        }
+        let must_reassign = !has_queues && participant.queue.slots().has_shared();
+        if context.level >= FeatureLevel::FOURTH
+            && RetiredQueues::accepts(&participant.queue)
+            && !must_reassign
+        {
             return self.retired.insert(session, participant);
         }
         for (queued, maybe_sent) in participant.queue.drain() {
-            // A QoS 2 message that may have been sent must not go to another member. [MQTT-4.8.2-5]
-            let group = queued.group.clone().filter(|_| !(maybe_sent && queued.qos == QoS::ExactlyOnce));
+            let group =
+                queued.group.clone().filter(|_| must_reassign && may_reassign(queued.qos, maybe_sent));
             if !group
                 .is_some_and(|group| self.reassign(&group, queued.offset, None, &context.limits, effects))
             {
@@ -334,40 +349,6 @@ impl Topics {
             }
             self.messages.release(queued.offset);
         }
-    }
-
-    /// Reassigns a message of a shared subscription to another member. Returns false if no member
-    /// takes it. `declined_by` is the member that was not authorized to read it.
-    pub(super) fn reassign(
-        &mut self,
-        group: &TopicFilter,
-        offset: Offset,
-        declined_by: Option<Incarnation>,
-        limits: &QueueLimits,
-        effects: &mut Vec<Effect>,
-    ) -> bool {
-        let message = self.messages.get(offset).clone();
-        // A declined message keeps its path, so that it cannot circle between nodes without a reader.
-        let path = declined_by.and_then(|_| GroupCopy::of(&message)).map(|copy| copy.path);
-        let target = Target { group: group.clone(), path: Some(path.unwrap_or_default()) };
-        if let Some(peer) = self.shared.pick_peer(&target, &message, &self.participants) {
-            probe!(Reassignment { message: message.clone(), to: Some(peer.session) });
-            return self.participants.enqueue(peer, offset, &mut self.messages, limits, effects);
-        }
-        let member = match declined_by {
-            // The message was declined for lack of read permission. Choose only among authorized
-            // members, or the message could be declined and reassigned forever.
-            Some(_) => self.shared.pick_reader(group, &message.topic, declined_by, &self.participants),
-            None => self.shared.pick_member(group, &message.topic, &self.participants),
-        };
-        probe!(Reassignment { message: message.clone(), to: member.as_ref().map(|member| member.session) });
-        let Some(member) = member else { return false };
-        let recipient = member.recipient(&message, group);
-        if recipient.qos == QoS::AtMostOnce {
-            effects.push(recipient.volatile(&message));
-            return true;
-        }
-        self.participants.enqueue(recipient, offset, &mut self.messages, limits, effects)
     }
 
     /// Publishes a will. If the limit on retained messages is reached, the will is delivered
@@ -425,7 +406,8 @@ impl Topics {
             if message.qos == QoS::AtMostOnce { (gateways, Vec::new()) } else { (Vec::new(), gateways) };
         effects.push(Effect::Live { message: message.clone(), hearers: qos0_gateways });
         let recipients = self.recipients(message);
-        let matched = !recipients.is_empty() || !queueing_gateways.is_empty();
+        let groups = if self.shared.queues_for(message) { self.shared.targets(message) } else { Vec::new() };
+        let mut matched = !recipients.is_empty() || !queueing_gateways.is_empty();
         // Separate offsets let a message be sealed for absent sessions while others need it in memory.
         let (mut stored, mut sealable) = (None, None);
         for recipient in recipients {
@@ -437,6 +419,11 @@ impl Topics {
             let copy = if is_pinned { &mut stored } else { &mut sealable };
             let offset = *copy.get_or_insert_with(|| self.messages.append_as(message.clone(), is_pinned));
             self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
+        }
+        for Target { group, .. } in groups {
+            let copy = if self.messages.seals() { &mut sealable } else { &mut stored };
+            let offset = *copy.get_or_insert_with(|| self.messages.append_as(message.clone(), false));
+            matched |= self.dispatcher(&context.limits, effects).publish(&group, offset, true);
         }
         for gateway in queueing_gateways {
             let offset = *stored.get_or_insert_with(|| self.messages.append(message.clone()));
@@ -450,9 +437,12 @@ impl Topics {
     }
 
     /// All recipient sessions on this shard, including one chosen member of each matching shared
-    /// subscription.
+    /// subscription that cannot queue the message.
     fn recipients(&mut self, message: &Message) -> Vec<Recipient> {
         let mut recipients = self.participants.recipients(message);
+        if self.shared.queues_for(message) {
+            return recipients;
+        }
         for target in self.shared.targets(message) {
             let group = &target.group;
             if let Some(peer) = self.shared.pick_peer(&target, message, &self.participants) {

@@ -38,6 +38,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - `QueueFull` and `SlowConsumer` count a message until its client has acknowledged it, it was
 ///   dropped, or a new session began; during a fault, for longer. For the queue of another node,
 ///   everything sent so far counts. Subscribers of `$SYS` are not judged.
+/// - A group's queue counts a message until a member has acknowledged it. For a member, a shared message
+///   also counts in its later sessions. A group may end unless one session surely stayed a member.
 /// - Below feature level 4, all clean sessions of a gateway share one limit, against which all sent and
 ///   all requested retained messages count. A shard has reached its cluster's level after 2 s without a fault.
 /// - `SlowConsumer` needs a quarter of `outbox_bytes_max`, and a message or a matching subscription
@@ -47,7 +49,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - For a shared subscription, a reason recorded for any client counts, with two limits.
 ///   `SessionEnded` counts only for QoS 2 in a group with a QoS 2 member. `NotAuthorized` counts
 ///   against a member that may always read only for such QoS 2 at a client that connected more than
-///   once, or at a node below feature level 3.
+///   once, or at a node below feature level 3. The broker only counts the drops of messages on disk, so a
+///   count for `SessionEnded` excuses that many such QoS 2 messages.
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",

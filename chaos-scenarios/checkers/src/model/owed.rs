@@ -66,7 +66,38 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
         let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
         owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
     }
+    excuse_counted_drops(model, &mut owed);
     owed
+}
+
+/// QoS 2 that may have been sent to a member ends with its session. \[MQTT-4.8.2-5\] If such messages are on
+/// disk, the broker only counts them, so each count excuses as many earlier messages of that member's groups.
+fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
+    let mut missing: Vec<&mut Owed> =
+        owed.iter_mut().filter(|owed| owed.group.is_some() && owed.missing == Missing::Silently).collect();
+    missing.retain(|owed| model.published[&owed.tag].qos == Qos::ExactlyOnce);
+    missing.sort_by_key(|owed| owed.sent);
+    let reason = DropReason::SessionEnded;
+    for (place, record) in model.history.records.iter().enumerate() {
+        let What::Broker { event: Event::BacklogDropped { client_id, count, reason: why }, .. } =
+            &record.what
+        else {
+            continue;
+        };
+        let lives = model.lives.iter().filter(|life| *why == reason && life.client_id == &client_id[..]);
+        let subs =
+            lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.options.qos == Qos::ExactlyOnce);
+        let groups: BTreeSet<String> = subs.map(|sub| sub.filter.to_string()).collect();
+        // A message is owed once for each member.
+        let mut excused = BTreeSet::new();
+        for owed in missing.iter_mut().filter(|owed| owed.missing == Missing::Silently && owed.sent < place) {
+            let Some(group) = owed.group.as_ref().and_then(|group| groups.get(group)) else { continue };
+            if excused.contains(&(owed.tag, group)) || (excused.len() as u64) < *count {
+                excused.insert((owed.tag, group));
+                owed.missing = Missing::Excused(place, reason);
+            }
+        }
+    }
 }
 
 /// The record by which every bridge has connected once, and so has its subscriptions. 0 without bridges.

@@ -8,6 +8,7 @@ pub(super) mod pipelining;
 pub(super) mod pubcomp_without_delivery;
 pub(super) mod qos2_replay;
 pub(super) mod resubscribe;
+pub(super) mod shared_backlog;
 pub(super) mod shared_redispatch;
 pub(super) mod slow_consumer;
 pub(super) mod suback_route;

@@ -192,6 +192,7 @@ impl Model {
             Packet::Disconnect(disconnect) => return self.disconnect(conn, &client_id, disconnect, choices),
             other => unreachable!("scripts do not send {other:?}"),
         };
+        self.sessions.refill(choices);
         let response = response.map(|packet| if version == Version::V3 { to_v3(packet) } else { packet });
         self.connection(conn).responses.extend(response);
     }

@@ -1,5 +1,7 @@
 //! The model of the broker's durable state: sessions, wills, retained messages and routing.
 
+mod groups;
+
 use super::choices::Choices;
 use super::journal::{Journal, Note};
 use super::queue::{Delivery, Message, Queue, Stage, TOLERANCE_MS};
@@ -9,6 +11,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::ids::PacketId;
 use bytestring::ByteString;
+use groups::{Owed, SPAN_MIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -30,6 +33,8 @@ pub(super) struct Session {
     offline_since_ms: Option<u64>,
     /// The node of the last connection in a federation, and otherwise 0.
     scope: usize,
+    /// The number of QoS 1 and 2 messages that were ever queued, up to [`SPAN_MIN`].
+    queued: usize,
 }
 
 impl Session {
@@ -50,6 +55,7 @@ impl Session {
     fn push(&mut self, mut delivery: Delivery) -> bool {
         delivery.optional |= self.offline_since_ms.is_some() && delivery.qos == QoS::AtMostOnce;
         let is_kept = !delivery.optional;
+        self.queued = SPAN_MIN.min(self.queued + usize::from(delivery.qos != QoS::AtMostOnce));
         self.queue.deliveries.push(delivery);
         is_kept
     }
@@ -73,13 +79,23 @@ pub(super) struct Sessions {
     quota: Option<Quota>,
     by_client: BTreeMap<ByteString, Session>,
     retained: BTreeMap<ByteString, Rc<Message>>,
+    /// The queues of all groups.
+    waiting: Vec<Owed>,
     pub(super) journal: Journal,
 }
 
 impl Sessions {
     pub(super) fn new(now_ms: u64, differences: Differences, quota: Option<Quota>) -> Self {
         let (by_client, retained) = (BTreeMap::new(), BTreeMap::new());
-        Sessions { now_ms, differences, quota, by_client, retained, journal: Journal::default() }
+        Sessions {
+            now_ms,
+            differences,
+            quota,
+            by_client,
+            retained,
+            waiting: Vec::new(),
+            journal: Journal::default(),
+        }
     }
 
     pub(super) fn note(&mut self, note: impl FnOnce() -> Note) {
@@ -189,6 +205,7 @@ impl Sessions {
         }
         (session.expiry_s, session.offline_since_ms) = (expiry_s, None);
         session.scope = if self.differences.separate_nodes { node } else { 0 };
+        self.refill(choices);
         present
     }
 
@@ -198,6 +215,7 @@ impl Sessions {
         let session = self.get(client_id);
         session.offline_since_ms = Some(now_ms);
         session.queue.rewind();
+        self.take_back_unsent(client_id, choices);
         self.advance_to(now_ms, choices);
     }
 
@@ -239,13 +257,11 @@ impl Sessions {
                 QoS::AtLeastOnce => true,
                 QoS::ExactlyOnce => delivery.id.is_none(),
             };
-            if let Some(group) = delivery.group.as_ref().filter(|_| may_move)
-                && let Some((member, copy)) =
-                    self.pick_member(group, session.scope, &delivery.message, choices)
-            {
-                member.push(Delivery { ordered: false, optional: delivery.optional, ..copy });
+            if let Some(owed) = Owed::returned(&delivery).filter(|_| may_move) {
+                self.dispatch(owed, session.scope, choices);
             }
         }
+        self.refill(choices);
     }
 
     fn publish_will(&mut self, client_id: &ByteString, will: &Will, choices: &mut Choices) {
@@ -357,37 +373,10 @@ impl Sessions {
             }
         }
         for (group, scope) in &groups {
-            if let Some((member, copy)) = self.pick_member(group, *scope, message, choices) {
-                is_wanted |= member.push(copy) && *scope == origin;
-            }
+            let is_kept = self.dispatch(Owed::published(group, message), *scope, choices);
+            is_wanted |= is_kept == Some(true) && *scope == origin;
         }
         is_wanted
-    }
-
-    /// Picks any connected member of a shared subscription, or else any member that queues messages.
-    /// For a will, its own session may still or again count as connected.
-    fn pick_member(
-        &mut self,
-        group: &ByteString,
-        scope: usize,
-        message: &Rc<Message>,
-        choices: &mut Choices,
-    ) -> Option<(&mut Session, Delivery)> {
-        let is_in_scope = |session: &Session| !self.differences.local_groups || session.scope == scope;
-        let members =
-            self.by_client.iter().filter(|(_, it)| is_in_scope(it) && it.subscriptions.contains_key(group));
-        let is_online = |session: &Session| session.offline_since_ms.is_none();
-        let is_any_online = members.clone().any(|(_, session)| is_online(session));
-        let candidates = members.filter(|(client_id, session)| {
-            let queues = session.subscriptions[group].options.qos != QoS::AtMostOnce;
-            is_online(session) || (queues && !is_any_online) || **client_id == message.publisher
-        });
-        let candidates: Vec<&ByteString> = candidates.map(|(client_id, _)| client_id).collect();
-        let client_id = (*choices.pick(&candidates)?).clone();
-        self.note(|| Note::message(&message.packet, format!("'{group}' may have chosen '{client_id}'")));
-        let member = self.get(&client_id);
-        let copy = copy_for(message, &[member.subscriptions[group]])?;
-        Some((member, Delivery { group: Some(group.clone()), ..copy }))
     }
 }
 

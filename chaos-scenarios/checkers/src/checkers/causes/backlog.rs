@@ -98,6 +98,8 @@ impl Ledger {
 /// The backlog of every client identifier.
 pub(super) struct Backlogs<'a> {
     by_client_id: BTreeMap<&'a str, Ledger>,
+    /// The queue of each shared subscription, by its filter.
+    by_group: BTreeMap<String, Ledger>,
     /// Every sending, held only at the moment at which it was routed.
     sent: Ledger,
     /// The retained messages that clean sessions requested. They are never released.
@@ -120,6 +122,11 @@ impl<'a> Backlogs<'a> {
             (*client_id, Ledger::new(&queue.copies))
         });
         let by_client_id = by_client_id.collect();
+        let groups = model.subs.iter().flatten().filter(|sub| sub.is_shared()).map(|sub| &sub.filter);
+        let groups = groups.collect::<BTreeSet<_>>().into_iter();
+        let by_group =
+            groups.map(|group| (group.to_string(), group_ledger(model, group, &sendings, transit)));
+        let by_group = by_group.collect();
         let sent = sendings.iter().map(|sending| HeldCopy {
             added: sending.at,
             bytes: sending.bytes,
@@ -128,13 +135,13 @@ impl<'a> Backlogs<'a> {
         });
         let sent = Ledger::new(&sent.collect::<Vec<HeldCopy>>());
         let requested = Ledger::new(&requested_by_clean_sessions(model, &retained_bytes));
-        Backlogs { by_client_id, sent, requested, retained_bytes }
+        Backlogs { by_client_id, by_group, sent, requested, retained_bytes }
     }
 
-    /// The messages that the broker may hold for `client_id` in `period`. `None` for an identifier
-    /// that no client has seen, such as an assigned one whose CONNACK was lost.
-    pub(super) fn of(&self, client_id: &str, period: Period) -> Option<Load> {
-        self.by_client_id.get(client_id).map(|ledger| ledger.load(period))
+    /// The messages that the broker may hold for a client or a group in `period`. `None` for an
+    /// identifier that no client has seen, such as an assigned one whose CONNACK was lost.
+    pub(super) fn of(&self, name: &str, period: Period) -> Option<Load> {
+        self.by_client_id.get(name).or_else(|| self.by_group.get(name)).map(|ledger| ledger.load(period))
     }
 
     /// All messages that were sent by `at`.
@@ -203,18 +210,20 @@ impl<'s> Queue<'s> {
                 filters.insert(&options.filter, filter);
             }
         }
-        let mut copies_by_topic: BTreeMap<&TopicName, usize> = BTreeMap::new();
+        let mut copies_by_topic: BTreeMap<&TopicName, (usize, usize)> = BTreeMap::new();
         for sending in sendings {
-            let count = *copies_by_topic.entry(&sending.topic).or_insert_with(|| {
+            let (shared, plain) = *copies_by_topic.entry(&sending.topic).or_insert_with(|| {
                 let mut matching = filters.values().filter(|filter| filter.matches(&sending.topic));
                 let shared = matching.clone().filter(|filter| filter.share().is_some()).count();
-                shared + usize::from(matching.any(|filter| filter.share().is_none()))
+                (shared, usize::from(matching.any(|filter| filter.share().is_none())))
             });
-            for _ in 0..count {
+            for nth in 0..shared + plain {
                 if let Some(tag) = sending.tag {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
                 let Sending { at, bytes, routed_at, .. } = *sending;
+                // A group's queue outlives the session, and can give the message to the next one.
+                let routed_at = routed_at.filter(|_| nth >= shared);
                 queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
             }
         }
@@ -269,6 +278,34 @@ impl<'s> Queue<'s> {
             }
         }
     }
+}
+
+/// One copy of each sending that matches `group`, until a member without another subscription has
+/// acknowledged it.
+fn group_ledger(model: &Model<'_>, group: &TopicFilter, sendings: &[Sending], transit: Duration) -> Ledger {
+    let mut queue = Queue::default();
+    for sending in sendings.iter().filter(|sending| group.matches(&sending.topic)) {
+        if let Some(tag) = sending.tag {
+            queue.live.entry(tag).or_default().push(queue.copies.len());
+        }
+        queue.copies.push(HeldCopy {
+            added: sending.at,
+            bytes: sending.bytes,
+            routed_at: None,
+            released: None,
+        });
+    }
+    let mut released = BTreeSet::new();
+    let members = model.sessions().filter(|(_, subs, _)| subs.iter().all(|sub| sub.filter == *group));
+    let members = members.filter(|(_, subs, _)| !subs.is_empty() && model.ground.forgetful().is_none());
+    for conn in members.flat_map(|(life, ..)| &life.conns) {
+        for (publish, received_at, at) in settled_deliveries(model, &model.conns[conn], transit) {
+            if let Some(tag) = publish.tag().filter(|tag| released.insert(*tag)) {
+                release_one(&mut queue.copies, queue.live.get_mut(&tag), received_at, at);
+            }
+        }
+    }
+    Ledger::new(&queue.copies)
 }
 
 /// One copy of each matching retained message for each filter that a clean session subscribed to.

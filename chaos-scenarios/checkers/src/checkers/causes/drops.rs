@@ -37,6 +37,7 @@ pub(in crate::checkers) fn first_unjustified_drop(model: &Model<'_>) -> Option<V
         let drop = Dropped { cx: &cx, message, node: *node, place, period };
         let (whose, why) = match client_id {
             Some(peer) if is_node(peer) => ("another node".to_owned(), drop.of_peer(*reason)?),
+            Some(group) if group.starts_with("$share/") => (group.to_owned(), drop.of_group(group, *reason)?),
             Some(client_id) => (format!("'{client_id}'"), drop.of_session(client_id, *reason)?),
             None => ("all sessions".to_owned(), drop.of_publish(*reason)?),
         };
@@ -115,6 +116,29 @@ impl<'m, 'a> Dropped<'_, 'm, 'a> {
             | DropReason::PacketTooLarge
             | DropReason::RetainedFull
             | DropReason::NoRoom => Some("that reason does not apply between nodes".to_owned()),
+        }
+    }
+
+    /// Judges a message that was dropped from the queue of a shared subscription.
+    fn of_group(&self, group: &str, reason: DropReason) -> Option<String> {
+        let (model, sent) = (self.cx.model, self.message.first().place);
+        match reason {
+            DropReason::QueueFull => self.fits_queue(self.cx.backlogs().of(group, self.period)?),
+            DropReason::SessionEnded => {
+                let stays = model.sessions().any(|(life, subs, _)| {
+                    let mut subs = subs.iter().filter(|sub| sub.options.filter == group);
+                    life.may_end.is_none()
+                        && subs.any(|sub| model.surely(life.no, sub, sent, self.place).is_some())
+                });
+                unless(!stays || model.ground.forgetful().is_some(), "a member has never left the group")
+            }
+            DropReason::Expired => self.has_not_expired(),
+            DropReason::SlowConsumer
+            | DropReason::NotAuthorized
+            | DropReason::PacketTooLarge
+            | DropReason::RetainedFull
+            | DropReason::Apart
+            | DropReason::NoRoom => Some("that reason does not apply to a group".to_owned()),
         }
     }
 

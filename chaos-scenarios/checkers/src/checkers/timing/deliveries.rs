@@ -1,6 +1,6 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
-use super::{client_delays, if_exact, seconds, served_until, transfer_time};
+use super::{client_delays, groups, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
@@ -17,8 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   message that the client receives, and when it has completed all its exchanges.
 /// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
 ///   a node or link has been impaired since the session began.
-/// - Wills that never arrive, other messages without an acknowledgement, and topics that a shared
-///   subscription of the session matches.
+/// - Wills that never arrive, and other messages without an acknowledgement.
+/// - A shared subscription has twice the bound, and is judged from feature level 4 on, unless a member
+///   requested QoS 0. Its message is due at any member, also at one that joined later, if the group has
+///   surely existed since the publish, and no other member can have been connected since then.
 /// - A message that never arrives, if it may have expired before the run ended, has a recorded reason, or
 ///   may be forbidden or too large, or if the session was not surely subscribed with QoS 1 or 2 and without
 ///   No Local.
@@ -36,7 +38,11 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
             let late = model
                 .lives
                 .iter()
-                .filter_map(|session| late_delivery(model, availability, &acknowledged, session));
+                .flat_map(|session| {
+                    [late_delivery, groups::stranded]
+                        .map(|find| find(model, availability, &acknowledged, session))
+                })
+                .flatten();
             late.min_by_key(|violation| violation.at)
         })
     },
@@ -46,7 +52,7 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A message and the record of its acknowledgement.
-type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
+pub(super) type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
 
 /// The messages that the broker has accepted, in that order. A will that arrived counts from the last
 /// report of a will of its client before the first arrival.
@@ -175,7 +181,7 @@ fn wait_for_previous_gateway(
 
 /// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
 /// message.
-fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
+pub(super) fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
     let end = served_until(model, conn);
     let mut open: BTreeSet<u16> = BTreeSet::new();
     let mut idle_since: Option<Instant> = None;

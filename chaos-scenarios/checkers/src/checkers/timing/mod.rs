@@ -8,6 +8,7 @@ pub(super) mod deliveries;
 pub(super) mod disks;
 pub(super) mod elections;
 pub(super) mod presence;
+mod groups;
 pub(super) mod requests;
 #[cfg(test)]
 mod tests;

@@ -197,6 +197,37 @@ fn a_message_is_due_at_a_subscriber_that_has_no_open_exchange() {
 }
 
 #[test]
+fn backlog_of_a_group_is_due_at_a_new_member_unless_another_can_hold_it() {
+    for (level, is_absent, arrives, is_late) in
+        [(4, true, false, true), (4, true, true, false), (4, false, false, false), (3, true, false, false)]
+    {
+        let mut run = cluster();
+        run.push(What::Cluster { node: NodeId(1), level: FeatureLevel::new(level), members: NODES.to_vec() });
+        let (alice, bob) = (run.durable("alice"), run.durable("bob"));
+        run.subscribes(bob, "$share/g/t", QOS1);
+        if is_absent {
+            run.closes(bob, Closer::Client);
+        }
+        run.wait_ms(5_000);
+        let message = run.says(alice, "t", QOS1);
+        let carol = run.durable("carol");
+        run.subscribes(carol, "$share/g/t", QOS1);
+        if arrives {
+            run.takes(carol, message, 1);
+        }
+        if !is_absent {
+            run.closes(bob, Closer::Client);
+        }
+        run.wait_ms(5_000);
+        run.join(bob);
+        if !arrives {
+            run.takes(bob, message, 1);
+        }
+        assert_eq!(violates(run, &deliveries::DELIVERED_IN_TIME), is_late, "{level} {is_absent} {arrives}");
+    }
+}
+
+#[test]
 fn timers_count_from_the_close_or_from_the_end_of_the_lease() {
     for checker in [&timers::WILL_ON_TIME, &timers::EXPIRES_ON_TIME] {
         for (is_gateway_lost, wait_ms, is_wrong) in [
