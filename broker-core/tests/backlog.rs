@@ -143,6 +143,31 @@ fn lagging_replica_fetches_the_segments_of_its_snapshot() {
 }
 
 #[test]
+fn snapshot_that_takes_many_turns_to_decode_is_installed_once() {
+    for count in [0, 50] {
+        let (mut lab, sensor) = lab(Shape(3, 1, 3), Overflow::DropNewest);
+        let disk = lab.kill(1);
+        lab.advance(WAIT);
+        // These stay in the snapshot, and each takes a turn. Only the logger's messages need segments.
+        for number in 0..30 {
+            let image = message(&format!("images/{number}"), &"x".repeat(130_000));
+            lab.publish(sensor, Publish { retain: true, ..image });
+        }
+        publish(&mut lab, sensor, 0..count);
+        lab.events.clear();
+        lab.start(1, disk);
+        lab.advance(3 * WAIT);
+        let is_install = |event: &&Event| matches!(event, Event::StateTaken { .. });
+        assert_eq!(lab.events.iter().filter(is_install).count(), 1);
+        let (mut target, _) = rescue(&[lab.kill(1)]).expect("salvaged");
+        assert_eq!(logged(&mut target), readings(0..count));
+        let viewer = target.connect("viewer", false);
+        target.subscribe(viewer, "images/#");
+        assert_eq!(target.drain(viewer).len(), 30);
+    }
+}
+
+#[test]
 fn members_replace_corrupt_and_missing_files_without_a_reader() {
     let (mut lab, sensor) = lab(THREE, Overflow::DropNewest);
     publish(&mut lab, sensor, 0..60);

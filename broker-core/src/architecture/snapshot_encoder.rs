@@ -12,10 +12,12 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 
 /// The pause between two encoding steps, during which the node does other work.
-const PAUSE: Duration = Duration::from_millis(1);
+pub(super) const PAUSE: Duration = Duration::from_millis(1);
+/// The pause that the simulator injects.
+pub(super) const SLOW_PAUSE: Duration = Duration::from_millis(25);
 
 /// The maximum number of bytes encoded in one step, which takes less than a millisecond.
-const SLICE_BYTES_MAX: u64 = 128 << 10;
+pub(super) const SLICE_BYTES_MAX: u64 = 128 << 10;
 
 /// The approximate number of steps in which a small state is encoded. One step would do, but with
 /// several, every test exercises the interleaving of encoding with other work.
@@ -55,7 +57,7 @@ impl SnapshotEncoder {
             && let Some((_, encoder)) = self.pending.front_mut()
         {
             marker!(SnapshotSliceEncoded);
-            self.next_at = now + if buggify!(SlowSnapshotEncoding) { 25 * PAUSE } else { PAUSE };
+            self.next_at = now + if buggify!(SlowSnapshotEncoding) { SLOW_PAUSE } else { PAUSE };
             if encoder.encode_step(self.slice_bytes)
                 && let Some((shard, encoder)) = self.pending.pop_front()
             {

@@ -212,7 +212,7 @@ named_enum! {
     BuggifyPoint {
         /// A node takes a snapshot before the log has grown enough.
         EarlySnapshot = "early-snapshot",
-        /// A node pauses for 25 ms between two slices of a snapshot.
+        /// A node pauses for 25 ms between two slices of a snapshot that it encodes or decodes.
         SlowSnapshotEncoding = "slow-snapshot-encoding",
         /// A replica discards all applied entries, so that a lagging follower needs a snapshot.
         EarlyCompaction = "early-compaction",

@@ -12,7 +12,7 @@
 use super::convert::{hard_state_of, node_of, raft_id};
 use super::log_storage::{GroupLog, PreparedSnapshot};
 use super::proposal_batch::ProposalBatch;
-use super::setup::{Commit, GroupSetup, Reader, Role, SnapshotValidator, config};
+use super::setup::{Commit, GroupSetup, Reader, Role, config};
 use super::snapshot_transfer::{IncomingSnapshot, SnapshotSender, TransferProgress};
 use super::unsynced::Unsynced;
 use super::validate::{self, StepError};
@@ -76,8 +76,8 @@ pub struct RaftGroup {
     pub(super) declines_leadership: bool,
     /// Checks that received entries and snapshots can be applied. If `None`, all are accepted.
     pub(super) reader: Option<Reader>,
-    /// Checks that a received snapshot can be restored, in addition to the check by `reader`.
-    pub(super) validate_snapshot: Option<SnapshotValidator>,
+    /// Whether the caller checks that a received snapshot can be restored, after the check by `reader`.
+    pub(super) validates_snapshots: bool,
     /// Whether this replica has diverged and was stopped by [`RaftGroup::quarantine`].
     pub(super) is_quarantined: bool,
 }
@@ -140,7 +140,7 @@ impl RaftGroup {
             is_dirty: false,
             declines_leadership: false,
             reader: None,
-            validate_snapshot: None,
+            validates_snapshots: false,
             is_quarantined: false,
             avoids_leadership: false,
             delayed_ticks: 0,

@@ -9,7 +9,6 @@ use crate::base::limits::GroupLimits;
 use crate::base::time::Duration;
 use crate::replication::configuration::Reconfigure;
 use crate::replication::replica::{EntryKind, LogEntry, Replica};
-use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 use raft::{Config, ReadOnlyOption};
 
@@ -76,9 +75,6 @@ impl Reader {
         replica.entries.iter().try_for_each(|entry| self.check_entry(entry))
     }
 }
-
-/// Returns the message segments of a snapshot, or `None` if its chunks cannot be restored.
-pub(super) type SnapshotValidator = Box<dyn Fn(&[Bytes]) -> Option<Vec<SegmentId>>>;
 
 /// The reason why a proposal was rejected. The proposal had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! Receives a snapshot from the leader in pieces, and installs it once it is complete.
 
-use super::group::RaftGroup;
-use super::snapshot_transfer::{DeferredSnapshot, SnapshotReceiver};
+use super::group::{PendingCommit, RaftGroup};
+use super::snapshot_transfer::{DeferredSnapshot, SnapshotReceiver, Validation};
 use super::validate::StepError;
 use super::wire::{Wire, snapshot_to_raft};
 use crate::base::ids::{Index, NodeId, Term};
@@ -11,13 +11,10 @@ use crate::wal::message_files::SegmentId;
 use bytes::Bytes;
 
 impl RaftGroup {
-    /// Rejects received snapshots that fail `validate`, before they replace the replica's state.
-    /// For a valid snapshot, the check returns its segments in ascending order.
-    pub(crate) fn validate_snapshots(
-        &mut self,
-        validate: impl Fn(&[Bytes]) -> Option<Vec<SegmentId>> + 'static,
-    ) {
-        self.validate_snapshot = Some(Box::new(validate));
+    /// From now on, a received snapshot waits for the caller to validate it. See
+    /// [`RaftGroup::start_snapshot_validation`].
+    pub(crate) fn validate_snapshots(&mut self) {
+        self.validates_snapshots = true;
     }
 
     /// Handles one piece of a snapshot.
@@ -59,13 +56,11 @@ impl RaftGroup {
                 if let Some(reader) = self.reader.filter(|_| !chunks.is_empty()) {
                     (reader.machine)(reader.program, &chunks)?;
                 }
-                let segments = match &self.validate_snapshot {
-                    Some(validate) => validate(&chunks).ok_or(StepError::Malformed)?,
-                    None => Vec::new(),
-                };
-                self.receiving.deferred = Some(DeferredSnapshot { from, term, base, count, chunks });
-                self.receiving.segments = (index, segments);
-                if self.receiving.segments.1.is_empty() {
+                let is_trusted = !self.validates_snapshots || chunks.is_empty();
+                self.receiving.deferred =
+                    Some(DeferredSnapshot { from, term, base, count, chunks, validation: Validation::Due });
+                if is_trusted {
+                    self.accept_deferred_snapshot(Vec::new());
                     self.install_deferred_snapshot();
                 }
             }
@@ -73,9 +68,43 @@ impl RaftGroup {
         Ok(())
     }
 
-    /// The index and the segments of the snapshot that waits for its segments.
+    /// Returns the index and the chunks of each complete snapshot once. The caller must accept or discard it.
+    pub(crate) fn start_snapshot_validation(&mut self) -> Option<(Index, Vec<Bytes>)> {
+        let deferred = self.receiving.deferred.as_mut().filter(|known| known.validation == Validation::Due)?;
+        deferred.validation = Validation::Running;
+        Some((deferred.base.index, deferred.chunks.clone()))
+    }
+
+    /// The sender of the snapshot that is being validated. `None` if that snapshot has been discarded.
+    pub(crate) fn sender_of_unvalidated_snapshot(&self) -> Option<NodeId> {
+        let deferred = self.receiving.deferred.as_ref()?;
+        (deferred.validation == Validation::Running).then_some(deferred.from)
+    }
+
+    /// Records that the deferred snapshot is valid, and refers to `segments`, in ascending order.
+    pub(crate) fn accept_deferred_snapshot(&mut self, segments: Vec<SegmentId>) {
+        if let Some(deferred) = &mut self.receiving.deferred {
+            deferred.validation = Validation::Passed;
+            self.receiving.segments = (deferred.base.index, segments);
+        }
+    }
+
+    /// The index and the segments of the valid snapshot that waits for its segments.
     pub(crate) fn deferred_snapshot(&self) -> Option<(Index, &[SegmentId])> {
-        self.receiving.deferred.as_ref().map(|deferred| (deferred.base.index, &self.receiving.segments.1[..]))
+        let deferred = self.receiving.deferred.as_ref()?;
+        (deferred.validation == Validation::Passed).then_some((deferred.base.index, &self.receiving.segments.1[..]))
+    }
+
+    /// Whether [`RaftGroup::next_committed`] may still return the snapshot at `index`.
+    pub(crate) fn holds_snapshot(&self, index: Index) -> bool {
+        let deferred = self.receiving.deferred.iter().map(|deferred| deferred.base.index);
+        let received = self.received.iter().map(|(base, _)| base.index);
+        let unsynced = self.unsynced.iter().filter_map(|step| Some(step.snapshot.as_ref()?.0));
+        let committed = self.commits.iter().filter_map(|commit| match commit {
+            PendingCommit::Snapshot { index, .. } => Some(*index),
+            PendingCommit::Entry(_) => None,
+        });
+        deferred.chain(received).chain(unsynced).chain(committed).any(|held| held == index)
     }
 
     pub(crate) fn deferred_snapshot_bytes(&self) -> u64 {
@@ -110,10 +139,8 @@ impl RaftGroup {
     /// Passes the deferred snapshot to raft-rs. Its segments must be durable or obsolete.
     pub(crate) fn install_deferred_snapshot(&mut self) {
         self.discard_stale_snapshot();
-        let Some(DeferredSnapshot { from, term, base, count, chunks }) = self.receiving.deferred.take()
-        else {
-            return;
-        };
+        let valid = self.receiving.deferred.take_if(|deferred| deferred.validation == Validation::Passed);
+        let Some(DeferredSnapshot { from, term, base, count, chunks, .. }) = valid else { return };
         let index = base.index;
         self.outbox.push((from, Wire::PieceAck { term, index, taken: count }.encode()));
         let message = snapshot_to_raft(&base, term, from, self.setup.node);

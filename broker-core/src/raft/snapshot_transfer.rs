@@ -217,7 +217,7 @@ pub(super) struct IncomingSnapshot {
     pub(super) segments: (Index, Vec<SegmentId>),
 }
 
-/// A complete snapshot whose message segments may not be on this node's disk yet.
+/// A complete snapshot that is not validated yet, or whose message segments may not be on this node's disk.
 ///
 /// Installing it would tell the leader that this replica holds those messages. So the last piece stays
 /// unacknowledged until the segments are durable.
@@ -227,6 +227,15 @@ pub(super) struct DeferredSnapshot {
     pub(super) base: SnapshotMeta,
     pub(super) count: u32,
     pub(super) chunks: Vec<Bytes>,
+    pub(super) validation: Validation,
+}
+
+/// The progress of the caller's check of a [`DeferredSnapshot`].
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Validation {
+    Due,
+    Running,
+    Passed,
 }
 
 fn u32_of(number: usize) -> u32 {

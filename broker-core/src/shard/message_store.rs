@@ -6,16 +6,13 @@
 //! - *unsealed*, in memory, if it is among the newest for other subscriptions;
 //! - *sealed* in a [segment](super::backlog).
 
-use super::backlog::segment::Segment;
 use super::backlog::segments::Segments;
 use super::backlog::{StoredMessage, weight};
-use crate::base::backlog_policy::BacklogPolicy;
+use super::snapshot::reader::SnapshotReader;
 use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::message::Message;
-use crate::wal::message_files::SegmentId;
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::iter;
@@ -25,12 +22,12 @@ use std::rc::Rc;
 const SEALS_PER_ENTRY_MAX: usize = 8;
 
 /// Reference-counted messages by offset. Offsets are never reused.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize)]
 pub(super) struct MessageStore {
     next: Offset,
     /// The pinned messages, which are all messages until segments are enabled.
     by_offset: SharedMap<Offset, StoredMessage>,
-    /// The total size of the messages in memory. Recomputed by [`MessageStore::counted`].
+    /// The total size of the messages in memory.
     #[serde(skip)]
     bytes: u64,
     /// The offsets of these messages are above those of all segments.
@@ -42,22 +39,12 @@ pub(super) struct MessageStore {
     pub(super) segments: Segments,
 }
 
-/// The section of a snapshot with the sealable messages.
-#[derive(Deserialize)]
-pub(super) struct BacklogSnapshot {
-    policy: BacklogPolicy,
-    unsealed: SharedMap<Offset, StoredMessage>,
-    segments: Vec<Segment>,
-    unwritten: SharedMap<SegmentId, Bytes>,
-}
-
 impl MessageStore {
-    /// Recomputes the total sizes after decoding a snapshot.
-    pub(super) fn counted(mut self) -> Self {
-        self.bytes =
-            self.by_offset.values().chain(self.unsealed.values()).map(|stored| stored.message.size()).sum();
-        self.unsealed_weight = self.unsealed.values().map(|stored| weight(stored.message.size())).sum();
-        self
+    /// Reads the [parts](MessageStore::parts) from a snapshot.
+    pub(super) async fn read(reader: &mut SnapshotReader) -> Option<Self> {
+        let mut store = MessageStore { next: reader.value().await?, ..MessageStore::default() };
+        reader.each(|(offset, stored)| store.insert(offset, stored, true)).await?;
+        Some(store)
     }
 
     /// Adds a pinned message with one reference.
@@ -67,16 +54,9 @@ impl MessageStore {
 
     /// Adds a message with one reference. Unless it `is_pinned`, only the current entry may add more.
     pub(super) fn append_as(&mut self, message: Rc<Message>, is_pinned: bool) -> Offset {
-        let (offset, size) = (self.next, message.size());
+        let offset = self.next;
         self.next = offset.next();
-        self.bytes += size;
-        let stored = StoredMessage { message, references: 1 };
-        if is_pinned || !self.seals() {
-            self.by_offset.insert(offset, stored);
-        } else {
-            self.unsealed_weight += weight(size);
-            self.unsealed.insert(offset, stored);
-        }
+        self.insert(offset, StoredMessage { message, references: 1 }, is_pinned || !self.seals());
         offset
     }
 
@@ -203,14 +183,25 @@ impl MessageStore {
         &self.unsealed
     }
 
-    /// Adds the messages of a [`BacklogSnapshot`]. `None` if it is inconsistent.
-    pub(super) fn with_backlog(self, shard: ShardId, backlog: BacklogSnapshot) -> Option<Self> {
-        let BacklogSnapshot { policy, unsealed, segments, unwritten } = backlog;
-        let segments = Segments::restore(shard, policy, segments, unwritten)?;
-        let offsets =
-            segments.by_last.iter().map(|(last, _)| last).chain(unsealed.iter().map(|(offset, _)| offset));
-        let is_ordered = offsets.chain([&self.next]).is_sorted_by(|one, next| one < next);
-        is_ordered.then_some(MessageStore { unsealed, segments, ..self })
+    /// Adds the sealable messages from a snapshot of `shard`. `None` if they are inconsistent.
+    pub(super) async fn read_backlog(&mut self, shard: ShardId, reader: &mut SnapshotReader) -> Option<()> {
+        let policy = reader.value().await?;
+        reader.each(|(offset, stored)| self.insert(offset, stored, false)).await?;
+        self.segments = Segments::read(shard, policy, reader).await?;
+        let sealed = self.segments.by_last.iter().map(|(last, _)| last);
+        let offsets = sealed.chain(self.unsealed.iter().map(|(offset, _)| offset));
+        offsets.chain([&self.next]).is_sorted_by(|one, next| one < next).then_some(())
+    }
+
+    fn insert(&mut self, offset: Offset, stored: StoredMessage, is_pinned: bool) {
+        let size = stored.message.size();
+        self.bytes += size;
+        if is_pinned {
+            self.by_offset.insert(offset, stored);
+        } else {
+            self.unsealed_weight += weight(size);
+            self.unsealed.insert(offset, stored);
+        }
     }
 
     fn remove(&mut self, offset: Offset) -> StoredMessage {

@@ -13,6 +13,7 @@ use super::queue::{Queue, Queued, Slot};
 use super::request_id::GatewayId;
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
+use super::snapshot::budget::{Budget, ITEM_WORK};
 use super::verdict::Effect;
 use crate::base::ids::{Epoch, Incarnation, Offset, PacketId, Position};
 use crate::base::shared_map::SharedMap;
@@ -167,12 +168,18 @@ pub(super) struct Participants {
 }
 
 impl Participants {
+    pub(super) fn new() -> Self {
+        let (by_session, tombstones) = (BySession::default(), SharedMap::new());
+        Participants { by_session, tombstones, routes: SubscriptionTrie::new(), full_sessions: Vec::new() }
+    }
+
     /// Builds the subscription index from `by_session`, and schedules the removal of the tombstones
     /// of ended sessions.
-    pub(super) fn new(
+    pub(super) async fn restore(
         by_session: BySession<Participant>,
         tombstones: SharedMap<Incarnation, WallTime>,
         deadlines: &mut Deadlines,
+        budget: &Budget,
     ) -> Self {
         let mut routes = SubscriptionTrie::new();
         for (session, participant) in &by_session {
@@ -181,9 +188,11 @@ impl Participants {
                     routes.insert(filter, *session, *subscription);
                 }
             }
+            budget.spend(ITEM_WORK * (1 + participant.routes.len())).await;
         }
         for (session, until) in tombstones.iter() {
             deadlines.schedule(Some(*until), || Timeout::Tombstone(*session));
+            budget.spend(ITEM_WORK).await;
         }
         Participants { by_session, tombstones, routes, full_sessions: Vec::new() }
     }

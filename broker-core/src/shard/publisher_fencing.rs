@@ -60,6 +60,14 @@ impl PublisherFencing {
         (&self.last, &self.expiry_queue)
     }
 
+    /// Reverses [`PublisherFencing::parts`].
+    pub(super) fn from_parts(
+        last: SharedMap<ByteString, LatestPublish>,
+        expiry_queue: SharedQueue<(WallTime, ByteString)>,
+    ) -> Self {
+        PublisherFencing { last, expiry_queue }
+    }
+
     /// Whether no publisher is recorded.
     pub(crate) fn is_empty(&self) -> bool {
         self.expiry_queue.is_empty()

@@ -98,6 +98,11 @@ impl Queue {
         (from.0..).map(Position).zip(self.slots.scan((from.0 - self.base.0) as usize))
     }
 
+    /// Builds a queue from the fields in a snapshot.
+    pub(super) fn from_parts(base: Position, slots: Slots, (sent, waiting, bytes): (Position, u32, u64)) -> Self {
+        Queue { base, slots, sent, waiting, bytes }
+    }
+
     /// The fields that follow the slots in a snapshot.
     pub(super) fn after_slots(&self) -> impl Serialize + use<> {
         (self.sent, self.waiting, self.bytes)

@@ -9,6 +9,7 @@ use super::deadlines::{Deadlines, Timeout};
 use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
+use super::snapshot::budget::{Budget, ITEM_WORK};
 use crate::base::ids::Offset;
 use crate::base::time::WallTime;
 use crate::message::Message;
@@ -29,18 +30,24 @@ impl RetainedMessages {
         RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes: RetainedWrites::default() }
     }
 
-    /// Rebuilds the retained messages from a snapshot, and schedules their expiry.
-    pub(super) fn restore(
+    /// Rebuilds the retained messages from a snapshot, and schedules their expiry. `None` if one of
+    /// them is not in memory.
+    pub(super) async fn restore(
         retained: Vec<(TopicName, Offset)>,
         writes: RetainedWrites,
         messages: &MessageStore,
         deadlines: &mut Deadlines,
-    ) -> Self {
+        budget: &Budget,
+    ) -> Option<Self> {
         let mut restored = RetainedMessages { writes, ..RetainedMessages::new() };
         for (topic, offset) in retained {
+            if !messages.is_pinned(offset) {
+                return None;
+            }
             restored.insert(topic, offset, messages, deadlines);
+            budget.spend(ITEM_WORK).await;
         }
-        restored
+        Some(restored)
     }
 
     pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {

@@ -5,6 +5,7 @@ use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
+use super::snapshot::budget::Stepwise;
 use super::snapshot::{
     self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
 };
@@ -215,7 +216,7 @@ impl fmt::Debug for SnapshotState {
 #[test]
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
-        let (base, extension) = snapshot::decode(chunks).ok()?;
+        let (base, extension) = Stepwise::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
         let state = ShardState::restore(chunks, Placement::new(base.shards)).ok()?;
         state.check();
         let written = match (chunks[0][0], extension.level) {

@@ -143,7 +143,7 @@ impl Ownership {
         if self.snapshots.is_due(self.log.log_bytes(), state_bytes, &self.disk_quota, now) {
             self.begin_snapshot(now, gateway);
         }
-        let next_slice = self.encode(now, gateway);
+        let next_slice = self.encode(now, gateway).into_iter().chain(self.decode(now, gateway)).min();
         let next_batch = self.piggyback.pacer.flush(gateway);
         let next = next_slice.into_iter().chain(next_batch).fold(self.ticks.next(), Instant::min);
         gateway.timers().set(TimerKind::Expiry, next);

@@ -23,6 +23,8 @@ pub(super) struct Replicas {
     needing_snapshot: ShardSet,
     /// Replicas that may have message segments.
     with_segments: ShardSet,
+    /// Replicas that may be decoding a received snapshot.
+    decoding: ShardSet,
 }
 
 impl Replicas {
@@ -129,6 +131,9 @@ impl Replicas {
             if replica.needs_follower_snapshot() {
                 self.needing_snapshot.insert(shard);
             }
+            if replica.incoming.next_at().is_some() {
+                self.decoding.insert(shard);
+            }
         }
         needs_advance
     }
@@ -141,6 +146,11 @@ impl Replicas {
             self.with_segments = self.with_segments.iter().filter(is_active).collect();
         }
         self.with_segments
+    }
+
+    /// Takes the replicas that were decoding a received snapshot when they were last advanced.
+    pub(super) fn take_decoding(&mut self) -> ShardSet {
+        std::mem::take(&mut self.decoding)
     }
 
     /// The first replica that needs to prepare a snapshot for a follower.

@@ -30,6 +30,7 @@ mod peer;
 mod replica;
 mod report;
 mod shard_client;
+mod snapshot_decoding;
 mod snapshot_encoding;
 mod ticks;
 mod unlogged_publish;

@@ -8,8 +8,8 @@ use super::leader::{LeaderContext, ShardLeader, propose};
 use super::peer::contacts::Contacts;
 use super::peer::frame::{Frame, OutgoingFrame};
 use super::peer::heartbeats::Heartbeats;
+use super::snapshot_decoding::IncomingStates;
 use super::ticks::Elapsed;
-use super::validate;
 use crate::architecture::inspect::LeaderView;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
@@ -37,9 +37,7 @@ pub(super) struct ShardReplica {
     /// it.
     group: Dirty<RaftGroup>,
     pub(super) state: ShardState,
-    /// The state from the snapshot on disk, decoded at startup. It is installed when the group
-    /// delivers that snapshot.
-    preloaded: Option<Box<ShardState>>,
+    pub(super) incoming: IncomingStates,
     limits: QueueLimits,
     arrivals: Arrivals,
     clock: ShardClock,
@@ -62,12 +60,7 @@ impl ShardReplica {
         mut group: RaftGroup,
         limits: QueueLimits,
     ) -> Self {
-        group.validate_snapshots(move |chunks| {
-            if chunks.is_empty() {
-                return Some(Vec::new());
-            }
-            validate::restore_shard(shard, placement, chunks).map(|state| state.segments().ids().collect())
-        });
+        group.validate_snapshots();
         let state = ShardState::new(shard, placement);
         let arrivals = Arrivals::new(group.last());
         ShardReplica {
@@ -75,7 +68,7 @@ impl ShardReplica {
             placement,
             group: Dirty::new(group),
             state,
-            preloaded: None,
+            incoming: IncomingStates::default(),
             limits,
             arrivals,
             clock: ShardClock::default(),
@@ -89,7 +82,7 @@ impl ShardReplica {
 
     /// Provides the decoded snapshot that the replica was opened with.
     pub(super) fn preload(&mut self, state: ShardState) {
-        self.preloaded = Some(Box::new(state));
+        self.incoming.insert(self.group.applied(), state);
     }
 
     /// The leader's state, if this replica is the leader and has applied the first entry of its
@@ -171,7 +164,13 @@ impl ShardReplica {
     pub(super) fn step(&mut self, from: NodeId, message: &Bytes) -> Result<(), StepError> {
         // The entries can share the message's buffer without copying: they make up nearly all of
         // it, and are freed together.
-        format::sharing(message, || self.group.step(from, message))
+        format::sharing(message, || self.group.step(from, message))?;
+        self.incoming.start(&mut self.group, self.shard, self.placement)
+    }
+
+    /// See [`IncomingStates::resume`].
+    pub(super) fn resume_decoding(&mut self, now: Instant) -> Result<(), NodeId> {
+        self.incoming.resume(&mut self.group, now)
     }
 
     /// Whether the replica must be advanced again in this event-loop turn.
@@ -287,8 +286,8 @@ impl ShardReplica {
     ) {
         while let Some(commit) = self.group.next_committed() {
             match commit {
-                Commit::Machine { chunks, .. } => {
-                    self.restore(&chunks);
+                Commit::Machine { index, chunks } => {
+                    self.restore(index, &chunks);
                     self.clock.restored(self.state.time(), gateway.now());
                     if let Some(from) = self.group.take_sender() {
                         marker!(SnapshotInstalled);
@@ -355,15 +354,9 @@ impl ShardReplica {
         }
     }
 
-    fn restore(&mut self, chunks: &[Bytes]) {
-        self.state = if let Some(state) = self.preloaded.take() {
-            *state
-        } else if chunks.is_empty() {
-            ShardState::new(self.shard, self.placement)
-        } else {
-            ShardState::restore(chunks, self.placement)
-                .expect("the snapshot was validated before it was stored")
-        };
+    fn restore(&mut self, index: Index, chunks: &[Bytes]) {
+        self.state =
+            if chunks.is_empty() { ShardState::new(self.shard, self.placement) } else { self.incoming.take(index) };
     }
 
     fn apply(
@@ -414,6 +407,7 @@ impl ShardReplica {
         heartbeats: &mut Heartbeats<'_>,
         gateway: &Gateway,
     ) -> bool {
+        self.incoming.discard_stale(&self.group);
         let group = self.group.get_mut_untracked();
         if !heartbeats.coalesce(self.shard, group) && !group.try_fast_tick(elapsed.ticks) {
             self.group.tick_in_step(elapsed.ticks, elapsed.beats);

@@ -26,7 +26,7 @@ pub(super) fn is_valid_directory(directory: &Directory) -> bool {
 }
 
 /// The state of `shard` in a snapshot, or `None` if the snapshot is invalid or of another shard.
-pub(super) fn restore_shard(shard: ShardId, placement: Placement, chunks: &[Bytes]) -> Option<ShardState> {
+fn restore_shard(shard: ShardId, placement: Placement, chunks: &[Bytes]) -> Option<ShardState> {
     ShardState::restore(chunks, placement).ok().filter(|state| state.shard() == shard)
 }
 

@@ -7,6 +7,7 @@ use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::shared_map::SharedMap;
 use crate::message::Message;
+use crate::shard::snapshot::reader::SnapshotReader;
 use crate::wal::message_files::{Extent, SegmentId};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -45,21 +46,23 @@ pub(crate) struct Segments {
 }
 
 impl Segments {
-    /// Rebuilds the segments from a snapshot of `shard`. `None` if they are inconsistent.
-    pub(in crate::shard) fn restore(
+    /// Reads the segments from a snapshot of `shard`. `None` if they are inconsistent.
+    pub(in crate::shard) async fn read(
         shard: ShardId,
         policy: BacklogPolicy,
-        list: Vec<Segment>,
-        unwritten: SharedMap<SegmentId, Bytes>,
+        reader: &mut SnapshotReader,
     ) -> Option<Self> {
-        let is_valid = list.iter().all(|segment| segment.id.shard == shard && segment.is_valid())
-            && list.is_sorted_by(|one, next| one.last() < next.id.first);
-        if !is_valid {
-            return None;
+        let mut segments = Segments { policy: Some(policy), is_unchecked: true, ..Segments::default() };
+        let mut previous = None;
+        for _ in 0..reader.value::<usize>().await? {
+            let segment: Segment = reader.value().await?;
+            if segment.id.shard != shard || !segment.is_valid() || previous >= Some(segment.id.first) {
+                return None;
+            }
+            previous = Some(segment.last());
+            segments.insert(segment);
         }
-        let mut segments =
-            Segments { policy: Some(policy), unwritten, is_unchecked: true, ..Segments::default() };
-        list.into_iter().for_each(|segment| segments.insert(segment));
+        segments.unwritten = reader.map().await?;
         let is_intact = segments
             .unwritten
             .iter()

@@ -62,6 +62,13 @@ impl From<Slot> for Element {
     }
 }
 
+impl Element {
+    /// The number of slots that the element stands for.
+    pub(in crate::shard) fn slots(&self) -> usize {
+        if matches!(self, Element::Block(_)) { BLOCK } else { 1 }
+    }
+}
+
 impl Block {
     fn pack(slots: Vec<Slot>) -> Self {
         let (mut templates, mut codes, mut previous) = (Vec::new(), Vec::new(), 0_u64);
@@ -176,6 +183,21 @@ impl Slots {
         }
     }
 
+    /// Appends the slots of a decoded element. `None` if it is malformed.
+    pub(in crate::shard) fn push_element(&mut self, element: Element) -> Option<()> {
+        match element {
+            Element::Waiting(queued) => self.push_back(Slot::Waiting(queued)),
+            Element::Received => self.push_back(Slot::Received),
+            Element::Done => self.push_back(Slot::Done),
+            Element::Block(block) if block.unpack().count() != BLOCK => return None,
+            Element::Block(block) => match self.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
+                Some(rest) => rest.blocks.push_back(block),
+                None => block.unpack().for_each(|slot| self.push_back(slot)),
+            },
+        }
+        Some(())
+    }
+
     pub(in crate::shard) fn pop_front(&mut self) -> Option<Slot> {
         self.unpack_through(0);
         self.head.pop_front()
@@ -249,20 +271,7 @@ impl<'de> Deserialize<'de> for Slots {
             fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Slots, A::Error> {
                 let mut slots = Slots::default();
                 while let Some(element) = elements.next_element()? {
-                    match element {
-                        Element::Waiting(queued) => slots.push_back(Slot::Waiting(queued)),
-                        Element::Received => slots.push_back(Slot::Received),
-                        Element::Done => slots.push_back(Slot::Done),
-                        Element::Block(block) if block.unpack().count() != BLOCK => {
-                            return Err(A::Error::custom("a block of slots is malformed"));
-                        }
-                        Element::Block(block) => {
-                            match slots.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
-                                Some(rest) => rest.blocks.push_back(block),
-                                None => block.unpack().for_each(|slot| slots.push_back(slot)),
-                            }
-                        }
-                    }
+                    slots.push_element(element).ok_or_else(|| A::Error::custom("a block of slots is malformed"))?;
                 }
                 Ok(slots)
             }

@@ -6,6 +6,7 @@
 //! encoding of [`BaseSnapshot`](super::BaseSnapshot), followed by that of
 //! [`SnapshotExtension`](super::SnapshotExtension).
 
+use super::budget::{ITEM_WORK, SLOT_WORK};
 use crate::base::format;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::{SharedMap, Walk};
@@ -23,12 +24,8 @@ use std::rc::Rc;
 /// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// The minimum cost charged per item against the encoding budget, since even a small item costs a
-/// memory lookup.
-const ITEM_BYTES: usize = 64;
-
-/// The number of a queue's slots, or blocks of slots, that are encoded together.
-const ELEMENTS_PER_ITEM: usize = 128;
+/// The number of a queue's slots from which an item is complete.
+const SLOTS_PER_ITEM: usize = 128;
 
 /// A snapshot being encoded. Call [`ShardSnapshotEncoder::encode_step`] until it returns true, then take the
 /// result with [`ShardSnapshotEncoder::into_chunks`].
@@ -42,8 +39,9 @@ pub struct ShardSnapshotEncoder {
     item: Vec<u8>,
 }
 
-/// Encodes the next item of a section into the buffer. Returns false when the section is exhausted.
-type Section = Box<dyn FnMut(&mut Vec<u8>) -> bool>;
+/// Encodes the next item of a section into the buffer. Returns the least work that the item counts for,
+/// or `None` when the section is exhausted.
+type Section = Box<dyn FnMut(&mut Vec<u8>) -> Option<usize>>;
 
 impl ShardSnapshotEncoder {
     /// Starts a snapshot with the format version byte `version`.
@@ -56,15 +54,16 @@ impl ShardSnapshotEncoder {
         }
     }
 
-    /// Encodes about `bytes` more bytes. Returns true once the snapshot is complete.
+    /// Encodes about `bytes` more bytes, or fewer if they take more work. Returns true once the snapshot
+    /// is complete.
     pub fn encode_step(&mut self, bytes: usize) -> bool {
         let mut done = 0;
         while let Some(section) = self.sections.front_mut() {
             if done >= bytes {
                 return false;
             }
-            if section(&mut self.item) {
-                done += self.item.len().max(ITEM_BYTES);
+            if let Some(work) = section(&mut self.item) {
+                done += self.item.len().max(work);
                 self.flush_item();
             } else {
                 self.sections.pop_front();
@@ -112,7 +111,8 @@ impl ShardSnapshotEncoder {
     pub(in crate::shard) fn value(&mut self, value: impl Serialize + 'static) {
         let mut value = Some(value);
         self.sections.push_back(Box::new(move |out| {
-            value.take().inspect(|value| format::append(value, out)).is_some()
+            format::append(&value.take()?, out);
+            Some(ITEM_WORK)
         }));
     }
 
@@ -132,8 +132,10 @@ impl ShardSnapshotEncoder {
         append: impl Fn(&K, &V, &mut Vec<u8>) + 'static,
     ) {
         self.value(len);
-        self.sections
-            .push_back(Box::new(move |out| entries.next(|key, value| append(key, value, out)).is_some()));
+        self.sections.push_back(Box::new(move |out| {
+            entries.next(|key, value| append(key, value, out))?;
+            Some(ITEM_WORK)
+        }));
     }
 
     /// Adds a `SharedQueue` as the next section to encode.
@@ -141,7 +143,8 @@ impl ShardSnapshotEncoder {
         self.value(queue.len());
         let mut blocks = queue.blocks();
         self.sections.push_back(Box::new(move |out| {
-            blocks.next().inspect(|block| block.iter().for_each(|item| format::append(item, out))).is_some()
+            blocks.next()?.iter().for_each(|item| format::append(item, out));
+            Some(ITEM_WORK)
         }));
     }
 
@@ -172,23 +175,24 @@ impl ShardSnapshotEncoder {
                     format::append(&(session, participant.before_slots(), count), out);
                     (participant.clone(), elements)
                 });
-                return current.is_some();
+                return current.is_some().then_some(ITEM_WORK);
             };
-            if elements
-                .by_ref()
-                .take(ELEMENTS_PER_ITEM)
-                .inspect(|element| format::append(element, out))
-                .count()
-                == 0
+            let mut slots = 0;
+            while slots < SLOTS_PER_ITEM
+                && let Some(element) = elements.next()
             {
+                format::append(&element, out);
+                slots += element.slots();
+            }
+            if slots == 0 {
                 format::append(&participant.queue.after_slots(), out);
                 current = None;
             }
-            true
+            Some(ITEM_WORK.max(slots * SLOT_WORK))
         }));
     }
 
-    /// Adds the `BacklogSnapshot`, if segments are enabled.
+    /// Adds the policy and the sealable messages, if segments are enabled.
     pub(in crate::shard) fn backlog(&mut self, messages: &MessageStore, includes_unwritten: bool) {
         let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
         self.value(*policy);

@@ -2,9 +2,13 @@
 //! (<https://postcard.jamesmunns.com/wire-format>).
 //!
 //! At feature level 1, a snapshot contains only [`BaseSnapshot`]. At higher levels, [`SnapshotExtension`]
-//! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder).
+//! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder), and read by [`decode`].
 
+pub(super) mod budget;
 pub(super) mod encoder;
+pub(super) mod reader;
+#[cfg(test)]
+mod tests;
 
 use super::admin::AdminState;
 use super::by_session::BySession;
@@ -23,14 +27,16 @@ use super::session::read_rules::ReadRules;
 use super::shared_subscriptions::Groups;
 use super::shared_subscriptions::queues::GroupQueues;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::format::{self, Versions};
+use crate::base::format::Versions;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::SharedMap;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::topic::TopicName;
+use budget::Budget;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use reader::SnapshotReader;
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -63,7 +69,6 @@ pub(super) const WITH_BACKLOG: u8 = 21;
 pub(super) const WITH_RETIRED: u8 = 23;
 
 /// The part of a snapshot that is present at every feature level.
-#[derive(Deserialize)]
 #[cfg_attr(test, derive(Debug, Serialize))]
 pub(super) struct BaseSnapshot {
     pub(super) shard: ShardId,
@@ -84,7 +89,7 @@ pub(super) struct BaseSnapshot {
 }
 
 /// The shard state introduced by feature level [`FeatureLevel::OWNED_SESSIONS`] and later levels.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct SnapshotExtension {
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
@@ -153,57 +158,68 @@ impl fmt::Display for SnapshotError {
 impl std::error::Error for SnapshotError {}
 
 /// Decodes a shard snapshot.
-pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtension), SnapshotError> {
-    check(FeatureLevel::NEWEST, chunks)?;
-    let bytes = chunks.concat();
-    let (state, extension) = match bytes.split_first() {
-        Some((&version, state)) if version == VERSIONS.of(FeatureLevel::FIRST) => {
-            (format::exactly(state), SnapshotExtension::default())
-        }
-        Some((&WITH_UNLOGGED_IDS, state)) => format::exactly(state)
-            .map_or((None, SnapshotExtension::default()), |(state, extension, unlogged_ids)| {
-                (Some(state), SnapshotExtension { unlogged_ids, ..extension })
-            }),
-        Some((&WITH_READ_RULES, state)) => format::exactly(state).map_or(
-            (None, SnapshotExtension::default()),
-            |(state, extension, unlogged_ids, read_rules)| {
-                (Some(state), SnapshotExtension { unlogged_ids, read_rules, ..extension })
-            },
-        ),
-        Some((&WITH_ADMIN, state)) => format::exactly(state).map_or(
-            (None, SnapshotExtension::default()),
-            |(state, extension, unlogged_ids, read_rules, admin)| {
-                (Some(state), SnapshotExtension { unlogged_ids, read_rules, admin, ..extension })
-            },
-        ),
-        Some((&WITH_BACKLOG, state)) => {
-            let (state, extension, unlogged_ids, read_rules, admin, backlog): (BaseSnapshot, _, _, _, _, _) =
-                format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
-            (
-                Some(BaseSnapshot { log, ..state }),
-                SnapshotExtension { unlogged_ids, read_rules, admin, ..extension },
-            )
-        }
-        Some((&WITH_RETIRED, state)) => {
-            let (mut state, rest): (BaseSnapshot, _) =
-                format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let (extension, unlogged_ids, read_rules, admin, retired, late_wills, group_queues, full_sessions, backlog) =
-                rest;
-            if let Some(backlog) = backlog {
-                state.log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
-            }
-            (
-                Some(state),
-                SnapshotExtension { unlogged_ids, read_rules, admin, retired, late_wills, group_queues, full_sessions, ..extension },
-            )
-        }
-        Some((_, state)) => format::exactly(state)
-            .map_or((None, SnapshotExtension::default()), |(state, extension)| (Some(state), extension)),
-        None => return Err(SnapshotError::Malformed),
-    };
-    let state = state.map(|state: BaseSnapshot| BaseSnapshot { log: state.log.counted(), ..state });
-    state.map(|state| (state, extension)).ok_or(SnapshotError::Malformed)
+pub(super) async fn decode(
+    chunks: Vec<Bytes>,
+    budget: Budget,
+) -> Result<(BaseSnapshot, SnapshotExtension), SnapshotError> {
+    check(FeatureLevel::NEWEST, &chunks)?;
+    let mut reader = SnapshotReader::new(chunks, budget).await;
+    read(&mut reader).await.filter(|_| reader.is_at_end()).ok_or(SnapshotError::Malformed)
+}
+
+/// Each version has the sections of the previous one, and adds some.
+async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExtension)> {
+    let version: u8 = reader.value().await?;
+    let (mut base, mut extension) = (read_base(reader).await?, SnapshotExtension::default());
+    if version > VERSIONS.of(FeatureLevel::FIRST) {
+        extension.level = reader.value().await?;
+        extension.owners = reader.map().await?;
+        extension.clock = reader.value().await?;
+    }
+    if version >= WITH_UNLOGGED_IDS {
+        extension.unlogged_ids = reader.map().await?;
+    }
+    if version >= WITH_READ_RULES {
+        extension.read_rules = reader.map().await?;
+    }
+    if version >= WITH_ADMIN {
+        extension.admin = reader.value().await?;
+    }
+    let mut has_backlog = version == WITH_BACKLOG;
+    if version >= WITH_RETIRED {
+        extension.retired = reader.participants().await?;
+        let will_times = WillTimes { alive_at: reader.value().await?, ends: reader.map().await? };
+        let writes = RetainedWrites { stored_at: reader.map().await?, deletions: reader.value().await? };
+        extension.late_wills = (will_times, writes);
+        extension.group_queues = reader.value().await?;
+        (extension.full_sessions, has_backlog) = reader.value().await?;
+    }
+    if has_backlog {
+        base.log.read_backlog(base.shard, reader).await?;
+    }
+    Some((base, extension))
+}
+
+async fn read_base(reader: &mut SnapshotReader) -> Option<BaseSnapshot> {
+    let (shard, shards, limits, time) = reader.value().await?;
+    let (streams, outboxes, next_incarnation) = reader.value().await?;
+    Some(BaseSnapshot {
+        shard,
+        shards,
+        limits,
+        time,
+        streams,
+        outboxes,
+        next_incarnation,
+        sessions: reader.list().await?,
+        log: MessageStore::read(reader).await?,
+        participants: reader.participants().await?,
+        tombstones: reader.map().await?,
+        publishers: PublisherFencing::from_parts(reader.map().await?, reader.queue().await?),
+        groups: reader.value().await?,
+        hubs: reader.list::<(GatewayId, HubQueue)>().await?.into_iter().collect(),
+        retained: reader.list().await?,
+    })
 }
 
 /// Checks that a binary whose highest feature level is `program` supports the snapshot's format

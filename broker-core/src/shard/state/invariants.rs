@@ -46,8 +46,10 @@ impl ShardState {
 /// correct reference counts.
 fn check_references(topics: &Topics) {
     let retained = topics.retained.by_topic().iter().map(|(_, offset)| *offset);
-    let mut expected =
+    let referenced =
         references([topics.participants.by_session(), &topics.retired.0], topics.hubs.by_gateway(), retained);
+    let mut expected: Vec<_> = referenced.collect();
+    expected.sort_unstable();
     assert_eq!(topics.messages.references().collect::<Vec<_>>(), expected, "message reference counts");
     expected.dedup();
     let bytes =

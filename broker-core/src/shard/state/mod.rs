@@ -42,7 +42,6 @@ use super::verdict::{CachedResponse, Effect, Verdict};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::limits::Limits;
-use crate::base::shared_map::SharedMap;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::event::SessionEnd;
 use crate::membership::Placement;
@@ -71,18 +70,12 @@ impl ShardState {
     /// Creates the empty state of one shard of `placement`. Default limits apply until the first
     /// [`Op::Boot`] or [`Op::Lead`].
     pub fn new(shard: ShardId, placement: Placement) -> Self {
-        let mut deadlines = Deadlines::default();
         let limits = QueueLimits::from(&Limits::default());
         ShardState {
             clock: ClockOffset::default(),
             streams: Streams::default(),
-            sessions: SessionTable::new(
-                Incarnation::first_of(shard),
-                Vec::new(),
-                SharedMap::new(),
-                &mut deadlines,
-            ),
-            topics: Topics::new(&mut deadlines),
+            sessions: SessionTable::new(Incarnation::first_of(shard)),
+            topics: Topics::new(),
             outboxes: Outboxes::default(),
             admin: AdminState::default(),
             dirty_outboxes: ShardSet::default(),
@@ -92,7 +85,7 @@ impl ShardState {
                 limits,
                 level: FeatureLevel::default(),
                 time: WallTime::default(),
-                deadlines,
+                deadlines: Deadlines::default(),
             },
         }
     }

@@ -7,10 +7,12 @@ use super::{ShardState, standalone_placement};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset};
+use crate::base::rng::mix;
 use crate::membership::Placement;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
 use crate::shard::hub::{HubQueue, HubQueues};
+use crate::shard::message_store::MessageStore;
 use crate::shard::participant::retired::RetiredQueues;
 use crate::shard::participant::{Participant, Participants};
 use crate::shard::queue::Slot;
@@ -18,6 +20,7 @@ use crate::shard::request_id::GatewayId;
 use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
+use crate::shard::snapshot::budget::{Budget, SLOT_WORK, Stepwise};
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
 use crate::shard::snapshot::{
     self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_RETIRED, WITH_UNLOGGED_IDS,
@@ -129,29 +132,45 @@ impl ShardState {
     /// If the snapshot is malformed, has an unsupported version, or is from a cluster with a
     /// different number of shards.
     pub fn restore(chunks: &[Bytes], placement: Placement) -> Result<Self, SnapshotError> {
-        let (base, extension) = snapshot::decode(chunks)?;
+        ShardState::restore_stepwise(chunks.to_vec(), placement).finish()
+    }
+
+    /// Like [`ShardState::restore`], in steps of bounded work.
+    pub(crate) fn restore_stepwise(
+        chunks: Vec<Bytes>,
+        placement: Placement,
+    ) -> Stepwise<Result<Self, SnapshotError>> {
+        Stepwise::new(move |budget| ShardState::restore_within(chunks, placement, budget))
+    }
+
+    async fn restore_within(
+        chunks: Vec<Bytes>,
+        placement: Placement,
+        budget: Budget,
+    ) -> Result<Self, SnapshotError> {
+        let (base, extension) = snapshot::decode(chunks, budget.clone()).await?;
         if base.shards != placement.shards() || base.shard.0 >= base.shards {
             return Err(SnapshotError::Shards { held: base.shards, expected: placement.shards() });
         }
-        let retained = base.retained.iter().map(|(_, offset)| *offset);
-        let referenced = references([&base.participants, &extension.retired], &base.hubs, retained);
-        let has_valid_counters =
-            base.next_incarnation.shard() == base.shard && base.log.parts().0.0 <= COUNTER_MAX;
-        if !has_valid_counters || !base.log.references().eq(referenced) {
+        if base.next_incarnation.shard() != base.shard || base.log.parts().0.0 > COUNTER_MAX {
             return Err(SnapshotError::Malformed);
         }
-        if !base.retained.iter().all(|(_, offset)| base.log.is_pinned(*offset)) {
+        let retained = base.retained.iter().map(|(_, offset)| *offset);
+        let referenced = references([&base.participants, &extension.retired], &base.hubs, retained);
+        if !has_references(&base.log, referenced, &budget).await {
             return Err(SnapshotError::Malformed);
         }
         let mut deadlines = Deadlines::default();
+        let (next, owners) = (base.next_incarnation, extension.owners);
         let (will_times, writes) = extension.late_wills;
-        let mut sessions =
-            SessionTable::new(base.next_incarnation, base.sessions, extension.owners, &mut deadlines);
+        let mut sessions = SessionTable::restore(next, base.sessions, owners, &mut deadlines, &budget).await;
         sessions.will_times = will_times;
-        let mut participants = Participants::new(base.participants, base.tombstones, &mut deadlines);
+        let retained = RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines, &budget).await;
+        let mut participants =
+            Participants::restore(base.participants, base.tombstones, &mut deadlines, &budget).await;
         participants.full_sessions = extension.full_sessions;
         let topics = Topics {
-            retained: RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines),
+            retained: retained.ok_or(SnapshotError::Malformed)?,
             messages: base.log,
             publishers: base.publishers,
             shared: SharedSubscriptions::new(base.groups, extension.read_rules)
@@ -198,12 +217,28 @@ impl ShardState {
     }
 }
 
-/// The offsets that queues and retained topics refer to, sorted, with one element per reference.
+/// Whether the reference counts of `messages` agree with `referenced`. Compares sums of hashes, which do not
+/// depend on the order: sorting the references would take one long step, and memory for each.
+async fn has_references(
+    messages: &MessageStore,
+    referenced: impl Iterator<Item = Offset>,
+    budget: &Budget,
+) -> bool {
+    let (mut counted, mut difference) = (messages.references(), 0_u64);
+    for offset in referenced {
+        let Some(stored) = counted.next() else { return false };
+        difference = difference.wrapping_add(mix(offset.0)).wrapping_sub(mix(stored.0));
+        budget.spend(SLOT_WORK).await;
+    }
+    difference == 0 && counted.next().is_none()
+}
+
+/// The offsets that queues and retained topics refer to, with one element per reference.
 pub(super) fn references(
     participants: [&BySession<Participant>; 2],
     hubs: &BTreeMap<GatewayId, HubQueue>,
     retained: impl Iterator<Item = Offset>,
-) -> Vec<Offset> {
+) -> impl Iterator<Item = Offset> {
     let participants = participants.into_iter().flat_map(BySession::values);
     let slots = participants.flat_map(|participant| participant.queue.scan(participant.queue.base()));
     let in_sessions = slots.filter_map(|(_, slot)| match slot {
@@ -211,7 +246,5 @@ pub(super) fn references(
         _ => None,
     });
     let in_hubs = hubs.values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
-    let mut references: Vec<Offset> = in_sessions.chain(in_hubs).chain(retained).collect();
-    references.sort_unstable();
-    references
+    in_sessions.chain(in_hubs).chain(retained)
 }

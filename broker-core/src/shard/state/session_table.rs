@@ -12,6 +12,7 @@ use crate::shard::session::SessionRecord;
 use crate::shard::session::attachment::Attachment;
 use crate::shard::session::owner::{Claim, Owner};
 use crate::shard::shard_set::ShardSet;
+use crate::shard::snapshot::budget::{Budget, ITEM_WORK};
 use bytestring::ByteString;
 use std::collections::BTreeSet;
 
@@ -43,23 +44,28 @@ impl PartialEq for CloseTimes {
 }
 
 impl SessionTable {
-    /// Indexes `records` and schedules their timeouts.
-    pub(super) fn new(
-        next_incarnation: Incarnation,
-        records: Vec<SessionRecord>,
-        owners: SharedMap<Incarnation, LazyBox<Owner>>,
-        deadlines: &mut Deadlines,
-    ) -> Self {
-        let mut table = SessionTable {
+    pub(super) fn new(next_incarnation: Incarnation) -> Self {
+        SessionTable {
             next_incarnation,
             records: BySession::default(),
-            owners,
+            owners: SharedMap::new(),
             by_client_id: NameIndex::default(),
             timed: BTreeSet::new(),
             retained_wills: BTreeSet::new(),
             will_times: WillTimes::default(),
             close_times: CloseTimes(SharedMap::new()),
-        };
+        }
+    }
+
+    /// Indexes `records` and schedules their timeouts.
+    pub(super) async fn restore(
+        next_incarnation: Incarnation,
+        records: Vec<SessionRecord>,
+        owners: SharedMap<Incarnation, LazyBox<Owner>>,
+        deadlines: &mut Deadlines,
+        budget: &Budget,
+    ) -> Self {
+        let mut table = SessionTable { owners, ..SessionTable::new(next_incarnation) };
         for record in records {
             let session = record.incarnation;
             table.by_client_id.insert(&record.client_id, session.0);
@@ -67,6 +73,7 @@ impl SessionTable {
             table.set_timed(session, record.is_timed());
             table.set_retained_will(session, record.gateway.is_some() && record.has_retained_will());
             table.records.insert(session, record);
+            budget.spend(ITEM_WORK).await;
         }
         table
     }

@@ -9,8 +9,7 @@ use crate::codec::packet::{QoS, RetainHandling};
 use crate::event::DropReason;
 use crate::message::audience::Audience;
 use crate::message::{self, Message};
-use crate::shard::by_session::BySession;
-use crate::shard::deadlines::{Deadlines, TOMBSTONE_TTL};
+use crate::shard::deadlines::TOMBSTONE_TTL;
 use crate::shard::entry::{DeliveryStep, Publish, QueueLimits};
 use crate::shard::hub::{HubEntry, HubQueues};
 use crate::shard::message_store::MessageStore;
@@ -43,10 +42,10 @@ pub(super) struct Topics {
 }
 
 impl Topics {
-    pub(super) fn new(deadlines: &mut Deadlines) -> Self {
+    pub(super) fn new() -> Self {
         Topics {
             messages: MessageStore::default(),
-            participants: Participants::new(BySession::default(), SharedMap::new(), deadlines),
+            participants: Participants::new(),
             publishers: PublisherFencing::default(),
             shared: SharedSubscriptions::new(Groups::default(), SharedMap::new()),
             hubs: HubQueues::new(BTreeMap::new(), SharedMap::new()),

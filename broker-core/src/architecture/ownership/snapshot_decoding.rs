@@ -1,0 +1,135 @@
+//! Decodes the snapshots that a member receives, one slice per event-loop turn.
+//!
+//! Decoding also validates a snapshot, so Raft learns of the snapshot only afterwards. The decoded state
+//! waits here until the snapshot is durable.
+
+use super::Ownership;
+use crate::architecture::snapshot_encoder::{PAUSE, SLICE_BYTES_MAX, SLOW_PAUSE};
+use crate::base::ids::{Index, NodeId, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::event::Event;
+use crate::gateway::Gateway;
+use crate::membership::Placement;
+use crate::raft::{RaftGroup, StepError};
+use crate::shard::{ShardState, SnapshotError, Stepwise};
+use std::collections::BTreeMap;
+
+/// How often the sender is told that its transfer is still in progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The states in the snapshots that a replica has not applied yet.
+#[derive(Default)]
+pub(super) struct IncomingStates {
+    decoding: Option<Decoding>,
+    /// By log index. A slow disk can hold up one snapshot until the next has arrived.
+    decoded: BTreeMap<Index, ShardState>,
+}
+
+struct Decoding {
+    shard: ShardId,
+    index: Index,
+    steps: Stepwise<Result<ShardState, SnapshotError>>,
+    slice: usize,
+    pause: Duration,
+    next_at: Instant,
+    progress_at: Instant,
+}
+
+impl IncomingStates {
+    /// Does the first step for a snapshot that `group` has just received, if any. That completes a small one.
+    ///
+    /// # Errors
+    /// If the snapshot is invalid.
+    pub(super) fn start(
+        &mut self,
+        group: &mut RaftGroup,
+        shard: ShardId,
+        placement: Placement,
+    ) -> Result<(), StepError> {
+        let Some((index, chunks)) = group.start_snapshot_validation() else { return Ok(()) };
+        let (slice, pause) = if buggify!(SlowSnapshotEncoding) {
+            // Most items cost more work than their bytes, so this takes several steps.
+            (chunks.iter().map(|chunk| 2 * chunk.len()).sum(), SLOW_PAUSE)
+        } else {
+            (SLICE_BYTES_MAX as usize, PAUSE)
+        };
+        let (steps, due) = (ShardState::restore_stepwise(chunks, placement), Instant::ZERO);
+        self.decoding = Some(Decoding { shard, index, steps, slice, pause, next_at: due, progress_at: due });
+        self.step(group)?;
+        // The disk space for the snapshot was claimed for this turn only. A download of segments claims it
+        // again, so it also installs a snapshot without segments that is decoded later.
+        if group.deferred_snapshot().is_some_and(|(_, segments)| segments.is_empty()) {
+            group.install_deferred_snapshot();
+        }
+        Ok(())
+    }
+
+    /// Does the next step if it is due.
+    ///
+    /// # Errors
+    /// The sender, if the snapshot is invalid.
+    pub(super) fn resume(&mut self, group: &mut RaftGroup, now: Instant) -> Result<(), NodeId> {
+        let Some(sender) = group.sender_of_unvalidated_snapshot() else {
+            self.decoding = None;
+            return Ok(());
+        };
+        let Some(decoding) = self.decoding.as_mut().filter(|decoding| decoding.next_at <= now) else {
+            return Ok(());
+        };
+        decoding.next_at = now + decoding.pause;
+        if decoding.progress_at <= now {
+            decoding.progress_at = now + PROGRESS_INTERVAL;
+            group.extend_snapshot_transfer();
+        }
+        self.step(group).map_err(|_| sender)
+    }
+
+    /// When the next step is due, if a snapshot is being decoded.
+    pub(super) fn next_at(&self) -> Option<Instant> {
+        self.decoding.as_ref().map(|decoding| decoding.next_at)
+    }
+
+    pub(super) fn insert(&mut self, index: Index, state: ShardState) {
+        self.decoded.insert(index, state);
+    }
+
+    /// Takes the state of the snapshot at `index`, which the group has delivered.
+    pub(super) fn take(&mut self, index: Index) -> ShardState {
+        self.decoded.remove(&index).expect("a snapshot is decoded before the group accepts it")
+    }
+
+    /// Frees the states of the snapshots that `group` has discarded.
+    pub(super) fn discard_stale(&mut self, group: &RaftGroup) {
+        self.decoded.retain(|index, _| group.holds_snapshot(*index));
+    }
+
+    fn step(&mut self, group: &mut RaftGroup) -> Result<(), StepError> {
+        let Some(Decoding { shard, index, steps, slice, .. }) = &mut self.decoding else { return Ok(()) };
+        let Some(result) = steps.step(*slice) else { return Ok(()) };
+        let (index, state) = (*index, result.ok().filter(|state| state.shard() == *shard));
+        self.decoding = None;
+        let Some(state) = state else {
+            group.discard_deferred_snapshot();
+            return Err(StepError::Malformed);
+        };
+        group.accept_deferred_snapshot(state.segments().ids().collect());
+        self.insert(index, state);
+        Ok(())
+    }
+}
+
+impl Ownership {
+    /// Decodes the slices that are due, and returns the deadline of the next.
+    pub(super) fn decode(&mut self, now: Instant, gateway: &mut Gateway) -> Option<Instant> {
+        let shards = self.replicas.take_decoding();
+        let deadlines = shards.iter().filter_map(|shard| {
+            // This marks the replica dirty, so the next turn adds it to the set again.
+            let replica = self.replicas.get_mut(shard)?;
+            if let Err(peer) = replica.resume_decoding(now) {
+                gateway.event(Event::PeerFrameRefused { peer });
+            }
+            replica.incoming.next_at()
+        });
+        deadlines.min()
+    }
+}

@@ -1,0 +1,96 @@
+//! Counts the steps in which large states are encoded and restored.
+
+use crate::base::backlog_policy::BacklogOptions;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::time::WallTime;
+use crate::codec::packet::{QoS, SubscriptionOptions};
+use crate::membership::Placement;
+use crate::message::Message;
+use crate::shard::backlog::BacklogOp;
+use crate::shard::tests::{attach_as, message};
+use crate::shard::{Attachment, Entry, Op, ShardState, SnapshotError, Verdict};
+use crate::topic::{TopicFilter, TopicName};
+use std::rc::Rc;
+
+/// The work of a step, and the most queue slots and other items that it may cover.
+const STEP: usize = 16 << 10;
+const STEP_SLOTS: usize = 1_024;
+const STEP_ITEMS: usize = 256;
+
+fn apply(state: &mut ShardState, op: Op) -> Verdict {
+    state.apply(&Entry { at: WallTime::default(), stamp: None, op }, &mut Vec::new())
+}
+
+fn attach(state: &mut ShardState, number: usize) -> Attachment {
+    let mut op = attach_as("alice");
+    let Op::AttachAs { attach, .. } = &mut op else { panic!("an attach") };
+    attach.client_id = number.to_string().into();
+    let Verdict::Attached { session, .. } = apply(state, op) else { panic!("the attach must succeed") };
+    session
+}
+
+/// A state in which each of `sessions` has the same `messages` in its queue.
+fn with_queues(sessions: usize, messages: usize) -> ShardState {
+    let mut state = ShardState::standalone();
+    apply(&mut state, Op::Level(FeatureLevel::NEWEST));
+    apply(&mut state, Op::Backlog(Box::new(BacklogOp::SetPolicy(BacklogOptions::new(0, 16).policy))));
+    for number in 0..sessions {
+        let session = attach(&mut state, number);
+        let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+        let filters = vec![(TopicFilter::parse(&"#".into()).expect("valid"), options)];
+        apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
+    }
+    (0..messages).for_each(|_| drop(apply(&mut state, Op::Report(Rc::new(message())))));
+    state
+}
+
+/// The number of steps that encode `state`, and of those that restore it.
+fn steps(state: &ShardState) -> (usize, usize) {
+    let mut encoder = state.freeze_for_transfer();
+    let encoding = (1..).find(|_| encoder.encode_step(STEP)).expect("the encoding ends");
+    let mut restore = ShardState::restore_stepwise(encoder.into_chunks(), Placement::new(1));
+    let (restoring, restored) =
+        (1..).find_map(|count| Some((count, restore.step(STEP)?))).expect("the restoring ends");
+    let restored = restored.expect("a fresh snapshot decodes");
+    restored.check();
+    assert!(state.first_difference(&restored).is_none());
+    (encoding, restoring)
+}
+
+#[test]
+fn step_covers_a_bounded_number_of_packed_slots() {
+    let (sessions, messages) = (8, 16 * STEP_SLOTS);
+    let (encoding, restoring) = steps(&with_queues(sessions, messages));
+    let pass = sessions * messages / STEP_SLOTS;
+    // Restoring decodes the slots, and then checks their references.
+    assert!(encoding >= pass && restoring >= 2 * pass, "{encoding} and {restoring} steps");
+}
+
+#[test]
+fn step_covers_a_bounded_number_of_sessions() {
+    let (encoding, restoring) = steps(&with_queues(16 * STEP_ITEMS, 0));
+    // Each session has a record, a queue and an owner. Restoring also indexes the first two.
+    assert!(encoding >= 3 * 16 && restoring >= 6 * 16, "{encoding} and {restoring} steps");
+}
+
+#[test]
+fn step_covers_a_bounded_number_of_retained_messages() {
+    let mut state = with_queues(0, 0);
+    for number in 0..16 * STEP_ITEMS {
+        let topic = TopicName::parse(number.to_string().into()).expect("valid");
+        apply(&mut state, Op::Report(Rc::new(Message { topic, retain: true, ..message() })));
+    }
+    let (encoding, restoring) = steps(&state);
+    // Each has a message and a topic. Restoring also indexes the topics.
+    assert!(encoding >= 2 * 16 && restoring >= 3 * 16, "{encoding} and {restoring} steps");
+}
+
+#[test]
+fn reference_to_the_wrong_message_is_detected() {
+    let mut bytes = with_queues(1, 3).snapshot().concat();
+    // The slots of the offsets 0 and 1, as waiting with QoS 1.
+    let slots = [0, 0, 1, 0, 0, 0, 0, 1, 1, 0, 0, 0];
+    let at = bytes.windows(slots.len()).rposition(|part| part == slots).expect("the snapshot has the slots");
+    bytes[at + 1] = 1;
+    assert_eq!(ShardState::restore_standalone(&[bytes.into()]).err(), Some(SnapshotError::Malformed));
+}
