@@ -1,5 +1,7 @@
 //! Queues in message segments: their limits, files, damage and transfer.
 
+mod expiry;
+
 use crate::backup::salvage::rescue;
 use crate::testbed::{SINGLE, Shape, THREE, Testbed, id, message, payload};
 use broker_core::codec::packet::{Connect, Publish, QoS};

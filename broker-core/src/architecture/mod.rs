@@ -10,6 +10,7 @@ mod aggregate_views;
 pub mod centralized;
 mod disk_quota;
 mod effects;
+mod expiry_search;
 mod exports;
 pub mod federated;
 pub(crate) mod inspect;

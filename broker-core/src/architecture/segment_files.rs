@@ -110,6 +110,11 @@ impl SegmentFiles {
         (!self.files.is_empty() || self.is_write_refused).then_some(self.sweep_at)
     }
 
+    /// The earliest time of the next sweep.
+    pub(super) fn next_sweep(&self) -> Instant {
+        self.sweep_at
+    }
+
     /// Handles the driver's completions. Returns the outcomes of reading whole files.
     pub(super) fn complete(&mut self, gateway: &mut Gateway) -> Vec<(SegmentId, Option<Bytes>)> {
         self.pages.clear();

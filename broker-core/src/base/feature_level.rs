@@ -31,6 +31,8 @@ impl FeatureLevel {
     pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
     /// A shared subscription has a queue of its own, from which its members take messages.
     pub(crate) const GROUP_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
+    /// Segments record the expiry of their messages, and expired messages leave a queue before their turn.
+    pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -30,6 +30,11 @@ impl<T> BySession<T> {
         self.0.iter().map(|(session, value)| (session, &**value))
     }
 
+    /// The sessions from `first` on.
+    pub(super) fn iter_from(&self, first: Incarnation) -> impl Iterator<Item = (&Incarnation, &T)> {
+        self.0.iter_from(move |session| session.cmp(&first)).map(|(session, value)| (session, &**value))
+    }
+
     pub(super) fn values(&self) -> impl Iterator<Item = &T> {
         self.0.values().map(|value| &**value)
     }

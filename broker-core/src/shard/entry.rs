@@ -239,6 +239,7 @@ impl Op {
             }
             Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::FOURTH,
             Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
+            Op::Backlog(op) if matches!(**op, BacklogOp::DropExpired(_)) => FeatureLevel::EAGER_EXPIRY,
             Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {
                 FeatureLevel::THIRD
             }

@@ -9,8 +9,10 @@
 use super::backlog::segments::Segments;
 use super::backlog::{StoredMessage, weight};
 use super::snapshot::reader::SnapshotReader;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
+use crate::base::time::WallTime;
 use crate::message::Message;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -35,6 +37,9 @@ pub(super) struct MessageStore {
     unsealed: SharedMap<Offset, StoredMessage>,
     #[serde(skip)]
     unsealed_weight: u64,
+    /// The messages in memory that expire.
+    #[serde(skip)]
+    expiring: BTreeSet<(WallTime, Offset)>,
     #[serde(skip)]
     pub(super) segments: Segments,
 }
@@ -112,6 +117,16 @@ impl MessageStore {
         size.expect("a referenced message is in the store")
     }
 
+    /// A time by which the message at `offset` has expired. For a sealed message it is up to a second late.
+    pub(super) fn expires_at(&self, offset: Offset) -> Option<WallTime> {
+        self.resident(offset).map_or_else(|| self.segments.expires_at(offset), |message| message.expires_at)
+    }
+
+    /// No result of [`MessageStore::expires_at`] is before this time.
+    pub(super) fn earliest_expiry(&self) -> Option<WallTime> {
+        self.expiring.first().map(|(at, _)| *at).into_iter().chain(self.segments.earliest_expiry()).min()
+    }
+
     /// The offsets of all messages in order, each repeated once per reference.
     pub(super) fn references(&self) -> impl Iterator<Item = Offset> {
         let count = |(offset, stored): (&Offset, &StoredMessage)| (*offset, stored.references);
@@ -161,7 +176,7 @@ impl MessageStore {
     }
 
     /// Seals the oldest messages while more than the policy allows are unsealed.
-    pub(super) fn seal_excess(&mut self, shard: ShardId) {
+    pub(super) fn seal_excess(&mut self, shard: ShardId, level: FeatureLevel) {
         let Some(policy) = self.segments.policy else { return };
         for _ in 0..SEALS_PER_ENTRY_MAX {
             if self.unsealed_weight <= policy.memory_bytes.into() {
@@ -175,7 +190,7 @@ impl MessageStore {
             {
                 messages.push((offset, self.remove(offset)));
             }
-            self.segments.seal(shard, &messages);
+            self.segments.seal(shard, &messages, level);
         }
     }
 
@@ -184,10 +199,10 @@ impl MessageStore {
     }
 
     /// Adds the sealable messages from a snapshot of `shard`. `None` if they are inconsistent.
-    pub(super) async fn read_backlog(&mut self, shard: ShardId, reader: &mut SnapshotReader) -> Option<()> {
+    pub(super) async fn read_backlog(&mut self, shard: ShardId, level: FeatureLevel, reader: &mut SnapshotReader) -> Option<()> {
         let policy = reader.value().await?;
         reader.each(|(offset, stored)| self.insert(offset, stored, false)).await?;
-        self.segments = Segments::read(shard, policy, reader).await?;
+        self.segments = Segments::read(shard, policy, level, reader).await?;
         let sealed = self.segments.by_last.iter().map(|(last, _)| last);
         let offsets = sealed.chain(self.unsealed.iter().map(|(offset, _)| offset));
         offsets.chain([&self.next]).is_sorted_by(|one, next| one < next).then_some(())
@@ -196,6 +211,7 @@ impl MessageStore {
     fn insert(&mut self, offset: Offset, stored: StoredMessage, is_pinned: bool) {
         let size = stored.message.size();
         self.bytes += size;
+        self.expiring.extend(stored.message.expires_at.map(|at| (at, offset)));
         if is_pinned {
             self.by_offset.insert(offset, stored);
         } else {
@@ -209,6 +225,9 @@ impl MessageStore {
         self.unsealed_weight -= unsealed.as_ref().map_or(0, |stored| weight(stored.message.size()));
         let stored = unsealed.or_else(|| self.by_offset.remove(&offset)).expect("the message is in memory");
         self.bytes -= stored.message.size();
+        if let Some(at) = stored.message.expires_at {
+            self.expiring.remove(&(at, offset));
+        }
         stored
     }
 }
@@ -216,7 +235,7 @@ impl MessageStore {
 /// Shows only the fields that snapshots hold.
 impl fmt::Debug for MessageStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _ } = self;
+        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _, expiring: _ } = self;
         let mut fields = f.debug_struct("MessageStore");
         fields.field("next", next).field("by_offset", by_offset);
         if self.seals() {

@@ -169,11 +169,32 @@ impl Queue {
             }
             Slot::Done => None,
         };
+        self.advance_base();
+        taken
+    }
+
+    /// Completes the waiting slots at `positions`, which are in ascending order, and returns their messages.
+    /// Unlike [`Queue::finish`], this keeps a long queue packed.
+    pub(super) fn discard(&mut self, positions: &[Position], bytes: impl Fn(&Queued) -> u64) -> Vec<Queued> {
+        let indices: Vec<_> = positions.iter().map(|position| (position.0 - self.base.0) as usize).collect();
+        let mut taken = Vec::new();
+        self.slots.update(&indices, |slot| {
+            let Slot::Waiting(queued) = std::mem::replace(slot, Slot::Done) else {
+                unreachable!("only a waiting message is discarded")
+            };
+            self.waiting -= 1;
+            self.bytes -= bytes(&queued);
+            taken.push(queued);
+        });
+        self.advance_base();
+        taken
+    }
+
+    fn advance_base(&mut self) {
         while matches!(self.slots.front(), Some(Slot::Done)) {
             self.slots.pop_front();
             self.base = self.base.next();
         }
-        taken
     }
 
     /// Records that messages below position `mark` may have been sent. The recorded position never

@@ -125,6 +125,7 @@ pub const ALL: &[ScenarioFamily] = &[
     shared_permissions::FAMILY,
     storage::long_backlog::FAMILY,
     delivery::shared_backlog::FAMILY,
+    storage::expiring_backlog::FAMILY,
 ];
 
 impl ScenarioFamily {

@@ -1,9 +1,10 @@
 //! The message segments of a standalone node.
 
-use super::{Centralized, SHARD, Ticket};
+use super::{ALIVE_PERIOD, Centralized, SHARD, Ticket};
 use crate::architecture::segment_files::Usage;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
+use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::shard::Op;
 use crate::shard::backlog::BacklogOp;
@@ -21,11 +22,19 @@ impl Centralized {
         if let Some((op, bytes)) = self.segment_files.next_compaction(self.state.segments())
             && self.disk_quota.for_clients(self.group.unwritten_bytes()) >= bytes
         {
-            self.propose(gateway, Op::Backlog(Box::new(op)), Ticket::Silent, true);
+            self.propose_backlog_op(op, gateway);
         }
         let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway);
         woken.iter().flatten().for_each(|session| gateway.set_ready(*session, SHARD));
         woken.is_some() || self.group.proposed() > proposed
+    }
+
+    /// When an idle node must wake up for a sweep.
+    pub(super) fn sweep_deadline(&self, gateway: &Gateway) -> Option<Instant> {
+        self.segment_files.deadline().or_else(|| {
+            let wait = self.state.earliest_expiry()?.saturating_since(gateway.wall());
+            Some(self.segment_files.next_sweep().max(gateway.now() + wait.min(ALIVE_PERIOD)))
+        })
     }
 
     fn sweep_segments(&mut self, free_bytes: u64, gateway: &Gateway) {
@@ -41,7 +50,14 @@ impl Centralized {
             && let Some(policy) = files.next_policy(leadership, segments, free_bytes)
         {
             files.on_policy_proposed(leadership, policy);
-            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::SetPolicy(policy))), Ticket::Silent, true);
+            self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
         }
+        for (_, op) in self.expiry_search.sweep([(&self.state, gateway.wall())].into_iter()) {
+            self.propose_backlog_op(op, gateway);
+        }
+    }
+
+    fn propose_backlog_op(&mut self, op: BacklogOp, gateway: &Gateway) {
+        self.propose(gateway, Op::Backlog(Box::new(op)), Ticket::Silent, true);
     }
 }

@@ -18,6 +18,7 @@ mod subscribe;
 use super::SHARD;
 use super::disk_quota::DiskQuota;
 use super::effects;
+use super::expiry_search::ExpirySearch;
 use super::segment_files::SegmentFiles;
 use super::snapshot_encoder::SnapshotEncoder;
 use super::snapshot_policy::SnapshotPolicy;
@@ -86,6 +87,7 @@ pub struct Centralized {
     encoding: Option<SnapshotEncoder>,
     disk_quota: DiskQuota,
     segment_files: SegmentFiles,
+    expiry_search: ExpirySearch,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -131,6 +133,7 @@ impl Centralized {
             encoding: None,
             disk_quota: DiskQuota::default(),
             segment_files: SegmentFiles::default(),
+            expiry_search: ExpirySearch::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
             admin: admin::AdminRequests::default(),
@@ -311,7 +314,7 @@ impl Centralized {
         self.continue_snapshot(now, gateway);
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
-        let sweep = self.segment_files.deadline();
+        let sweep = self.sweep_deadline(gateway);
         let next = [Some(alive), due, stall_ends, next_check, piece, sweep].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }

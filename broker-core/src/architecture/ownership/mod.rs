@@ -147,6 +147,7 @@ pub struct Ownership {
     disks: disk_space::Disks,
     disk_stalls: disk_stall::DiskStalls,
     segment_files: SegmentFiles,
+    expiry_search: super::expiry_search::ExpirySearch,
     segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.

@@ -14,6 +14,7 @@ use super::ticks::Ticks;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
 use crate::api::{ClusterSetup, Recovered};
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
@@ -202,6 +203,7 @@ impl Ownership {
             disk_stalls: super::disk_stall::DiskStalls::default(),
             disks: super::disk_space::Disks::default(),
             segment_files: SegmentFiles::default(),
+            expiry_search: ExpirySearch::default(),
             segment_transfers: SegmentTransfers::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };

@@ -5,6 +5,10 @@ use crate::base::ids::Position;
 use crate::shard::state::read::Pending;
 use crate::shard::{Participant, ShardState};
 
+/// The number of positions beyond the send window that a local slice includes. It bounds the search for
+/// undeliverable messages, which passes the empty slots that expired messages have left.
+const LOOKAHEAD: u64 = 1 << 16;
+
 /// A slice of a session's queue from which messages can be sent.
 pub(crate) trait QueueSlice {
     /// Returns the item at `position`, or `None` if it does not exist or has not arrived yet.
@@ -29,6 +33,9 @@ pub(super) struct LocalSlice<'m> {
 
 impl QueueSlice for LocalSlice<'_> {
     fn pending(&self, position: Position) -> Option<Pending<'_>> {
+        if position.0 >= self.send_end().0 + LOOKAHEAD {
+            return None;
+        }
         self.state.pending(self.participant, position)
     }
 

@@ -3,6 +3,7 @@
 //! Sealing messages into a segment is deterministic, and applying an entry never needs the content
 //! of a sealed message. So replicas agree, whichever segments they have written or cached.
 
+mod expiries;
 mod page_cache;
 pub(crate) mod segment;
 pub(crate) mod segments;
@@ -10,7 +11,7 @@ pub(crate) mod segments;
 mod tests;
 
 use crate::base::backlog_policy::BacklogPolicy;
-use crate::base::ids::Offset;
+use crate::base::ids::{Incarnation, Offset, Position};
 use crate::message::Message;
 use crate::shard::session::attachment::Attachment;
 use crate::wal::message_files::SegmentId;
@@ -39,6 +40,16 @@ pub enum BacklogOp {
     /// Raises a federated node to level 4 without enabling group queues. Such a node passes the messages of a
     /// group on to its peers, and migrates them with sessions, so they must stay assigned and in memory.
     ForgoGroupQueues,
+    /// Drops the expired messages in these parts of queues, unless they may have been sent.
+    DropExpired(Vec<QueueRange>),
+}
+
+/// The positions `from..to` of a session's queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueRange {
+    pub(super) session: Incarnation,
+    pub(super) from: Position,
+    pub(super) to: Position,
 }
 
 /// The result of looking up a message that may be sealed.

@@ -3,9 +3,11 @@
 //! A file is [`HEADER`], followed by pages. A page is a sequence of postcard-encoded pairs of an
 //! offset and a message. It is the unit of reading and of checksums.
 
+use super::expiries::Expiries;
 use super::{Messages, StoredMessage, weight};
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset, ShardId};
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::wal::message_files::{Extent, SegmentId};
 use bytes::Bytes;
@@ -30,6 +32,9 @@ pub(crate) struct Segment {
     /// The weight of all messages in the file, and of those that are still referenced.
     weight: u64,
     pub(crate) live_weight: u64,
+    /// In a snapshot from feature level 4 on, this follows the other fields.
+    #[serde(skip)]
+    pub(in crate::shard) expiries: Option<Expiries>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -84,7 +89,7 @@ impl Segment {
         let weight = index.iter().map(|entry| weight(entry.size.into())).sum();
         let id = SegmentId { shard, first, len: narrow(file.len() as u64), checksum: crc32c::crc32c(&file) };
         (
-            Segment { id, pages: pages.into(), index, weight, live_weight: weight },
+            Segment { id, pages: pages.into(), index, weight, live_weight: weight, expiries: None },
             file.into_boxed_slice().into(),
         )
     }
@@ -101,6 +106,16 @@ impl Segment {
     /// The entry of the message at `offset`, if it is still referenced.
     pub(super) fn entry(&self, offset: Offset) -> Option<IndexEntry> {
         Some(self.index[self.position(offset)?]).filter(|entry| entry.references > 0)
+    }
+
+    /// A time by which the message at `offset` has expired.
+    pub(super) fn expires_at(&self, offset: Offset) -> Option<WallTime> {
+        self.expiries.as_ref()?.get(self.position(offset)?)
+    }
+
+    /// The earliest expiry of any message in the file, with the segment's key.
+    pub(super) fn expiry_key(&self) -> Option<(WallTime, Offset)> {
+        Some((self.expiries.as_ref()?.earliest, self.last()))
     }
 
     /// The messages that are still referenced.

@@ -1,11 +1,14 @@
 //! The sealed messages of a shard: the replicated index, and the contents that this node has in memory.
 
+use super::expiries::Expiries;
 use super::page_cache::PageCache;
 use super::segment::{Page, Segment, decode_page};
 use super::{Lookup, Messages, StoredMessage, weight};
 use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::shared_map::SharedMap;
+use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::shard::snapshot::reader::SnapshotReader;
 use crate::wal::message_files::{Extent, SegmentId};
@@ -35,6 +38,8 @@ pub(crate) struct Segments {
     messages: usize,
     /// The total length of the files.
     file_bytes: u64,
+    /// The segments with messages that expire. See [`Segment::expiry_key`].
+    expiring: BTreeSet<(WallTime, Offset)>,
     /// Node-local: the files that are not on disk yet. The node's own snapshots include them.
     pub(in crate::shard) unwritten: SharedMap<SegmentId, Bytes>,
     /// Node-local.
@@ -50,12 +55,16 @@ impl Segments {
     pub(in crate::shard) async fn read(
         shard: ShardId,
         policy: BacklogPolicy,
+        level: FeatureLevel,
         reader: &mut SnapshotReader,
     ) -> Option<Self> {
         let mut segments = Segments { policy: Some(policy), is_unchecked: true, ..Segments::default() };
         let mut previous = None;
         for _ in 0..reader.value::<usize>().await? {
-            let segment: Segment = reader.value().await?;
+            let mut segment: Segment = reader.value().await?;
+            if level >= FeatureLevel::EAGER_EXPIRY {
+                segment.expiries = reader.value().await?;
+            }
             if segment.id.shard != shard || !segment.is_valid() || previous >= Some(segment.id.first) {
                 return None;
             }
@@ -105,15 +114,29 @@ impl Segments {
         Some(self.starting_at(offset).next()?.entry(offset)?.size.into())
     }
 
+    /// A time by which the sealed message at `offset` has expired.
+    pub(in crate::shard) fn expires_at(&self, offset: Offset) -> Option<WallTime> {
+        self.starting_at(offset).next()?.expires_at(offset)
+    }
+
+    /// No sealed message is known to expire before this time.
+    pub(in crate::shard) fn earliest_expiry(&self) -> Option<WallTime> {
+        self.expiring.first().map(|(at, _)| *at)
+    }
+
     /// The offset and reference count of each message, in order.
     pub(in crate::shard) fn references(&self) -> impl Iterator<Item = (Offset, u32)> {
         self.by_last.values().flat_map(Segment::live).map(|(offset, entry)| (offset, entry.references))
     }
 
     /// Adds a segment of `messages`.
-    pub(in crate::shard) fn seal(&mut self, shard: ShardId, messages: &[(Offset, StoredMessage)]) {
-        let (segment, file) =
+    pub(in crate::shard) fn seal(&mut self, shard: ShardId, messages: &[(Offset, StoredMessage)], level: FeatureLevel) {
+        let (mut segment, file) =
             Segment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
+        // A snapshot of a lower level omits the times, so replicas would disagree about them.
+        if level >= FeatureLevel::EAGER_EXPIRY {
+            segment.expiries = Expiries::of(messages);
+        }
         self.unwritten.insert(segment.id, file);
         self.insert(segment);
     }
@@ -129,7 +152,7 @@ impl Segments {
     }
 
     /// Rewrites the segment `id`. Does nothing unless `messages` includes all its referenced messages.
-    pub(in crate::shard) fn compact(&mut self, id: SegmentId, messages: &Messages) {
+    pub(in crate::shard) fn compact(&mut self, id: SegmentId, messages: &Messages, level: FeatureLevel) {
         let Some(segment) = self.get(id) else { return };
         let mut supplied = messages.iter();
         let live = segment.live().map(|(offset, entry)| {
@@ -139,12 +162,13 @@ impl Segments {
         });
         let Some(live) = live.collect::<Option<Vec<_>>>() else { return };
         self.remove(segment.last());
-        self.seal(id.shard, &live);
+        self.seal(id.shard, &live, level);
     }
 
     fn insert(&mut self, segment: Segment) {
         self.messages += segment.live().count();
         self.file_bytes += u64::from(segment.id.len);
+        self.expiring.extend(segment.expiry_key());
         self.by_last.insert(segment.last(), segment);
     }
 
@@ -152,6 +176,9 @@ impl Segments {
         let segment = self.by_last.remove(&last).expect("a segment's key is its last offset");
         self.messages -= segment.live().count();
         self.file_bytes -= u64::from(segment.id.len);
+        if let Some(key) = segment.expiry_key() {
+            self.expiring.remove(&key);
+        }
         self.unwritten.remove(&segment.id);
         self.cache.remove(segment.id.first, last);
     }
@@ -274,7 +301,7 @@ impl Segments {
 impl PartialEq for Segments {
     fn eq(&self, other: &Self) -> bool {
         (self.policy, self.messages, self.file_bytes) == (other.policy, other.messages, other.file_bytes)
-            && self.by_last == other.by_last
+            && (&self.by_last, &self.expiring) == (&other.by_last, &other.expiring)
     }
 }
 

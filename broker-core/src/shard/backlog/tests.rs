@@ -1,20 +1,21 @@
 //! Tests of packed queues, and of the formats of message segments.
 
-use super::BacklogOp;
+use super::{BacklogOp, QueueRange};
 use crate::base::backlog_policy::{BacklogPolicy, Overflow};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
-use crate::base::ids::{Offset, Position};
+use crate::base::ids::{Incarnation, Offset, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
-use crate::shard::entry::Expected;
+use crate::shard::entry::{Detach, Expected};
 use crate::shard::participant::retired::RELEASE_STEP;
 use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::SessionRecord;
 use crate::shard::tests::{attach_as, message};
+use crate::shard::state::ExpiryCursor;
 use crate::shard::{Effect, Entry, GatewayId, Op, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
@@ -157,6 +158,60 @@ fn encodings_of_group_queues_are_stable() {
         "GroupQueues",
         &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],
     );
+}
+
+const LATER: WallTime = WallTime::from_millis(10_000);
+
+/// An absent session whose queue has `lasting` messages, and then `expiring` ones.
+fn with_expiring(lasting: usize, expiring: u64) -> ShardState {
+    let mut state = upgraded(lasting);
+    apply(&mut state, Op::Level(FeatureLevel::EAGER_EXPIRY));
+    let session = state.sessions().next().expect("a session").attachment();
+    let sent = vec![(state.shard(), Position(0))];
+    apply(&mut state, Op::Detach(Detach { session, expiry_s: None, discard_will: false, sent, grace_ms: 0 }));
+    for number in 0..expiring {
+        let expires_at = Some(WallTime::from_millis(1_000 + number % 3 * 700));
+        apply(&mut state, Op::Report(Rc::new(Message { expires_at, ..message() })));
+    }
+    state
+}
+
+#[test]
+fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
+    // Behind a lasting message, the positions 4,095 and 8,191 keep theirs.
+    for (lasting, kept) in [(0, 0), (1, 3)] {
+        let snapshot = with_expiring(lasting, 9_000).snapshot();
+        let mut state = ShardState::restore_standalone(&snapshot).expect("a fresh snapshot decodes");
+        let waiting = |state: &ShardState| state.participants().next().expect("a queue").1.queue.backlog().0;
+        let mut cursor = ExpiryCursor::default();
+        for _ in 0..9 {
+            let (before, op) = (waiting(&state), state.find_expired(&mut cursor, 1_001, LATER).expect("an entry"));
+            let op = Op::Backlog(Box::new(op));
+            let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+            assert!(state.first_difference(&restored).is_none());
+            state.apply(&Entry { at: LATER, stamp: None, op }, &mut Vec::new());
+            state.check();
+            assert!(before - waiting(&state) <= 1_001);
+        }
+        assert_eq!((waiting(&state), state.find_expired(&mut ExpiryCursor::default(), 10_000, LATER)), (kept, None));
+    }
+}
+
+#[test]
+fn replica_keeps_the_messages_of_a_logged_range_that_have_not_expired() {
+    let mut state = with_expiring(1, 30);
+    let op = state.find_expired(&mut ExpiryCursor::default(), 100, LATER).expect("an entry");
+    let entry = Entry { at: WallTime::from_millis(1_699), stamp: None, op: Op::Backlog(Box::new(op)) };
+    state.apply(&entry, &mut Vec::new());
+    let waiting = state.participants().next().expect("a queue").1.queue.backlog().0;
+    assert!((21..31).contains(&waiting), "{waiting} messages are left, and 10 of 31 have expired");
+}
+
+#[test]
+fn encodings_of_expiry_are_stable() {
+    let range = QueueRange { session: Incarnation(1), from: Position(2), to: Position(300) };
+    let value = (BacklogOp::DropExpired(vec![range]), with_expiring(0, 4).snapshot());
+    check_golden_nested("Expiry", &[("op_and_snapshot", value)]);
 }
 
 proptest! {

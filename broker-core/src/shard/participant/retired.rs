@@ -2,7 +2,7 @@
 //! replicas of a shard.
 
 use super::{Participant, overflow};
-use crate::base::ids::Incarnation;
+use crate::base::ids::{Incarnation, Position};
 use crate::event::DropReason;
 use crate::shard::by_session::BySession;
 use crate::shard::message_store::MessageStore;
@@ -36,7 +36,8 @@ impl RetiredQueues {
     pub(in crate::shard) fn release_step(&mut self, messages: &mut MessageStore, effects: &mut Vec<Effect>) {
         let Some((&session, _)) = self.0.iter().next() else { return };
         let Participant { client_id, queue, .. } = self.0.get_mut(&session).expect("the key was just read");
-        for _ in 0..RELEASE_STEP.min(queue.slots().len()) {
+        let end = Position(queue.base().0 + RELEASE_STEP as u64).min(queue.tail());
+        while queue.base() < end {
             if let Some(queued) = queue.finish(queue.base(), false, |queued| messages.size_of(queued.offset))
             {
                 overflow::record_drop(client_id, &queued, DropReason::SessionEnded, messages, effects);

@@ -20,7 +20,7 @@ const HEAD: usize = 1_024;
 /// A copy-on-write queue of slots.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Slots {
-    /// The oldest slots. Only these can be changed.
+    /// The oldest slots. Only these can be borrowed mutably.
     head: SharedQueue<Slot>,
     rest: Option<Box<Rest>>,
 }
@@ -170,6 +170,27 @@ impl Slots {
         }
         self.unpack_through(index);
         self.head.get_mut(index)
+    }
+
+    /// Changes the slots at `indices`, which exist and are in ascending order. Blocks stay packed.
+    pub(in crate::shard) fn update(&mut self, indices: &[usize], mut change: impl FnMut(&mut Slot)) {
+        let head = self.head.len();
+        let (in_head, in_rest) = indices.split_at(indices.partition_point(|index| *index < head));
+        for index in in_head {
+            change(self.head.get_mut(*index).expect("the index is within the head"));
+        }
+        for run in in_rest.chunk_by(|one, next| (one - head) / BLOCK == (next - head) / BLOCK) {
+            let Rest { blocks, tail } = self.rest.as_deref_mut().expect("the slots exist");
+            let mut change_run =
+                |slots: &mut [Slot]| run.iter().for_each(|index| change(&mut slots[(index - head) % BLOCK]));
+            if let Some(block) = blocks.get_mut((run[0] - head) / BLOCK) {
+                let mut slots: Vec<Slot> = block.unpack().collect();
+                change_run(&mut slots);
+                *block = Rc::new(Block::pack(slots));
+            } else {
+                change_run(tail);
+            }
+        }
     }
 
     pub(in crate::shard) fn push_back(&mut self, slot: Slot) {

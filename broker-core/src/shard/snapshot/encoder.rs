@@ -7,6 +7,7 @@
 //! [`SnapshotExtension`](super::SnapshotExtension).
 
 use super::budget::{ITEM_WORK, SLOT_WORK};
+use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::{SharedMap, Walk};
@@ -193,11 +194,16 @@ impl ShardSnapshotEncoder {
     }
 
     /// Adds the policy and the sealable messages, if segments are enabled.
-    pub(in crate::shard) fn backlog(&mut self, messages: &MessageStore, includes_unwritten: bool) {
+    pub(in crate::shard) fn backlog(&mut self, messages: &MessageStore, level: FeatureLevel, includes_unwritten: bool) {
         let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
         self.value(*policy);
         self.map(messages.unsealed());
-        self.each(by_last.len(), by_last.walk(), |_, segment, out| format::append(segment, out));
+        self.each(by_last.len(), by_last.walk(), move |_, segment, out| {
+            format::append(segment, out);
+            if level >= FeatureLevel::EAGER_EXPIRY {
+                format::append(&segment.expiries, out);
+            }
+        });
         if includes_unwritten { self.map(unwritten) } else { self.value(0_usize) }
     }
 }

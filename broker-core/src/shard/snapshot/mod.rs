@@ -65,7 +65,7 @@ pub(super) const WITH_ADMIN: u8 = 20;
 pub(super) const WITH_BACKLOG: u8 = 21;
 
 /// The format version of a snapshot with all of [`SnapshotExtension`]. The message segments follow as an
-/// option.
+/// option, each with the expiry times of its messages.
 pub(super) const WITH_RETIRED: u8 = 23;
 
 /// The part of a snapshot that is present at every feature level.
@@ -195,7 +195,7 @@ async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExte
         (extension.full_sessions, has_backlog) = reader.value().await?;
     }
     if has_backlog {
-        base.log.read_backlog(base.shard, reader).await?;
+        base.log.read_backlog(base.shard, extension.level, reader).await?;
     }
     Some((base, extension))
 }

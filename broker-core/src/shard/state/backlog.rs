@@ -1,6 +1,7 @@
 //! Applies backlog operations, and gives the node access to sealed messages.
 
 use super::ShardState;
+use super::context::ShardContext;
 use super::topics::Topics;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, Offset, Position};
@@ -11,6 +12,7 @@ use crate::shard::backlog::segments::{READ_AHEAD, Segments};
 use crate::shard::entry::Attachment;
 use crate::shard::queue::Slot;
 use crate::topic::TopicFilter;
+use crate::shard::verdict::Effect;
 use std::rc::Rc;
 
 impl ShardState {
@@ -74,7 +76,7 @@ impl ShardState {
 }
 
 impl Topics {
-    pub(super) fn apply_backlog_op(&mut self, op: &BacklogOp) {
+    pub(super) fn apply_backlog_op(&mut self, op: &BacklogOp, context: &ShardContext, effects: &mut Vec<Effect>) {
         match op {
             BacklogOp::SetPolicy(policy) => {
                 if !self.messages.seals() {
@@ -82,9 +84,12 @@ impl Topics {
                 }
                 self.messages.segments.policy = Some(*policy);
             }
-            BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages),
+            BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages, context.level),
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
             BacklogOp::ForgoGroupQueues => {}
+            BacklogOp::DropExpired(ranges) => {
+                ranges.iter().for_each(|range| self.drop_expired(*range, context.time, effects));
+            }
         }
     }
 

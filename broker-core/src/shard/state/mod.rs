@@ -14,6 +14,7 @@ mod admin;
 mod backlog;
 mod browse;
 mod context;
+mod expiry;
 pub mod export;
 mod groups;
 pub(crate) mod inspect;
@@ -46,6 +47,7 @@ use crate::base::time::{ClockOffset, WallTime};
 use crate::event::SessionEnd;
 use crate::membership::Placement;
 use context::ShardContext;
+pub(crate) use expiry::ExpiryCursor;
 use router::PeerRouter;
 use session_lifecycle::SessionLifecycle;
 use session_table::SessionTable;
@@ -110,7 +112,7 @@ impl ShardState {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
             Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
         };
-        self.topics.messages.seal_excess(self.context.shard);
+        self.topics.messages.seal_excess(self.context.shard, self.context.level);
         if !self.dirty_outboxes.is_empty() {
             let dirty = std::mem::take(&mut self.dirty_outboxes);
             effects.extend(dirty.iter().map(|to| Effect::Forward { to }));
@@ -268,7 +270,7 @@ impl ShardState {
                 if fenced.is_empty() { Verdict::Applied } else { Verdict::PartlyFenced(fenced) }
             }
             Op::Backlog(op) => {
-                self.topics.apply_backlog_op(op);
+                self.topics.apply_backlog_op(op, &self.context, effects);
                 Verdict::Applied
             }
             Op::Will(op) => {

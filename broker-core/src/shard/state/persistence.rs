@@ -113,7 +113,7 @@ impl ShardState {
             encoder.value(shared.queues.clone());
             encoder.value((participants.full_sessions.clone(), messages.seals()));
         }
-        encoder.backlog(messages, includes_unwritten);
+        encoder.backlog(messages, level, includes_unwritten);
         encoder
     }
 

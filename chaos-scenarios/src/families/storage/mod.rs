@@ -6,6 +6,7 @@ pub(super) mod bit_rot;
 pub(super) mod crash_loop;
 pub(super) mod disk_full;
 pub(super) mod disk_space_recovery;
+pub(super) mod expiring_backlog;
 pub(super) mod expiry_over_restart;
 pub(super) mod long_backlog;
 pub(super) mod queued_at_crash;

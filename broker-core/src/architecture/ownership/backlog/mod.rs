@@ -34,7 +34,7 @@ impl Ownership {
             self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
         let is_sweep = self.sweep_segments(gateway);
-        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.propose_full_sessions(gateway));
+        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.propose_full_sessions(gateway) | self.propose_expiry(gateway));
         for shard in active.iter() {
             has_work |= self.serve_segments(shard, gateway);
         }
@@ -101,6 +101,19 @@ impl Ownership {
             }
         }
         has_proposed
+    }
+
+    /// Drops expired messages in the shards that this node leads. Returns whether it proposed an entry.
+    fn propose_expiry(&mut self, gateway: &Gateway) -> bool {
+        let led = self.replicas.iter().filter(|(_, replica)| replica.serving_since().is_some());
+        let led = led.map(|(_, replica)| (&replica.state, replica.time(gateway.now(), gateway.wall())));
+        let ops = self.expiry_search.sweep(led);
+        self.propose_backlog_ops(ops, gateway)
+    }
+
+    /// Returns whether any entry was proposed.
+    fn propose_backlog_ops(&mut self, ops: Vec<(ShardId, BacklogOp)>, gateway: &Gateway) -> bool {
+        ops.into_iter().fold(false, |any, (shard, op)| self.propose_backlog_op(shard, op, gateway) | any)
     }
 
     fn propose_backlog_op(&mut self, shard: ShardId, op: BacklogOp, gateway: &Gateway) -> bool {

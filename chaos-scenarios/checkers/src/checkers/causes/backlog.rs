@@ -1,18 +1,25 @@
 //! An upper bound on the messages that the broker holds for each client, over time.
 //!
 //! A message counts from its sending until the broker has surely released it: the client has
-//! acknowledged it, its drop is on record, or the client has started a new session.
+//! acknowledged it, its drop is on record, it has expired while the client was away, or the client has
+//! started a new session.
 
 use super::period::Period;
 use crate::model::{Began, Conn, Model, RecordIndex};
 use broker_core::time::{Duration, Instant};
-use broker_core::{TopicFilter, TopicName};
+use broker_core::{FeatureLevel, TopicFilter, TopicName};
 use sim::history::{Packet, Publish, Qos, Tag, What};
 use sim::scenario::Architecture;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which a gateway batches acknowledgements, plus a lazy sync and a margin.
 const PROGRESS_DELAY: Duration = Duration::from_millis(300);
+
+/// The time within which a shard drops an expired message, or learns that a client has left.
+const EXPIRY_DELAY: Duration = Duration::from_secs(2);
+
+/// In a queue of this length, one expired message may wait for those before it.
+const EXPIRY_GAP: usize = 4_096;
 
 /// The bytes that a queue counts for a user property beyond its text.
 const USER_PROPERTY_BYTES: usize = 64;
@@ -46,6 +53,7 @@ struct Sending {
     retain: bool,
     /// When the broker had surely routed the message, if that is known.
     routed_at: Option<Instant>,
+    expiry_s: Option<u32>,
 }
 
 /// One copy of a message that the broker may hold.
@@ -119,6 +127,7 @@ impl<'a> Backlogs<'a> {
         let by_client_id = model.by_client_id.keys().map(|client_id| {
             let mut queue = Queue::fill(model, client_id, &sendings, &retained_bytes);
             queue.release(model, client_id, transit);
+            queue.release_expired(model, client_id, transit);
             (*client_id, Ledger::new(&queue.copies))
         });
         let by_client_id = by_client_id.collect();
@@ -177,6 +186,8 @@ struct Queue<'s> {
     live: BTreeMap<Tag, Vec<usize>>,
     /// The unreleased retained copies that subscriptions asked for, by topic and latest last.
     retained: BTreeMap<&'s str, Vec<usize>>,
+    /// The live copies that expire, each with a time by which it has expired.
+    expiring: Vec<(usize, Instant)>,
     /// Whether a live copy can have RETAIN set.
     keeps_retain: bool,
 }
@@ -221,13 +232,39 @@ impl<'s> Queue<'s> {
                 if let Some(tag) = sending.tag {
                     queue.live.entry(tag).or_default().push(queue.copies.len());
                 }
-                let Sending { at, bytes, routed_at, .. } = *sending;
+                let Sending { at, bytes, routed_at, expiry_s, .. } = *sending;
                 // A group's queue outlives the session, and can give the message to the next one.
                 let routed_at = routed_at.filter(|_| nth >= shared);
+                if let Some((routed_at, expiry_s)) = routed_at.zip(expiry_s) {
+                    queue.expiring.push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
+                }
                 queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
             }
         }
         queue
+    }
+
+    /// Marks the copies that have expired while the client was surely away.
+    fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
+        let (ground, level) = (&model.ground, FeatureLevel::new(4));
+        let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
+        if self.expiring.is_empty() || self.copies.len() >= EXPIRY_GAP || is_federated || !ground.has_exact_timing() {
+            return;
+        }
+        let enabled_at = if ground.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
+        let conns = || model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
+        for &(index, expired_at) in &self.expiring {
+            let from = Period::ending(self.copies[index].added, EXPIRY_DELAY + transit).from;
+            let until = expired_at + EXPIRY_DELAY + transit + ground.clock_slack();
+            let has_left = |conn: &Conn<'_>| {
+                conn.closed.is_some_and(|(_, at, _)| at <= from && ground.calm(conn.alive_at.min(at), until))
+            };
+            let is_enabled = enabled_at.is_some_and(|at| at <= from)
+                && model.scenario.topology.nodes.iter().all(|node| ground.program(node.node, from) >= level);
+            if is_enabled && ground.calm(from, until) && conns().all(|conn| conn.opened_at > until || has_left(conn)) {
+                self.copies[index].release(until);
+            }
+        }
     }
 
     /// Marks the copies that the broker has surely released.
@@ -416,7 +453,11 @@ fn sendings(model: &Model<'_>, transit: Duration) -> Vec<Sending> {
             _ => return None,
         };
         let topic = TopicName::parse(topic.clone()).ok()?;
-        Some(Sending { at, tag: Tag::parse(payload), topic, bytes, retain, routed_at })
+        let expiry_s = match what {
+            What::Sent { packet: Packet::Publish(publish), .. } => publish.expiry_s,
+            _ => None,
+        };
+        Some(Sending { at, tag: Tag::parse(payload), topic, bytes, retain, routed_at, expiry_s })
     };
     model.history.records.iter().map(|record| &record.what).enumerate().filter_map(sending).collect()
 }

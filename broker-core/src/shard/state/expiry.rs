@@ -1,0 +1,102 @@
+//! Drops expired messages from session queues before their turn. See `docs/internals/backlog.md`.
+//!
+//! A leader searches the queues, and logs the ranges in which it has found expired messages. Each replica
+//! judges those ranges again, so a stale or repeated entry drops nothing that must stay.
+
+use super::ShardState;
+use super::topics::Topics;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{Incarnation, Position};
+use crate::base::time::WallTime;
+use crate::event::DropReason;
+use crate::shard::backlog::{BacklogOp, QueueRange};
+use crate::shard::message_store::MessageStore;
+use crate::shard::participant::{Participant, overflow};
+use crate::shard::queue::Slot;
+use crate::shard::verdict::Effect;
+
+/// Of this many positions, one keeps its expired message until it reaches the front. A dropped message leaves
+/// an empty slot. This bounds the slots that one acknowledgement skips, and those of a queue at its limit.
+const GAP_MAX: u64 = 4_096;
+
+/// The place at which the search for expired messages continues.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExpiryCursor(Incarnation, Position);
+
+impl Default for ExpiryCursor {
+    fn default() -> Self {
+        ExpiryCursor(Incarnation(0), Position(0))
+    }
+}
+
+impl ShardState {
+    /// No queued message can be dropped as expired before this time.
+    pub(crate) fn earliest_expiry(&self) -> Option<WallTime> {
+        // A restore loads a queue in chunks that must continue at its positions.
+        let is_enabled = self.level() >= FeatureLevel::EAGER_EXPIRY && !self.is_restoring();
+        self.topics.messages.earliest_expiry().filter(|_| is_enabled)
+    }
+
+    /// Searches about `work` sessions and positions, and returns the entry for the messages that have expired
+    /// by `now`. After the last session, `cursor` returns to the first.
+    pub(crate) fn find_expired(&self, cursor: &mut ExpiryCursor, mut work: u64, now: WallTime) -> Option<BacklogOp> {
+        let (ExpiryCursor(first, resume_at), mut ranges) = (std::mem::take(cursor), Vec::new());
+        for (&session, participant) in self.topics.participants.by_session().iter_from(first) {
+            let (tail, start) = (participant.queue.tail(), first_unsent(participant));
+            let from = if session == first { start.max(resume_at) } else { start };
+            let to = Position(from.0 + work).min(tail).max(from);
+            let mut found = expired(participant, from, to, &self.topics.messages, now);
+            if let Some(from) = found.next() {
+                ranges.push(QueueRange { session, from, to: found.last().unwrap_or(from).next() });
+            }
+            work = work.saturating_sub(1 + to.0 - from.0);
+            if work == 0 {
+                *cursor = if to < tail { ExpiryCursor(session, to) } else { ExpiryCursor(session.next(), Position(0)) };
+                break;
+            }
+        }
+        (!ranges.is_empty()).then_some(BacklogOp::DropExpired(ranges))
+    }
+}
+
+impl Topics {
+    /// Drops the messages in `range` that have expired by `now`, with a recorded reason.
+    pub(super) fn drop_expired(&mut self, range: QueueRange, now: WallTime, effects: &mut Vec<Effect>) {
+        let Some(participant) = self.participants.get_mut(range.session) else { return };
+        let positions: Vec<_> = expired(participant, range.from, range.to, &self.messages, now).collect();
+        for queued in participant.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
+            overflow::record_drop(&participant.client_id, &queued, DropReason::Expired, &self.messages, effects);
+            self.messages.release(queued.offset);
+        }
+    }
+}
+
+/// The position from which no message can have been sent. A delivery that has begun does not expire, and a
+/// gateway begins those within the span without telling the shard. \[MQTT-4.3.3-7\]
+fn first_unsent(participant: &Participant) -> Position {
+    let queue = &participant.queue;
+    queue.sent().max(if participant.bound.is_some() { participant.send_end() } else { queue.base() })
+}
+
+/// The positions in `from..to` whose messages can be dropped as expired.
+fn expired(
+    participant: &Participant,
+    from: Position,
+    to: Position,
+    messages: &MessageStore,
+    now: WallTime,
+) -> impl Iterator<Item = Position> {
+    let from = from.max(first_unsent(participant));
+    let mut is_front = from == participant.queue.base();
+    let slots = participant.queue.scan(from).take_while(move |(position, _)| *position < to);
+    slots.filter(|(_, slot)| *slot != Slot::Done).filter_map(move |(position, slot)| {
+        let Slot::Waiting(queued) = slot else {
+            is_front = false;
+            return None;
+        };
+        let is_dropped = messages.expires_at(queued.offset).is_some_and(|at| at <= now)
+            && (is_front || !position.next().0.is_multiple_of(GAP_MAX));
+        is_front &= is_dropped;
+        is_dropped.then_some(position)
+    })
+}
