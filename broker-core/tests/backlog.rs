@@ -1,5 +1,6 @@
 //! Queues in message segments: their limits, files, damage and transfer.
 
+mod budget;
 mod expiry;
 
 use crate::backup::salvage::rescue;

@@ -7,6 +7,7 @@
 
 pub mod admin;
 mod aggregate_views;
+mod backlog_budget;
 pub mod centralized;
 mod disk_quota;
 mod effects;

@@ -24,7 +24,7 @@ impl FeatureLevel {
     /// exchange their cluster identity, disk space and status. Also adds message segments, replicated
     /// settings, the shard key and bridges.
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
-    /// Hub queues never drop a message, long queues are released in steps, an absent session can be full
+    /// Hub queues never drop a message, long queues are released in steps, a session can be full
     /// across shards, and members exchange their disk latency.
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     /// A late retained will does not replace a newer retained message.
@@ -33,6 +33,8 @@ impl FeatureLevel {
     pub(crate) const GROUP_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// Segments record the expiry of their messages, and expired messages leave a queue before their turn.
     pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
+    /// Leaders log the sessions that have exceeded their share of a node's disk.
+    pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -95,6 +95,11 @@ impl RaftGroup {
         (deferred.validation == Validation::Passed).then_some((deferred.base.index, &self.receiving.segments.1[..]))
     }
 
+    /// Whether a snapshot is on its way to replace this replica's state.
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        self.receiving.partial.is_some() || self.receiving.deferred.is_some() || self.is_installing()
+    }
+
     /// Whether [`RaftGroup::next_committed`] may still return the snapshot at `index`.
     pub(crate) fn holds_snapshot(&self, index: Index) -> bool {
         let deferred = self.receiving.deferred.iter().map(|deferred| deferred.base.index);

@@ -237,7 +237,7 @@ impl Op {
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
                 FeatureLevel::THIRD
             }
-            Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::FOURTH,
+            Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::DISK_BUDGET,
             Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
             Op::Backlog(op) if matches!(**op, BacklogOp::DropExpired(_)) => FeatureLevel::EAGER_EXPIRY,
             Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {

@@ -194,6 +194,10 @@ impl MessageStore {
         }
     }
 
+    pub(super) fn unsealed_weight(&self) -> u64 {
+        self.unsealed_weight
+    }
+
     pub(super) fn unsealed(&self) -> &SharedMap<Offset, StoredMessage> {
         &self.unsealed
     }

@@ -79,11 +79,6 @@ impl Participant {
         }
     }
 
-    /// Whether the connection of `epoch` was the session's last, and has ended.
-    pub(crate) fn is_absent_since(&self, epoch: Epoch) -> bool {
-        self.bound.is_none() && self.epoch == epoch
-    }
-
     /// The fields that a snapshot encodes before the session's queued messages.
     pub(super) fn before_slots(&self) -> impl Serialize + '_ {
         let Participant { client_id, epoch, bound, span, routes, inbound, queue } = self;
@@ -163,8 +158,8 @@ pub(super) struct Participants {
     tombstones: SharedMap<Incarnation, WallTime>,
     /// An index of the participants' non-shared subscriptions.
     routes: SubscriptionTrie<Incarnation, Subscription>,
-    /// The absent sessions whose queues in all shards together have reached the limits, in ascending order.
-    pub(super) full_sessions: Vec<Attachment>,
+    /// The sessions whose queues in all shards together have reached their limit, in ascending order.
+    pub(super) full_sessions: Vec<Incarnation>,
 }
 
 impl Participants {

@@ -234,6 +234,12 @@ fn encode_health(out: &mut MetricWriter<'_, '_>, health: &Health) -> fmt::Result
         .iter()
         .map(|problem| ([("member", problem.node.to_string()), ("kind", problem.kind.clone())], 1));
     out.gauges("quorate_node_problem", "1 for each problem that keeps a member from serving", problems)?;
+    if let Some(usage) = &health.backlog {
+        out.gauge("quorate_backlog_bytes", "Disk space of the queued messages on this node", usage.bytes)?;
+        out.gauge("quorate_backlog_budget_bytes", "Disk budget for the queued messages on this node", usage.budget_bytes)?;
+        let largest = usage.largest_queue.as_ref().map_or(0, |queue| queue.bytes);
+        out.gauge("quorate_largest_queue_bytes", "Largest queue on this node, or 0 if the backlog is small", largest)?;
+    }
     let Some(tolerance) = health.tolerance() else { return Ok(()) };
     out.gauge(
         "quorate_shards_without_quorum",

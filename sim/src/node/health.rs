@@ -25,7 +25,9 @@ impl HealthSampler {
             return;
         }
         self.next_at = context.core_now() + HEALTH_SAMPLE_PERIOD;
-        let health = broker.view().and_then(View::health);
+        let mut health = broker.view().and_then(View::health);
+        // The backlog changes with every message, and would add a record for each sample.
+        health.iter_mut().for_each(|health| health.backlog = None);
         if let Some(health) = health.filter(|health| self.recorded.as_ref() != Some(health)) {
             context.record(What::Health(Box::new(health.clone())));
             self.recorded = Some(health);

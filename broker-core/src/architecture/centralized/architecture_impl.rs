@@ -5,16 +5,21 @@ use crate::api::DiskSpace;
 use crate::architecture::Architecture;
 use crate::architecture::admin::AdminBackend;
 use crate::architecture::inspect::{Inspect, ReplicaView, StateView, overdue_deadline};
-use crate::base::ids::{Index, Lsn, WriteId};
+use crate::base::ids::{Index, Lsn, NodeId, WriteId};
 use crate::base::time::{Instant, WallTime};
 use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::shard::ShardState;
+use crate::view::health::Health;
 use crate::wal::message_files::SegmentPort;
 
 impl Architecture for Centralized {
     fn machines(&self) -> Vec<&ShardState> {
         vec![self.shard_state()]
+    }
+
+    fn health(&self, own: NodeId) -> Health {
+        Health { backlog: self.backlog_usage(), ..Health::unreplicated(own, []) }
     }
 
     fn segment_port(&mut self) -> Option<&mut SegmentPort> {

@@ -1,6 +1,7 @@
 //! The message segments of a standalone node.
 
 use super::{ALIVE_PERIOD, Centralized, SHARD, Ticket};
+use crate::architecture::backlog_budget::NodeBacklog;
 use crate::architecture::segment_files::Usage;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Term;
@@ -8,6 +9,7 @@ use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::shard::Op;
 use crate::shard::backlog::BacklogOp;
+use crate::view::health::BacklogUsage;
 
 impl Centralized {
     /// Returns true if the turn has more work.
@@ -27,6 +29,10 @@ impl Centralized {
         let woken = self.segment_files.serve(SHARD, self.state.segments_mut(), free_bytes, gateway);
         woken.iter().flatten().for_each(|session| gateway.set_ready(*session, SHARD));
         woken.is_some() || self.group.proposed() > proposed
+    }
+
+    pub(in crate::architecture) fn backlog_usage(&self) -> Option<BacklogUsage> {
+        self.backlog_gauge.usage.clone()
     }
 
     /// When an idle node must wake up for a sweep.
@@ -51,6 +57,11 @@ impl Centralized {
         {
             files.on_policy_proposed(leadership, policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
+        }
+        let backlog = NodeBacklog::new(vec![&self.state], self.state.queue_limits(), self.segment_files.port.options);
+        self.backlog_gauge.refresh(&backlog, free_bytes, gateway.now());
+        if let Some(op) = backlog.update(&self.state, free_bytes) {
+            self.propose_backlog_op(op, gateway);
         }
         for (_, op) in self.expiry_search.sweep([(&self.state, gateway.wall())].into_iter()) {
             self.propose_backlog_op(op, gateway);

@@ -16,6 +16,7 @@ mod snapshot;
 mod subscribe;
 
 use super::SHARD;
+use super::backlog_budget::BacklogGauge;
 use super::disk_quota::DiskQuota;
 use super::effects;
 use super::expiry_search::ExpirySearch;
@@ -88,6 +89,7 @@ pub struct Centralized {
     disk_quota: DiskQuota,
     segment_files: SegmentFiles,
     expiry_search: ExpirySearch,
+    backlog_gauge: BacklogGauge,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -134,6 +136,7 @@ impl Centralized {
             disk_quota: DiskQuota::default(),
             segment_files: SegmentFiles::default(),
             expiry_search: ExpirySearch::default(),
+            backlog_gauge: BacklogGauge::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
             admin: admin::AdminRequests::default(),

@@ -151,7 +151,7 @@ impl Architecture for Federated {
         let missing = health.unreachable().next().filter(|_| refuses);
         let closed = missing
             .map(|peer| format!("the node is configured to refuse clients while node {peer} is unreachable"));
-        Health { closed, ..health }
+        Health { closed, backlog: self.local.backlog_usage(), ..health }
     }
 
     fn is_reporting(&self) -> bool {

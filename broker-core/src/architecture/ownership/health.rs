@@ -106,6 +106,7 @@ impl Ownership {
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
             problems: self.disk_stalls.problems(self.node),
             closed: closed.map(str::to_owned),
+            backlog: self.backlog_gauge.usage.clone(),
             ..Health::default()
         }
     }

@@ -148,6 +148,7 @@ pub struct Ownership {
     disk_stalls: disk_stall::DiskStalls,
     segment_files: SegmentFiles,
     expiry_search: super::expiry_search::ExpirySearch,
+    backlog_gauge: super::backlog_budget::BacklogGauge,
     segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.

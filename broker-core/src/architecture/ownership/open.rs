@@ -14,6 +14,7 @@ use super::ticks::Ticks;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
 use crate::api::{ClusterSetup, Recovered};
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
@@ -204,6 +205,7 @@ impl Ownership {
             disks: super::disk_space::Disks::default(),
             segment_files: SegmentFiles::default(),
             expiry_search: ExpirySearch::default(),
+            backlog_gauge: BacklogGauge::default(),
             segment_transfers: SegmentTransfers::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };

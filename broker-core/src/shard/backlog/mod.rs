@@ -13,7 +13,6 @@ mod tests;
 use crate::base::backlog_policy::BacklogPolicy;
 use crate::base::ids::{Incarnation, Offset, Position};
 use crate::message::Message;
-use crate::shard::session::attachment::Attachment;
 use crate::wal::message_files::SegmentId;
 use serde::{Deserialize, Serialize};
 use std::rc::Rc;
@@ -35,8 +34,8 @@ pub enum BacklogOp {
     SetPolicy(BacklogPolicy),
     /// Replaces a sparse segment by a segment of its remaining messages.
     Compact(SegmentId, Messages),
-    /// Replaces the list of absent sessions that are full across shards, each with its last connection.
-    SetFullSessions(Vec<Attachment>),
+    /// Replaces the list of sessions that are full across shards. It is in ascending order.
+    SetFullSessions(Vec<Incarnation>),
     /// Raises a federated node to level 4 without enabling group queues. Such a node passes the messages of a
     /// group on to its peers, and migrates them with sessions, so they must stay assigned and in memory.
     ForgoGroupQueues,
@@ -62,6 +61,6 @@ pub(crate) enum Lookup {
 }
 
 /// The bytes that a message of `size` counts towards the sizes of a [`BacklogPolicy`].
-pub(super) fn weight(size: u64) -> u64 {
+pub(crate) fn weight(size: u64) -> u64 {
     size + 64
 }

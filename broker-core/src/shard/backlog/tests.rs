@@ -126,7 +126,7 @@ fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot()
 #[test]
 fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
     let mut state = upgraded(4);
-    let op = BacklogOp::SetFullSessions(state.sessions().map(SessionRecord::attachment).collect());
+    let op = BacklogOp::SetFullSessions(state.sessions().map(|record| record.incarnation).collect());
     apply(&mut state, Op::Backlog(Box::new(op.clone())));
     assert!(ShardState::check_snapshot(FeatureLevel::THIRD, &state.snapshot()).is_err());
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
@@ -153,7 +153,7 @@ fn encodings_of_group_queues_are_stable() {
     }
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert!(state.first_difference(&restored).is_none());
-    assert_eq!(restored.unattended_groups().len(), 1);
+    assert_eq!(restored.participants().filter(|(id, _)| crate::shard::is_lane(*id)).count(), 1);
     check_golden_nested(
         "GroupQueues",
         &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],

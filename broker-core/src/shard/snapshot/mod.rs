@@ -13,7 +13,7 @@ mod tests;
 use super::admin::AdminState;
 use super::by_session::BySession;
 use super::deduplication::Streams;
-use super::entry::{Attachment, QueueLimits};
+use super::entry::QueueLimits;
 use super::hub::{HubQueue, UnloggedIds};
 use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
@@ -117,9 +117,9 @@ pub(super) struct SnapshotExtension {
     /// The index of the queues of shared subscriptions, whose messages are among the participants.
     #[serde(skip)]
     pub(super) group_queues: GroupQueues,
-    /// The absent sessions that are full across shards.
+    /// The sessions that are full across shards.
     #[serde(skip)]
-    pub(super) full_sessions: Vec<Attachment>,
+    pub(super) full_sessions: Vec<Incarnation>,
 }
 
 /// An error restoring a shard snapshot.

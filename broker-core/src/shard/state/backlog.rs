@@ -9,9 +9,8 @@ use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::backlog::segment::decode_page;
 use crate::shard::backlog::segments::{READ_AHEAD, Segments};
-use crate::shard::entry::Attachment;
+use crate::shard::entry::QueueLimits;
 use crate::shard::queue::Slot;
-use crate::topic::TopicFilter;
 use crate::shard::verdict::Effect;
 use std::rc::Rc;
 
@@ -26,13 +25,18 @@ impl ShardState {
     }
 
     /// The list of the last [`BacklogOp::SetFullSessions`].
-    pub(crate) fn full_sessions(&self) -> &[Attachment] {
+    pub(crate) fn full_sessions(&self) -> &[Incarnation] {
         &self.topics.participants.full_sessions
     }
 
-    /// The groups that have a queue and no connected member, each with its lanes, messages and bytes.
-    pub(crate) fn unattended_groups(&self) -> Vec<(&TopicFilter, Vec<Incarnation>, (u64, u64))> {
-        self.topics.shared.unattended(&self.topics.participants)
+    /// The limits that the last leader has logged.
+    pub(crate) fn queue_limits(&self) -> QueueLimits {
+        self.context.limits
+    }
+
+    /// The disk space of the messages that can be sealed, whether or not they are.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.segments().file_bytes() + self.topics.messages.unsealed_weight()
     }
 
     /// The offset that the next stored message will get.
@@ -88,7 +92,7 @@ impl Topics {
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
             BacklogOp::ForgoGroupQueues => {}
             BacklogOp::DropExpired(ranges) => {
-                ranges.iter().for_each(|range| self.drop_expired(*range, context.time, effects));
+                ranges.iter().for_each(|range| self.drop_expired(*range, context, effects));
             }
         }
     }

@@ -4,6 +4,7 @@
 //! judges those ranges again, so a stale or repeated entry drops nothing that must stay.
 
 use super::ShardState;
+use super::context::ShardContext;
 use super::topics::Topics;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, Position};
@@ -61,13 +62,20 @@ impl ShardState {
 
 impl Topics {
     /// Drops the messages in `range` that have expired by `now`, with a recorded reason.
-    pub(super) fn drop_expired(&mut self, range: QueueRange, now: WallTime, effects: &mut Vec<Effect>) {
+    pub(super) fn drop_expired(&mut self, range: QueueRange, context: &ShardContext, effects: &mut Vec<Effect>) {
         let Some(participant) = self.participants.get_mut(range.session) else { return };
-        let positions: Vec<_> = expired(participant, range.from, range.to, &self.messages, now).collect();
+        let positions: Vec<_> = expired(participant, range.from, range.to, &self.messages, context.time).collect();
+        let mut group = None;
         for queued in participant.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
             overflow::record_drop(&participant.client_id, &queued, DropReason::Expired, &self.messages, effects);
             self.messages.release(queued.offset);
+            group = queued.group.or(group);
         }
+        let mut dispatcher = self.dispatcher(&context.limits, effects);
+        if let Some(group) = group {
+            dispatcher.on_expired(range.session, &positions, &group);
+        }
+        dispatcher.refill(range.session);
     }
 }
 

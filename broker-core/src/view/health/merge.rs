@@ -6,8 +6,8 @@ use crate::base::ids::NodeId;
 
 impl Health {
     /// Merges the health reports of all nodes that responded into the health of the cluster. The
-    /// result keeps the first report's `node`, `closed` and `queue_drops`, and its lists of members
-    /// and groups.
+    /// result keeps the first report's `node`, `closed`, `queue_drops` and `backlog`, and its lists
+    /// of members and groups.
     ///
     /// A member is reachable if another member has a link to it, even if it did not respond itself.
     /// Nodes with a problem may have a wrong view of the cluster, so only their problems are used.

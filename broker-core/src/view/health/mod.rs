@@ -13,6 +13,7 @@
 //! A [`Health`] holds observations. All derived results (readiness, quorums, failure tolerance) are
 //! its methods, so consumers only need to format them.
 
+mod backlog;
 mod group;
 mod merge;
 mod problem;
@@ -21,6 +22,7 @@ mod tests;
 
 use crate::base::ids::NodeId;
 use crate::membership::{Directory, META};
+pub use backlog::{BacklogUsage, QueueSize};
 pub use group::{GroupHealth, GroupState};
 pub(crate) use problem::HealthLog;
 pub use problem::{Problem, QueueDrops, replacement_advice};
@@ -52,6 +54,8 @@ pub struct Health {
     pub closed: Option<String>,
     /// The messages that the reporting node has dropped because a queue was full.
     pub queue_drops: QueueDrops,
+    /// The use of the reporting node's disk budget. `None` if the queue limits always apply instead.
+    pub backlog: Option<BacklogUsage>,
 }
 
 /// The number of arbitrary node failures that leave every Raft group with a quorum.

@@ -207,6 +207,7 @@ fn debt(
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
         let own = own.or_else(|| counted_expiry(model, message, life.client_id));
+        let own = own.or_else(|| counted_expiry(model, message, &sub.options.filter).filter(|_| sub.is_shared()));
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
     };

@@ -100,7 +100,9 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         );
         add("replica_behind", format!("node {node}"), text, LAG_ALERT_DELAY, false);
     }
-    if let Some(queue) = led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
+    if let Some(text) = nearly_spent_budget(health, options) {
+        add("queue_nearly_full", here(), text, Duration::ZERO, false);
+    } else if let Some(queue) = led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
     {
         let percent = queue.percent;
@@ -197,6 +199,21 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         add("failed_logins", here(), text, Duration::ZERO, false);
     }
     conditions
+}
+
+/// Names the largest queue, if the backlog is near the end of the node's disk budget.
+fn nearly_spent_budget(health: &Health, options: &AlertOptions) -> Option<String> {
+    let usage = health.backlog.as_ref().filter(|usage| usage.percent > options.queue_percent_max)?;
+    let queue = usage.largest_queue.as_ref()?;
+    Some(format!(
+        "queued messages use {} % of the node's disk budget, beyond which messages are dropped or refused; the \
+         largest queue is that of {}, with {} messages and {} MiB; let it catch up, delete its session, or free \
+         disk space",
+        usage.percent,
+        queue_owner(&queue.client),
+        queue.messages,
+        queue.bytes >> 20
+    ))
 }
 
 /// Describes the Raft groups without a leader, if there are any.
@@ -321,6 +338,19 @@ mod tests {
         }
         let joining = observing(json!({ "members": [], "groups": [{ "group": 0, "state": "no_quorum" }] }));
         assert_eq!(alerts(&joining), [""; 0], "a node that has not joined reports no outages");
+    }
+
+    #[test]
+    fn nearly_spent_disk_budget_names_the_largest_queue() {
+        let texts = |percent: u8| {
+            let queue = json!({ "client": "logger", "messages": 9, "bytes": 5 << 20 });
+            let health = health(&json!({ "backlog": { "percent": percent, "largest_queue": queue } }));
+            let conditions = evaluate(NodeId(1), &RuleInput { health, ..RuleInput::default() }, &AlertOptions::default());
+            conditions.iter().map(|one| format!("{}: {}", one.alert, one.text)).collect::<String>()
+        };
+        assert_eq!(texts(80), "");
+        assert!(texts(81).starts_with("queue_nearly_full: queued messages use 81 %"));
+        assert!(texts(81).contains("client \"logger\", with 9 messages and 5 MiB"));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The message segments of a cluster member.
 
-mod full_sessions;
+mod budget;
 mod transfer;
 
 pub(super) use transfer::SegmentTransfers;
@@ -34,7 +34,7 @@ impl Ownership {
             self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
         let is_sweep = self.sweep_segments(gateway);
-        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.propose_full_sessions(gateway) | self.propose_expiry(gateway));
+        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.apply_budget(gateway) | self.propose_expiry(gateway));
         for shard in active.iter() {
             has_work |= self.serve_segments(shard, gateway);
         }
@@ -86,8 +86,7 @@ impl Ownership {
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {
             let leadership = (shard, replica.serving_since()?);
-            let free_bytes =
-                self.shard_client.admission.limits.get(&shard).map_or(u64::MAX, |(_, bytes)| *bytes);
+            let free_bytes = self.majority_free_bytes(shard);
             Some((
                 leadership,
                 self.segment_files.next_policy(leadership, replica.state.segments(), free_bytes)?,

@@ -77,6 +77,11 @@ impl Disks {
         stalled.map(|(node, _)| *node).collect()
     }
 
+    /// Whether this node drops the appends of `shard` for lack of space.
+    pub(super) fn is_stalled(&self, shard: ShardId) -> bool {
+        self.own.stalled.contains_key(&shard)
+    }
+
     /// The members whose disks are full. `own` is this node.
     pub(super) fn full_members(&self, own: NodeId) -> Vec<NodeId> {
         let all = self.peers.iter().chain([(&own, &self.own)]);

@@ -1,0 +1,177 @@
+//! One disk budget for the queues of all shards on a node. See `docs/internals/backlog.md`.
+//!
+//! A shard knows only its own part of a session's queue. So the node adds up the parts, and the leader of a
+//! shard logs the sessions that count as full.
+
+use crate::base::backlog_policy::BacklogOptions;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::Incarnation;
+use crate::base::time::{Duration, Instant};
+use crate::shard::backlog::{BacklogOp, weight};
+use crate::shard::{Attachment, QueueLimits, ShardState, is_lane};
+use crate::view::health::{BacklogUsage, QueueSize};
+use bytestring::ByteString;
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+
+/// A queue below `queue_bytes_max` divided by this number is small. It is never full for lack of disk space,
+/// so a client that keeps up misses nothing before publishes are refused.
+const SMALL_SHARE: u64 = 256;
+
+/// A measurement visits every queue, so it is less frequent than a sweep.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The queues of one session or shared subscription in all replicas.
+struct QueueTotal<'a> {
+    /// `None` for a shared subscription, whose filter is in `client`.
+    session: Option<Attachment>,
+    client: &'a ByteString,
+    messages: u64,
+    bytes: u64,
+}
+
+impl QueueTotal<'_> {
+    /// Small messages take much more space than their size.
+    fn weight(&self) -> u64 {
+        self.bytes + self.messages * weight(0)
+    }
+}
+
+/// The queues of a node at one moment.
+pub(super) struct NodeBacklog<'a> {
+    states: Vec<&'a ShardState>,
+    limits: QueueLimits,
+    /// `None` if the queue limits always apply, so that there is no budget.
+    margin_bytes: Option<u64>,
+    /// The space of the queued messages, and an upper bound on their number.
+    bytes: u64,
+    messages: u64,
+    totals: OnceCell<Vec<QueueTotal<'a>>>,
+}
+
+impl<'a> NodeBacklog<'a> {
+    pub(super) fn new(states: Vec<&'a ShardState>, limits: QueueLimits, options: Option<BacklogOptions>) -> Self {
+        NodeBacklog {
+            limits,
+            margin_bytes: options.filter(|options| options.policy.is_unlimited).map(|options| options.margin_bytes),
+            bytes: states.iter().map(|state| state.backlog_bytes()).sum(),
+            messages: states.iter().map(|state| state.counts().1 as u64).sum(),
+            totals: OnceCell::new(),
+            states,
+        }
+    }
+
+    /// The entry that updates the full sessions of `state`, if they have changed. Its replicas have `free_bytes`
+    /// for new messages.
+    pub(super) fn update(&self, state: &ShardState, free_bytes: u64) -> Option<BacklogOp> {
+        let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
+        let margin_bytes = self.margin_bytes.filter(|_| applies);
+        let full = margin_bytes.map_or_else(Vec::new, |margin| self.full_sessions(state, free_bytes, margin));
+        (full != state.full_sessions()).then_some(BacklogOp::SetFullSessions(full))
+    }
+
+    fn full_sessions(&self, state: &ShardState, free_bytes: u64, margin_bytes: u64) -> Vec<Incarnation> {
+        let (messages_max, bytes_max) = (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
+        // A lone shard applies the limits itself, without the delay of a sweep.
+        let has_reached = |messages, bytes| self.states.len() > 1 && (messages >= messages_max || bytes >= bytes_max);
+        // Queues that together stay within the limit of one lose nothing, however small the disk is.
+        let is_over_budget = self.bytes >= bytes_max && free_bytes < margin_bytes;
+        if !is_over_budget && !has_reached(self.messages, self.bytes) {
+            return Vec::new();
+        }
+        let weight_max = if is_over_budget { threshold(bytes_max, free_bytes, margin_bytes) } else { u64::MAX };
+        let full = self.totals().iter().filter(|total| has_reached(total.messages, total.bytes) || total.weight() >= weight_max);
+        let (mut sessions, mut groups) = (Vec::new(), BTreeSet::new());
+        for total in full {
+            match total.session {
+                // A lagging replica may still hold a queue that a later connection has drained.
+                Some(Attachment { incarnation, epoch }) => {
+                    sessions.extend(state.participant(incarnation).filter(|local| local.epoch <= epoch).map(|_| incarnation));
+                }
+                None => drop(groups.insert(total.client)),
+            }
+        }
+        sessions.dedup();
+        // Lanes sort after all sessions.
+        let lanes = state.participants().filter(|(id, lane)| is_lane(*id) && groups.contains(&lane.client_id));
+        sessions.extend(lanes.map(|(id, _)| id));
+        sessions
+    }
+
+    /// The use of the budget, given `free_bytes` for new messages on this node.
+    fn usage(&self, free_bytes: u64) -> Option<BacklogUsage> {
+        let (messages_max, bytes_max) = (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
+        let room = free_bytes.saturating_sub(self.margin_bytes?);
+        let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
+        // The limits begin to apply at the first size, and leave the queues at least the second.
+        let limited_at = self.bytes.saturating_add(room);
+        let budget_bytes = limited_at.max(bytes_max.min(self.bytes.saturating_add(free_bytes)));
+        let is_small = self.bytes < bytes_max / SMALL_SHARE && self.messages < messages_max / 2;
+        let largest = if is_small { None } else { self.totals().iter().max_by_key(|total| total.weight()) };
+        let percent = largest.map_or(0, |largest| {
+            let of_count = percent(largest.messages, messages_max).min(percent(self.bytes, limited_at));
+            percent(self.bytes, budget_bytes).max(of_count)
+        });
+        let largest_queue = largest.map(|&QueueTotal { client, messages, bytes, .. }| QueueSize {
+            client: client.clone(),
+            messages,
+            bytes,
+        });
+        Some(BacklogUsage { bytes: self.bytes, budget_bytes, percent, largest_queue })
+    }
+
+    /// The shared subscriptions with queued messages, and then such sessions in ascending order.
+    fn totals(&self) -> &[QueueTotal<'a>] {
+        self.totals.get_or_init(|| {
+            let parts = self.states.iter().copied().flat_map(ShardState::participants);
+            let parts = parts.filter_map(|(incarnation, participant)| {
+                let (messages, bytes) = participant.queue.backlog();
+                let session = (!is_lane(incarnation)).then_some(Attachment { incarnation, epoch: participant.epoch });
+                let client = &participant.client_id;
+                (messages > 0).then_some(QueueTotal { session, client, messages: messages.into(), bytes })
+            });
+            let mut totals: Vec<_> = parts.collect();
+            totals.sort_by_key(|part| (part.session, part.client));
+            totals.dedup_by(|part, total| {
+                let is_same = (part.session, part.client) == (total.session, total.client);
+                if is_same {
+                    total.messages += part.messages;
+                    total.bytes += part.bytes;
+                }
+                is_same
+            });
+            totals
+        })
+    }
+}
+
+/// The last measurement of a node's backlog, so that a health report visits no queue.
+#[derive(Debug, Default)]
+pub(super) struct BacklogGauge {
+    pub(super) usage: Option<BacklogUsage>,
+    due_at: Instant,
+}
+
+impl BacklogGauge {
+    /// Measures `backlog` if that is due.
+    pub(super) fn refresh(&mut self, backlog: &NodeBacklog<'_>, free_bytes: u64, now: Instant) {
+        if now >= self.due_at {
+            (self.usage, self.due_at) = (backlog.usage(free_bytes), now + MEASURE_INTERVAL);
+        }
+    }
+}
+
+fn is_limited(state: &ShardState) -> bool {
+    state.segments().policy().is_some_and(|policy| !policy.is_unlimited)
+}
+
+/// The weight from which a queue is full. It falls from `bytes_max` with the square of the free space, so
+/// queues stop growing in the order of their size, and thousands of them still leave space for the log.
+fn threshold(bytes_max: u64, free_bytes: u64, margin_bytes: u64) -> u64 {
+    let scale = |bytes: u64| (u128::from(bytes) * u128::from(free_bytes) / u128::from(margin_bytes)) as u64;
+    scale(scale(bytes_max)).max(bytes_max / SMALL_SHARE)
+}
+
+fn percent(part: u64, whole: u64) -> u8 {
+    part.saturating_mul(100).checked_div(whole).unwrap_or(100).min(100) as u8
+}
