@@ -13,6 +13,7 @@ mod group_queues;
 mod leadership_transfer;
 mod nodes;
 mod presence;
+mod packet_order;
 mod raft_groups;
 mod recovery;
 mod scenarios;

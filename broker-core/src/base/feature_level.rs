@@ -35,6 +35,8 @@ impl FeatureLevel {
     pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
     /// Leaders log the sessions that have exceeded their share of a node's disk.
     pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
+    /// A leader confirms on request that it has pushed a session's queue.
+    pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -70,11 +70,16 @@ impl Client<'_> {
     /// # Errors
     /// If even its shortest form exceeds the client's Maximum Packet Size: such a client cannot be
     /// served. \[MQTT-3.1.2-24\]
-    pub(crate) fn send(&mut self, packet: Packet) -> Result<(), ConnRefusal> {
+    pub(crate) fn send(&mut self, mut packet: Packet) -> Result<(), ConnRefusal> {
         let (ConnState::Open(connected) | ConnState::Frozen(connected)) = &self.conn.state else {
             return Ok(());
         };
         let version = connected.version;
+        let must_wait = connected.cold.response_barrier.as_ref().is_some_and(|it| it.holds(&packet));
+        if must_wait && self.conn.fit(version, &mut packet) {
+            self.hold_response(packet);
+            return Ok(());
+        }
         self.shared.tracer.on_packet(self.conn, Direction::Out, &packet);
         self.mark_dirty();
         if self.conn.write(version, packet) {

@@ -10,7 +10,9 @@ use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
 use super::outbound::delivery_queues::LocalQueue;
 use super::outbound::qos0_backlog::Qos0Backlog;
+use super::outbound::response_barrier::ResponseBarrier;
 use super::outbound::retained_barrier::RetainedBarrier;
+use super::outbound::suback_barrier::SubackBarrier;
 use super::outbound::window::Window;
 use super::topic_alias;
 use crate::auth::Permissions;
@@ -186,6 +188,8 @@ pub(crate) struct ColdState {
     /// QoS 0 messages that wait for space in the send buffer.
     pub(crate) qos0_backlog: LazyBox<Qos0Backlog>,
     pub(crate) retained_barrier: LazyBox<RetainedBarrier>,
+    pub(crate) suback_barrier: Option<Box<SubackBarrier>>,
+    pub(crate) response_barrier: Option<Box<ResponseBarrier>>,
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
     /// Whether the connection has asked for a shared subscription.
     pub(crate) has_joined_group: bool,
@@ -205,6 +209,8 @@ impl Empty for ColdState {
         rate_limiter: LazyBox::empty(),
         qos0_backlog: LazyBox::empty(),
         retained_barrier: LazyBox::empty(),
+        suback_barrier: None,
+        response_barrier: None,
         refusals: LazyBox::empty(),
         has_joined_group: false,
         retransmits_first: false,

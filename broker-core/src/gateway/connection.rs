@@ -182,7 +182,9 @@ impl Conn {
 
     /// Returns the number of bytes buffered for the connection, inbound and outbound.
     pub(crate) fn buffered_bytes(&self) -> u64 {
-        let queued = self.established().map_or(0, |connected| connected.local_queue_bytes);
+        let queued = self.established().map_or(0, |connected| {
+            connected.local_queue_bytes + connected.cold.suback_barrier.as_ref().map_or(0, |it| it.bytes())
+        });
         queued + (self.send_buffer.bytes() + self.framer.held_bytes()) as u64
     }
 
@@ -213,12 +215,16 @@ impl Conn {
         if self.is_peer && !is_sent_to_peers(&packet) {
             return true;
         }
-        let fits =
-            self.packet_bytes_max == u32::MAX || codec::fit(version, &mut packet, self.packet_bytes_max);
+        let fits = self.fit(version, &mut packet);
         if fits {
             codec::encode(version, &packet, self.send_buffer.packet());
         }
         fits
+    }
+
+    /// Shortens `packet` to the client's Maximum Packet Size. Returns false if it is still too large.
+    pub(crate) fn fit(&self, version: Version, packet: &mut Packet) -> bool {
+        self.packet_bytes_max == u32::MAX || codec::fit(version, packet, self.packet_bytes_max)
     }
 }
 

@@ -141,6 +141,10 @@ fn sendable_item(conn: &Conn, connected: &ConnectedClient) -> Option<String> {
     if !connected.local_queue.is_empty() && connected.can_send_local() {
         return Some("the queue of its clean session".to_owned());
     }
+    // A shard's queue may be waiting for a SUBACK, with a timeout.
+    if connected.cold.suback_barrier.as_ref().is_some_and(|barrier| barrier.has_deadline()) {
+        return None;
+    }
     let is_sendable = |cursor: &&DeliveryCursor| {
         let next = cursor.window.next();
         let received = cursor.cache.as_ref().map(QueueCache::received);

@@ -13,7 +13,7 @@
 //! | connections | `ConnectionTable` | `Conn`, `ConnectedClient`, `KeepAlive` |
 //! | `connect/` | `Admission`, `Successors` | `AuthState` |
 //! | `inbound/` | | `InboundOrder`, `UnconfirmedRefusals` |
-//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, `RetainedBarrier`, `SendBuffer` |
+//! | `outbound/` | `FanOut` | `DeliveryCursors`, `Qos0Backlog`, the three barriers, `SendBuffer` |
 //! | `flow_control/` | `LoadShedder` | `Pauses`, `RateLimiter` |
 //! | `stats/` | `Stats`, `SysPublisher`, `PacketTracer` | `ConnCounters` |
 

@@ -12,7 +12,9 @@ use crate::base::ids::ConnId;
 use crate::base::time::{Duration, Instant, WallTime};
 use crate::base::timers::Timers;
 use crate::event::Event;
+use std::cell::Cell;
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 /// Upper bound on the time that the process needs, after a suspension, to read the input that
 /// accumulated in its sockets.
@@ -42,6 +44,10 @@ pub(crate) struct Shared {
     pub(crate) ready: Vec<ConnId>,
     /// Connections with acknowledged deliveries that are not proposed to the log yet.
     pub(crate) progressed: Vec<ConnId>,
+    /// The deadlines of the connections' barriers, in order. A barrier may have ended earlier.
+    pub(crate) barrier_deadlines: VecDeque<(Instant, ConnId)>,
+    /// The memory that the SUBACK barriers of all connections keep alive.
+    pub(crate) suback_barrier_bytes: Rc<Cell<u64>>,
     pub(crate) out: Vec<Output>,
     /// Enhanced authentication steps for the driver to verify.
     pub(crate) auth_requests: Vec<AuthRequest>,
@@ -65,6 +71,8 @@ impl Shared {
             dirty: Vec::new(),
             ready: Vec::new(),
             progressed: Vec::new(),
+            barrier_deadlines: VecDeque::new(),
+            suback_barrier_bytes: Rc::default(),
             out: Vec::new(),
             auth_requests: Vec::new(),
             stats: Stats::default(),

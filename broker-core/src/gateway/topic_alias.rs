@@ -1,6 +1,7 @@
 //! Inbound and outbound topic aliases. They are valid for one connection only. \[MQTT-3.3.2-7\]
 
 use crate::base::lazy_box::Empty;
+use crate::codec::PublishHead;
 use crate::topic::TopicName;
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
@@ -87,6 +88,21 @@ impl Outgoing {
     /// being sent.
     pub fn introduce(&mut self, topic: &TopicName, alias: NonZeroU16) {
         self.topics.insert(topic.owned(), alias);
+    }
+}
+
+/// Applies a topic alias decision to a PUBLISH header.
+pub(crate) trait WithTopicEncoding {
+    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self;
+}
+
+impl WithTopicEncoding for PublishHead<'_> {
+    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self {
+        match encoding {
+            TopicEncoding::Plain => self,
+            TopicEncoding::Introduce(alias) => PublishHead { topic_alias: Some(alias), ..self },
+            TopicEncoding::Alias(alias) => PublishHead { topic: "", topic_alias: Some(alias), ..self },
+        }
     }
 }
 

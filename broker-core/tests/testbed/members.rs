@@ -3,7 +3,7 @@
 use super::Testbed;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::membership::Change;
-use broker_core::time::Duration;
+use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
 use broker_core::wal::DiskSpace;
 use broker_core::{Broker, Input};
@@ -21,6 +21,10 @@ impl Testbed {
     pub(crate) fn damaged_files(&mut self, node: u32) -> usize {
         let (node, _) = self.nodes.get_mut(&NodeId(node)).expect("the node is running");
         node.segment_port().expect("a broker has a port").damaged_files
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.now
     }
 
     /// The shard key of a member.

@@ -89,6 +89,7 @@ const OWN: [ScenarioFamily; 66] = [
     failover::stalled_disk::FAMILY,
     clients::clean_crowd::FAMILY,
     clients::presence::FAMILY,
+    clients::sleeping_devices::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

@@ -63,6 +63,7 @@ impl Architecture for Ownership {
     }
 
     fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
+        gateway.expire_barriers();
         Ownership::on_timer(self, now, gateway);
     }
 

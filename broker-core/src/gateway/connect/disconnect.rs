@@ -274,6 +274,7 @@ impl Gateway {
     }
 
     pub(super) fn send_disconnect(&mut self, id: ConnId, reason: ReasonCode, why: &str) {
+        self.release_responses(id);
         if let Some(conn) = self.conns.get_mut(id) {
             conn.write_disconnect(reason, why);
         }

@@ -72,6 +72,7 @@ impl Gateway {
         if !self.conns.get(old).is_some_and(is_replaceable) {
             return OldConnection::Unknown;
         }
+        self.release_responses(old);
         let Some(conn) = self.conns.get_mut(old) else { return OldConnection::Unknown };
         // A peer node's connection is not suspended during a session takeover; it stays active
         // until the takeover commits.

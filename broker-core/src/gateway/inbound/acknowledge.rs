@@ -80,7 +80,9 @@ impl Client<'_> {
             }
             ResponseKind::SubAck(id) => {
                 let properties = self.ack_properties(&reasons);
-                self.send(Packet::SubAck(SubAck { id, properties, reasons }))
+                self.send(Packet::SubAck(SubAck { id, properties, reasons }))?;
+                self.on_suback_sent();
+                Ok(())
             }
             ResponseKind::UnsubAck(id) => {
                 let properties = self.ack_properties(&reasons);

@@ -119,7 +119,12 @@ impl Gateway {
             while let Some(intent) = self.pop_intent() {
                 let Some(id) = ordered_conn(&intent) else { return Some(intent) };
                 let Some(connected) = self.conns.connected_mut(id) else { return Some(intent) };
-                if let Some(intent) = connected.order.admit(intent, connected.uncommitted == 0) {
+                // Otherwise the messages that must precede the SUBACK could not be told from the new
+                // subscription's own, which must follow it.
+                let awaits_messages =
+                    matches!(intent, Intent::Subscribe { .. }) && connected.cold.response_barrier.is_some();
+                let is_settled = connected.uncommitted == 0 && !awaits_messages;
+                if let Some(intent) = connected.order.admit(intent, is_settled) {
                     if !self.track_refusals(id, &intent) {
                         continue;
                     }
@@ -231,6 +236,7 @@ impl Gateway {
     }
 
     fn complete_close(&mut self, id: ConnId) {
+        self.release_responses(id);
         match self.conns.connected_mut(id).and_then(|connected| connected.order.take_close()) {
             Some(CloseCause::Disconnect(disconnect)) => self.on_disconnect(id, &disconnect),
             Some(CloseCause::Lost) => self.remove_lost(id),

@@ -13,7 +13,7 @@ use crate::gateway::client::Client;
 use crate::gateway::connect::refusal::ConnRefusal;
 use crate::gateway::connection::ConnState;
 use crate::gateway::intent::Intent;
-use crate::gateway::topic_alias::TopicEncoding;
+use crate::gateway::topic_alias::{TopicEncoding, WithTopicEncoding};
 use crate::message::{Message, audience};
 use crate::probe::Probe;
 use crate::replication::{Receipt, ResponseKind};
@@ -31,6 +31,10 @@ impl Client<'_> {
     /// Sends a message to a clean session, or a QoS 0 message to any session. Queues the message if
     /// the in-flight window or the send buffer is full.
     pub(crate) fn deliver(&mut self, live: &mut LiveMessage<'_>, options: DeliveryOptions<'_>) {
+        if self.awaits_suback(live.message()) {
+            self.start_suback_timeout();
+            return self.hold_for_suback(live, options);
+        }
         if options.qos == QoS::AtMostOnce {
             return self.deliver_qos0(live, options);
         }
@@ -239,6 +243,10 @@ impl Client<'_> {
                 }
                 Pending::Message { queued, message, maybe_sent } => {
                     let packet = cursor.window.next_id();
+                    if self.awaits_suback(message) {
+                        self.start_suback_timeout();
+                        return Ok(());
+                    }
                     let options = queued_options(queued);
                     if let Err(reason) = self.write(message, options, Some(packet), maybe_sent) {
                         self.record_drop(message, reason);
@@ -479,20 +487,5 @@ fn head<'a>(
         topic_alias: None,
         subscription_ids: options.ids,
         payload_bytes: message.payload.len(),
-    }
-}
-
-/// Applies a topic alias decision to a PUBLISH header.
-trait WithTopicEncoding {
-    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self;
-}
-
-impl WithTopicEncoding for PublishHead<'_> {
-    fn with_topic_encoding(self, encoding: TopicEncoding) -> Self {
-        match encoding {
-            TopicEncoding::Plain => self,
-            TopicEncoding::Introduce(alias) => PublishHead { topic_alias: Some(alias), ..self },
-            TopicEncoding::Alias(alias) => PublishHead { topic: "", topic_alias: Some(alias), ..self },
-        }
     }
 }

@@ -93,6 +93,11 @@ impl DeliveryCursors {
         self.0.open.is_empty()
     }
 
+    /// Whether any shard has a queue for the session, even if its start position is not known yet.
+    pub(crate) fn has_queues(&self) -> bool {
+        !self.is_empty() || !self.0.awaited.is_empty()
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &DeliveryCursor> {
         self.0.open.iter()
     }

@@ -8,8 +8,10 @@ pub(super) mod fan_out;
 pub(super) mod qos0_backlog;
 pub mod queue_cache;
 mod queue_slice;
+pub(super) mod response_barrier;
 pub(super) mod retained_barrier;
 pub mod send_buffer;
+pub(super) mod suback_barrier;
 pub mod window;
 
 use self::delivery_cursor::DeliveryCursor;
@@ -17,6 +19,7 @@ use self::delivery_queues::{DeliveryOptions, LiveMessage};
 use self::queue_cache::{PushRequest, Pushed};
 use crate::api::Output;
 use crate::base::ids::{ConnId, Incarnation, Position, ShardId};
+use crate::base::time::Duration;
 use crate::codec::ReasonCode;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::event::Event;
@@ -31,6 +34,9 @@ use crate::shard::session::Subscription;
 use crate::shard::{Attachment, ShardState};
 use crate::topic::TopicFilter;
 use std::rc::Rc;
+
+/// The longest time that a packet waits only to keep the order of a single node.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Gateway {
     /// Adds a clean session's subscription on a single-shard node, effective immediately. Returns
@@ -103,6 +109,10 @@ impl Gateway {
         }
         let options =
             DeliveryOptions { qos: message.qos.min(qos), retain: true, ids: subscription_id.as_slice() };
+        // No older subscription is owed this copy, so it may wait for as long as the SUBACK does.
+        if client.awaits_suback(message) {
+            return client.hold_for_suback(&mut LiveMessage::owned(message), options);
+        }
         client.deliver(&mut LiveMessage::owned(message), options);
     }
 
@@ -120,6 +130,20 @@ impl Gateway {
     pub fn lower_retained_barrier(&mut self, id: ConnId, shard: ShardId) {
         if let Some(mut client) = self.client(id) {
             client.lower_retained_barrier(shard);
+            if client.response_barrier().is_some() {
+                client.schedule_delivery();
+            }
+        }
+    }
+
+    /// Ends the SUBACK barriers and response barriers that have timed out.
+    pub(crate) fn expire_barriers(&mut self) {
+        let now = self.shared.now;
+        while let Some((_, id)) = self.shared.barrier_deadlines.pop_front_if(|(at, _)| *at <= now) {
+            if let Some(mut client) = self.client(id) {
+                client.expire_suback_barrier();
+                client.expire_response_barrier();
+            }
         }
     }
 
@@ -318,6 +342,8 @@ impl Gateway {
             client.conn.ready = false;
             if let Err(refusal) = result {
                 self.refuse(id, refusal);
+            } else if client.lower_response_barrier() && !self.has_uncommitted(id) {
+                self.requeue_held(id);
             }
         }
     }

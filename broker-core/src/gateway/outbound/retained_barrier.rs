@@ -41,6 +41,11 @@ impl RetainedBarrier {
         self.shards.remove(&shard).map(|barrier| barrier.deliveries)
     }
 
+    /// Whether the retained messages of all subscriptions have arrived.
+    pub(super) fn is_down(&self) -> bool {
+        self.shards.is_empty()
+    }
+
     /// Whether QoS 0 messages from `shard` must be buffered.
     pub(crate) fn holds(&self, shard: ShardId) -> bool {
         self.shards.contains_key(&shard)

@@ -201,6 +201,7 @@ pub const ALL: &[Checker] = &[
     messages::UNALTERED,
     timing::disks::STALL_HANDLED_IN_TIME,
     timing::presence::PRESENCE_CURRENT,
+    timing::packet_order::PACKET_ORDER,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

@@ -236,6 +236,9 @@ fn leaderless_groups(health: &Health) -> Option<String> {
 
 /// The client or node that a queue belongs to.
 fn queue_owner(client: &str) -> String {
+    if let Some(group) = client.strip_prefix("$share/") {
+        return format!("shared subscription {}", quoted(group));
+    }
     node_of(client).map_or_else(|| format!("client {}", quoted(client)), |node| format!("node {node}"))
 }
 

@@ -22,6 +22,8 @@ pub(super) struct QueuePush {
     pub(super) next: Option<Position>,
     /// The end of the send window, as last sent to the gateway.
     pub(super) end: Position,
+    /// Whether the gateway waits for `FeedFlushed`.
+    owes_flush: bool,
 }
 
 /// The send cursor of a hub queue, the queue that a shard keeps for all clean sessions of one
@@ -45,8 +47,17 @@ impl ShardLeader {
         if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session > session) {
             return;
         }
-        self.feeds.insert(session.incarnation, QueuePush { session, to: from, next, end: Position(0) });
+        let feed = QueuePush { session, to: from, next, end: Position(0), owes_flush: false };
+        self.feeds.insert(session.incarnation, feed);
         self.ready.insert(session.incarnation);
+    }
+
+    /// Handles a gateway's request to confirm that the session's queue has been pushed.
+    pub(in crate::architecture::ownership) fn on_flush_feed(&mut self, session: Attachment) {
+        if let Some(feed) = self.feeds.get_mut(&session.incarnation).filter(|feed| feed.session == session) {
+            feed.owes_flush = true;
+            self.ready.insert(session.incarnation);
+        }
     }
 
     /// Handles a gateway's request to stream its hub queue (the messages for its clean sessions),
@@ -140,7 +151,12 @@ impl ShardLeader {
             state.request_if_uncached(session.incarnation, next);
         }
         feed.next = Some(next);
+        // The push may have stopped early, at a message that must first be read from disk.
+        let is_flushed = next >= end.min(participant.queue.tail()) && std::mem::take(&mut feed.owes_flush);
         self.flush_reconnect_buffer(session, to, linked, now, out);
+        if is_flushed {
+            out.push(OutgoingFrame { to, frame: Frame::FeedFlushed { shard, session } });
+        }
     }
 
     pub(super) fn push_hub(

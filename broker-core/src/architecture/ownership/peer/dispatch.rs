@@ -332,6 +332,7 @@ impl Ownership {
             Frame::Admin(frame) => self.on_admin_frame(from, *frame, gateway, &mut out),
             Frame::Segment(frame) => self.on_segment_frame(from, *frame, now, &mut out),
             Frame::DiskLatency(report) => self.disk_stalls.on_report(from, report),
+            Frame::FeedFlushed { shard, session } => gateway.on_feed_flushed(session, shard),
             Frame::Status(status) => self.on_status(from, status),
             Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
             Frame::AskSessionInTerm { term, client_id, claim } => {
@@ -443,6 +444,7 @@ impl Ownership {
         let Some((leader, state, group)) = replica.leading() else { return };
         match frame {
             Frame::Feed { session, next, .. } => leader.on_feed(from, session, next),
+            Frame::FlushFeed { session, .. } => leader.on_flush_feed(session),
             Frame::HubFeed { gateway, next, .. } => leader.on_hub_feed(from, gateway, next),
             Frame::Volatile { session, wall: theirs, message, .. } => {
                 leader.on_volatile(session, message, theirs, (time, now), state, out);

@@ -255,6 +255,10 @@ pub(in crate::architecture::ownership) enum Frame {
     Batch(Vec<Bytes>),
     /// The latency of the sender's WAL writes, sent when it changes.
     DiskLatency(DiskLatency),
+    /// Asks the leader for `FeedFlushed`. It follows the connection's `Feed`.
+    FlushFeed { shard: ShardId, session: Attachment },
+    /// The leader has pushed all of the session's queue that the send window allows.
+    FeedFlushed { shard: ShardId, session: Attachment },
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -409,6 +413,7 @@ impl Frame {
             Frame::DiskLatency(_) | Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => {
                 FeatureLevel::FOURTH
             }
+            Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
             _ => FeatureLevel::FIRST,
         }
     }
@@ -419,6 +424,7 @@ impl Frame {
         match self {
             Frame::Request { shard, .. }
             | Frame::Feed { shard, .. }
+            | Frame::FlushFeed { shard, .. }
             | Frame::HubFeed { shard, .. }
             | Frame::Volatile { shard, .. }
             | Frame::VolatileInTerm { shard, .. }

@@ -46,6 +46,8 @@ impl Frame {
             | Frame::FeedStart { shard, session, .. }
             | Frame::Volatile { shard, session, .. }
             | Frame::VolatileInTerm { shard, session, .. }
+            | Frame::FlushFeed { shard, session }
+            | Frame::FeedFlushed { shard, session }
             | Frame::Recall { shard, session }
             | Frame::Recalled { shard, session } => is_shard(*shard) && is_session(session),
             Frame::Evicted { session } | Frame::Yield { session } | Frame::Yielded { session } => {

@@ -213,7 +213,8 @@ impl ShardClient {
         }
     }
 
-    /// Asks the leaders of `shards` to stream their queues for `session`.
+    /// Asks the leaders of `shards` to stream their queues for `session`. The client's responses wait
+    /// for the messages that are in those queues now.
     pub(super) fn feed(
         &mut self,
         session: Attachment,
@@ -226,6 +227,13 @@ impl ShardClient {
                 && let Some(to) = self.stream(shard).requests.leader()
             {
                 out.push(OutgoingFrame { to, frame: Frame::Feed { shard, session, next: None } });
+            }
+            // Responses do not wait for a shard without a leader.
+            if self.level >= FeatureLevel::FEED_FLUSH
+                && let Some(to) = self.stream(shard).requests.leader()
+                && gateway.await_feed(session, shard)
+            {
+                out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });
             }
         }
     }

@@ -47,7 +47,8 @@ pub(super) struct Gather {
     session: Attachment,
     remaining: usize,
     kind: GatherKind,
-    feeds: ShardSet,
+    /// The shards of each filter that the session's shard stores, with the filter's index.
+    feeds: Vec<(usize, ShardSet)>,
     ends: Vec<TopicFilter>,
 }
 
@@ -69,14 +70,14 @@ pub(super) struct Done {
 impl Gather {
     pub(super) fn release(receipt: Receipt, session: Attachment, id: PacketId, shards: usize) -> Self {
         let kind = GatherKind::Release { id, known: false };
-        Gather { receipt, session, remaining: shards, kind, feeds: ShardSet::default(), ends: Vec::new() }
+        Gather { receipt, session, remaining: shards, kind, feeds: Vec::new(), ends: Vec::new() }
     }
 
     /// Starts collecting the reason codes of a SUBACK or UNSUBACK. `filters` is the number of topic
     /// filters in the request.
     pub(super) fn filters(receipt: Receipt, session: Attachment, filters: usize) -> Self {
         let kind = GatherKind::Reasons(vec![None; filters]);
-        Gather { receipt, session, remaining: 0, kind, feeds: ShardSet::default(), ends: Vec::new() }
+        Gather { receipt, session, remaining: 0, kind, feeds: Vec::new(), ends: Vec::new() }
     }
 
     /// Adds `shards` to the number of outstanding answers.
@@ -84,9 +85,9 @@ impl Gather {
         self.remaining += shards;
     }
 
-    /// Records the shards that will have a queue for the session once the SUBSCRIBE is applied.
-    pub(super) fn add_feed_shards(&mut self, shards: Vec<ShardId>) {
-        self.feeds = self.feeds.union(shards.into_iter().collect());
+    /// Records the shards that will have a queue for the session if the filter at `place` is granted.
+    pub(super) fn add_feed_shards(&mut self, place: usize, shards: Vec<ShardId>) {
+        self.feeds.push((place, shards.into_iter().collect()));
     }
 
     /// Records the subscriptions to remove when the UNSUBACK is complete.
@@ -141,6 +142,9 @@ impl Gather {
                 Answer::Reasons(reasons.into_iter().map(known).collect())
             }
         };
+        let is_granted = |place: usize| matches!(&answer, Answer::Reasons(all) if !all[place].is_error());
+        let granted = feeds.into_iter().filter(|(place, _)| is_granted(*place));
+        let feeds = granted.fold(ShardSet::default(), |all, (_, shards)| all.union(shards));
         Done { receipt, session, committed, answer, released, feeds, ends }
     }
 }

@@ -35,6 +35,9 @@ impl ShardClient {
         self.resend_queries_to(shard, gateway, out);
         for PushRequest { session, next } in gateway.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
+            if gateway.awaits_feed(session, shard) {
+                out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
+            }
         }
         let stream = self.stream(shard);
         stream.unanswered_subscriptions =

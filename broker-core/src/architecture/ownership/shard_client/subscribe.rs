@@ -50,11 +50,12 @@ impl ShardClient {
         let mut gather = Gather::filters(receipt, session, filters.len());
         let (mut for_shard, mut places) = (Vec::new(), Vec::new());
         let mut hub_filters = Vec::new();
+        gateway.raise_suback_barrier(conn, filters.iter().flatten().map(|(filter, _)| filter));
         for (place, filter) in filters.into_iter().enumerate() {
             match filter {
                 Err(reason) => gather.settle(place, reason),
                 Ok((filter, options)) if durable || filter.share().is_some() => {
-                    gather.add_feed_shards(self.shards_of(&filter));
+                    gather.add_feed_shards(place, self.shards_of(&filter));
                     places.push(place);
                     for_shard.push((filter, options));
                 }

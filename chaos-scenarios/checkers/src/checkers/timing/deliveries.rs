@@ -3,7 +3,7 @@
 use super::{client_delays, groups, if_exact, seconds, served_until, transfer_time};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
-use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
 /// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
 ///   message that the client receives, and when it has completed all its exchanges.
+/// - The bound also restarts at the SUBACK for a filter that matches the message, which precedes it.
 /// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
 ///   a node or link has been impaired since the session began.
 /// - Wills that never arrive, and other messages without an acknowledgement.
@@ -128,6 +129,7 @@ fn late_delivery(
             let from = from.max(model.at(place));
             let mut excused = availability.outages(conn.node, Scope::All, from);
             excused.extend(client_delays(model, conn));
+            excused.extend(pending_subscriptions(model, session, conn, message));
             let due_at = deadline(
                 from,
                 bound
@@ -159,6 +161,19 @@ fn late_delivery(
         }
     }
     None
+}
+
+/// The intervals in which `conn` awaited the SUBACK for a filter that matches `message`.
+fn pending_subscriptions(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+    message: &Published<'_>,
+) -> Vec<Interval> {
+    let subs = model.subs_of(session.no).iter();
+    let matching = subs.filter(|sub| sub.conn == conn.id && sub.matches(&message.topic));
+    let answered_at = |sub: &Sub<'_>| sub.answered.map_or(conn.kept_until, |(place, _)| model.at(place));
+    matching.map(|sub| (model.at(sub.requested), answered_at(sub))).collect()
 }
 
 /// How long a leader may buffer `message` for `conn`, so that it does not overtake the QoS 0 messages that

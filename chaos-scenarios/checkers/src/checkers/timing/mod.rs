@@ -9,6 +9,7 @@ pub(super) mod disks;
 pub(super) mod elections;
 pub(super) mod presence;
 mod groups;
+pub(super) mod packet_order;
 pub(super) mod requests;
 #[cfg(test)]
 mod tests;

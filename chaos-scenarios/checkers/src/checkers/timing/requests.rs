@@ -22,6 +22,8 @@ use sim::history::{Packet, What};
 ///   three commits for each unanswered SUBSCRIBE or UNSUBSCRIBE: these are applied one at a time.
 /// - A PUBLISH to a clean session waits 2 s for an unlogged delivery if a node or link fails or is slow.
 ///   Any other PUBLISH waits 0.25 s for a second set of voters while a node or link is impaired.
+/// - For 1 s after a resumed session's CONNACK or a SUBACK, a PUBLISH needs all shards, because its answer
+///   follows their messages.
 /// - The time after a DISCONNECT, after garbage, after the client's next connection, and after the end
 ///   of the node's process.
 /// - A refusal and a close count as answers.
@@ -42,6 +44,8 @@ pub(in crate::checkers) const SERVED_IN_TIME: Checker = Checker {
 const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 /// A leader asks all voters to confirm an unlogged publish after 50 ms, and may skip an idle tick.
 const ASK_ALL_VOTERS: Duration = Duration::from_millis(150);
+/// A response waits at most this long for earlier messages, and for a skipped idle tick.
+const BARRIER_TIMEOUT: Duration = Duration::from_millis(1_100);
 /// A gateway retries an unlogged publish through the log after this time.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -99,6 +103,7 @@ fn due_at(
     let mut excused =
         availability.outages(conn.node, shards.as_deref().map_or(Scope::All, Scope::Shards), from);
     excused.extend(client_delays(model, conn));
+    excused.extend(barrier_outages(model, availability, conn, request, from));
     let due_at = deadline(from, bound, excused.clone());
     let waiting = (model.at(request.sent), due_at);
     let timeout = match (request.kind, topic) {
@@ -108,6 +113,25 @@ fn due_at(
         _ => return due_at,
     };
     deadline(from, bound + availability.budget.timeout(timeout), excused)
+}
+
+/// The outages of all shards, for as long as the answer to `request` may wait for their messages.
+fn barrier_outages(
+    model: &Model<'_>,
+    availability: &Availability,
+    conn: &Conn<'_>,
+    request: &Request,
+    from: Instant,
+) -> Vec<Interval> {
+    let mut earlier = conn.places.iter().rev().filter(|place| request.answered.is_none_or(|at| **place < at));
+    let raised = earlier.find(|place| match &model.record(**place).what {
+        What::Received { packet: Packet::ConnAck(connack), .. } => connack.session_present,
+        what => matches!(what, What::Received { packet: Packet::SubAck(_), .. }),
+    });
+    let Some(&raised) = raised else { return Vec::new() };
+    let end = model.at(raised) + availability.budget.timeout(BARRIER_TIMEOUT);
+    let outages = availability.outages(conn.node, Scope::All, from).into_iter();
+    outages.filter(|(begin, _)| *begin < end).map(|(begin, until)| (begin, until.min(end))).collect()
 }
 
 /// The number of other CONNECTs with the same identifier that may be pending between the opening of `conn`

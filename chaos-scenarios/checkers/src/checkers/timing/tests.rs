@@ -1,7 +1,7 @@
 //! Tests the timing checkers on histories of a cluster with three nodes and one shard.
 
 use super::presence::PRESENCE_CURRENT;
-use super::{deliveries, elections, requests, timers};
+use super::{deliveries, elections, packet_order, requests, timers};
 use crate::checkers::history_builder::{HistoryBuilder, QOS1};
 use crate::checkers::{Checker, Verdict};
 use crate::model::Model;
@@ -10,7 +10,7 @@ use broker_core::FeatureLevel;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, ConnAck, Connect, NodeDown, Packet, Tag, Unsubscribe, What, Will};
+use sim::history::{ClientNo, Closer, ConnAck, Connect, Granted, NodeDown, Packet, Publish, Subscription, Tag, Unsubscribe, What, Will};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
@@ -359,5 +359,53 @@ fn will_is_superseded_only_by_a_recent_write() {
         let (client_id, topic) = ("device".into(), "state".into());
         emit(&mut run, 2, Event::WillSuperseded { client_id, topic, payload: will.payload(0) });
         assert_eq!(violates(run, &PRESENCE_CURRENT), is_violation);
+    }
+}
+
+/// A cluster that has long been at feature level 4, and an operator.
+fn at_level_4() -> (HistoryBuilder, ClientNo) {
+    let mut run = cluster();
+    run.push(What::Cluster { node: NODES[0], level: FeatureLevel::new(4), members: NODES.into() });
+    run.wait_ms(2_000);
+    let operator = run.durable("operator");
+    (run, operator)
+}
+
+#[test]
+fn queued_message_precedes_the_acknowledgement_unless_a_fault_has_begun() {
+    for (is_late, has_fault) in [(false, false), (true, false), (true, true)] {
+        let (mut run, operator) = at_level_4();
+        let device = run.durable("device");
+        run.subscribes(device, "command", QOS1);
+        run.leaves(device, 0);
+        let command = run.says(operator, "command", QOS1);
+        if has_fault {
+            inject(&mut run, FaultKind::SlowSync { node: NODES[1], extra_ms: 2_000 });
+        }
+        run.join(device);
+        if is_late {
+            run.says(device, "reading", QOS1);
+        }
+        run.takes(device, command, 1);
+        run.says(device, "reading", QOS1);
+        assert_eq!(violates(run, &packet_order::PACKET_ORDER), is_late && !has_fault);
+    }
+}
+
+#[test]
+fn retained_message_lies_between_the_suback_and_the_next_response() {
+    for position in 0..3 {
+        let (mut run, operator) = at_level_4();
+        let (state, panel) = (run.retains(operator, "state"), run.clean("panel"));
+        run.asks(panel, Subscription::plain("state", QOS1), None);
+        let mut packets = vec![Packet::SubAck(Granted { id: 900, reasons: vec![1] }), Packet::PingResp];
+        packets.insert(position, Packet::Publish(Publish { retain: true, ..run.copy(state, 1) }));
+        for packet in packets {
+            if matches!(packet, Packet::PingResp) {
+                run.sends(panel, Packet::PingReq);
+            }
+            run.got(panel, packet);
+        }
+        assert_eq!(violates(run, &packet_order::PACKET_ORDER), position != 1, "{position}");
     }
 }

@@ -10,6 +10,7 @@ pub(super) mod queued;
 pub(super) mod resumed;
 pub(super) mod retained;
 pub(super) mod shared;
+pub(super) mod sleeping_devices;
 pub(super) mod subscribing;
 pub(super) mod takeover;
 pub(super) mod wills;

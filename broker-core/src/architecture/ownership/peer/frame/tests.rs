@@ -155,10 +155,13 @@ fn encodings_of_batches_and_segments_are_stable() {
 
 #[test]
 fn frames_of_level_4_are_stable_and_refused_at_level_3() {
+    let session = Attachment { incarnation: Incarnation(7), epoch: Epoch(1) };
     let verdict = Verdict::HubBusy { tail: Position(5_000), retained: 300 };
     let new = [
         ("DiskLatency", Frame::DiskLatency(super::DiskLatency { millis: 2_048, is_stalled: true })),
         ("HubBusy", Frame::Answer { shard: SHARD, gateway: GatewayId::default(), sequence: 2, verdict }),
+        ("FlushFeed", Frame::FlushFeed { shard: SHARD, session }),
+        ("FeedFlushed", Frame::FeedFlushed { shard: SHARD, session }),
     ];
     check_golden_bytes("Frame", |bytes| Frame::decode(FeatureLevel::NEWEST, bytes).ok(), Frame::encode, &new);
     assert!(new.iter().all(|(_, frame)| Frame::decode(FeatureLevel::THIRD, &frame.encode()).is_err()));

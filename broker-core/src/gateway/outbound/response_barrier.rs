@@ -1,0 +1,140 @@
+//! Keeps responses from overtaking the messages that a single node would send first: a resumed session's
+//! queue after CONNACK, and the retained messages after SUBACK.
+//!
+//! In a cluster those messages come from other nodes. A device that sleeps once it has its PUBACK would
+//! miss them. Publishes still take effect at once; only their responses wait.
+
+use super::BARRIER_TIMEOUT;
+use crate::base::ids::{ConnId, ShardId};
+use crate::base::time::Instant;
+use crate::codec::packet::Packet;
+use crate::gateway::Gateway;
+use crate::gateway::client::Client;
+use crate::shard::{Attachment, ShardSet};
+
+/// A barrier is abandoned once it holds this many responses.
+const RESPONSES_MAX: usize = 1_024;
+
+/// The responses that wait for earlier messages. It exists only while the barrier is up.
+#[derive(Debug)]
+pub(crate) struct ResponseBarrier {
+    deadline: Instant,
+    /// The shards whose leaders have not yet confirmed that they have pushed the session's queue.
+    awaited: ShardSet,
+    responses: Vec<Packet>,
+    /// Whether the responses have stopped waiting. The next delivery pass removes the barrier.
+    is_abandoned: bool,
+}
+
+impl ResponseBarrier {
+    /// Whether `packet` must wait. PUBREL belongs to a delivery, and a SUBSCRIBE is not even routed while
+    /// the barrier is up.
+    pub(crate) fn holds(&self, packet: &Packet) -> bool {
+        use Packet::{PingResp, PubAck, PubComp, PubRec, UnsubAck};
+        !self.is_abandoned && matches!(packet, PubAck(_) | PubRec(_) | PubComp(_) | UnsubAck(_) | PingResp)
+    }
+}
+
+impl Gateway {
+    /// Holds the responses to `session` until [`Gateway::on_feed_flushed`] is called for `shard`. Returns
+    /// false if there is no such client.
+    pub(crate) fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
+        let Some(mut client) = self.client_of(session).filter(|client| client.conn.is_client()) else {
+            return false;
+        };
+        client.raise_response_barrier().awaited.insert(shard);
+        true
+    }
+
+    /// Whether the responses to `session` wait for its queue in `shard`.
+    pub(crate) fn awaits_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
+        let mut client = self.client_of(session);
+        client.as_mut().and_then(Client::response_barrier).is_some_and(|it| it.awaited.contains(shard))
+    }
+
+    /// Records that the leader of `shard` has pushed as much of the session's queue as may be sent.
+    pub(crate) fn on_feed_flushed(&mut self, session: Attachment, shard: ShardId) {
+        let Some(mut client) = self.client_of(session) else { return };
+        let Some(barrier) = client.response_barrier() else { return };
+        barrier.awaited = barrier.awaited.iter().filter(|other| *other != shard).collect();
+        client.schedule_delivery();
+    }
+
+    /// Sends the held responses of a connection that is about to end.
+    pub(in crate::gateway) fn release_responses(&mut self, id: ConnId) {
+        if let Some(mut client) = self.client(id) {
+            client.abandon_response_barrier();
+        }
+    }
+
+    fn client_of(&mut self, session: Attachment) -> Option<Client<'_>> {
+        let client = self.client(self.conns.of_session(session.incarnation)?)?;
+        client.conn.connected().is_some_and(|connected| connected.session == session).then_some(client)
+    }
+}
+
+impl Client<'_> {
+    /// Raises the barrier, unless it is up. The caller must make sure that a delivery pass follows.
+    pub(super) fn raise_response_barrier(&mut self) -> &mut ResponseBarrier {
+        let deadline = self.shared.now + BARRIER_TIMEOUT;
+        if self.response_barrier().is_none() {
+            self.shared.barrier_deadlines.push_back((deadline, self.id));
+        }
+        self.connected().cold.response_barrier.get_or_insert_with(|| {
+            let (awaited, responses) = Default::default();
+            Box::new(ResponseBarrier { deadline, awaited, responses, is_abandoned: false })
+        })
+    }
+
+    /// Queues a response that [`ResponseBarrier::holds`], and that fits the client's Maximum Packet Size.
+    pub(in crate::gateway) fn hold_response(&mut self, packet: Packet) {
+        let barrier = self.response_barrier().expect("the barrier is up");
+        barrier.responses.push(packet);
+        if barrier.responses.len() >= RESPONSES_MAX {
+            self.abandon_response_barrier();
+        }
+    }
+
+    /// Lowers the barrier if all awaited messages have arrived, and returns whether it did. Call this after
+    /// a delivery pass, which has sent as many of them as flow control allows.
+    pub(super) fn lower_response_barrier(&mut self) -> bool {
+        let is_due = self.conn.connected().is_some_and(|connected| {
+            let has_retained = connected.cold.retained_barrier.is_down();
+            let barrier = connected.cold.response_barrier.as_ref();
+            barrier.is_some_and(|it| it.is_abandoned || (it.awaited.is_empty() && has_retained))
+        });
+        if is_due {
+            self.send_held_responses();
+            self.connected().cold.response_barrier = None;
+        }
+        is_due
+    }
+
+    pub(super) fn expire_response_barrier(&mut self) {
+        let now = self.shared.now;
+        if self.response_barrier().is_some_and(|barrier| barrier.deadline <= now) {
+            self.abandon_response_barrier();
+        }
+    }
+
+    fn abandon_response_barrier(&mut self) {
+        if self.response_barrier().is_some() {
+            self.send_held_responses();
+            self.schedule_delivery();
+        }
+    }
+
+    fn send_held_responses(&mut self) {
+        let Some(barrier) = self.response_barrier() else { return };
+        barrier.is_abandoned = true;
+        for packet in std::mem::take(&mut barrier.responses) {
+            assert!(self.send(packet).is_ok(), "only responses that fit are held");
+        }
+    }
+
+    pub(super) fn response_barrier(&mut self) -> Option<&mut ResponseBarrier> {
+        // Check through a shared borrow first: a mutable borrow allocates the cold state.
+        let connected = self.conn.connected_mut().filter(|it| it.cold.response_barrier.is_some())?;
+        connected.cold.response_barrier.as_deref_mut()
+    }
+}

@@ -1,0 +1,149 @@
+//! Keeps the messages of a new subscription from overtaking its SUBACK.
+//!
+//! In a cluster, one shard may deliver while the SUBACK still waits for another. MQTT allows that, but small
+//! clients discard such messages. The barrier selects messages by topic, so each topic keeps its order, and
+//! other topics do not wait.
+
+use super::BARRIER_TIMEOUT;
+use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
+use crate::base::ids::ConnId;
+use crate::base::time::Instant;
+use crate::gateway::Gateway;
+use crate::gateway::client::Client;
+use crate::message::Message;
+use crate::probe::Probe;
+use crate::topic::TopicFilter;
+use crate::topic::trie::SubscriptionTrie;
+use std::cell::Cell;
+use std::rc::Rc;
+
+/// The memory that all SUBACK barriers of a node may keep alive.
+const NODE_BYTES_MAX: u64 = 128 << 20;
+
+/// The messages that wait for a SUBACK. Those of a shard's queue wait in that queue instead.
+#[derive(Debug)]
+pub(crate) struct SubackBarrier {
+    filters: SubscriptionTrie<(), ()>,
+    /// Whether the connection had subscriptions before. A message from a shard's queue implies that.
+    has_older_subscriptions: bool,
+    /// Set once a message waits that an older subscription may be owed.
+    deadline: Option<Instant>,
+    deliveries: Vec<Delivery>,
+    /// The number of `deliveries` without RETAIN.
+    live: u32,
+    /// The memory that `deliveries` keep alive.
+    bytes: u64,
+    /// The sum of `bytes` over all barriers of the node.
+    node_bytes: Rc<Cell<u64>>,
+}
+
+impl Drop for SubackBarrier {
+    fn drop(&mut self) {
+        self.node_bytes.update(|sum| sum - self.bytes);
+    }
+}
+
+impl SubackBarrier {
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether a message waits that an older subscription may be owed.
+    pub(crate) fn has_deadline(&self) -> bool {
+        self.deadline.is_some()
+    }
+}
+
+impl Gateway {
+    /// Holds the messages that match `filters` until the connection's next SUBACK.
+    pub(crate) fn raise_suback_barrier<'f>(
+        &mut self,
+        id: ConnId,
+        filters: impl Iterator<Item = &'f TopicFilter>,
+    ) {
+        let conn = self.conns.get_mut(id).filter(|conn| conn.is_client());
+        let Some(connected) = conn.and_then(|conn| conn.connected_mut()) else { return };
+        let has_older_subscriptions = !connected.subscriptions.is_empty() || connected.cursors.has_queues();
+        let mut barrier = SubackBarrier {
+            filters: SubscriptionTrie::new(),
+            has_older_subscriptions,
+            deadline: None,
+            deliveries: Vec::new(),
+            live: 0,
+            bytes: 0,
+            node_bytes: self.shared.suback_barrier_bytes.clone(),
+        };
+        for filter in filters {
+            barrier.filters.insert(filter, (), ());
+        }
+        connected.cold.suback_barrier = Some(Box::new(barrier));
+    }
+}
+
+impl Client<'_> {
+    /// Whether `message` must wait for a SUBACK.
+    #[inline]
+    pub(super) fn awaits_suback(&self, message: &Message) -> bool {
+        let barrier = self.conn.connected().and_then(|connected| connected.cold.suback_barrier.as_ref());
+        barrier.is_some_and(|barrier| {
+            let mut matches = false;
+            barrier.filters.for_each_match(&message.topic, |(), ()| matches = true);
+            matches
+        })
+    }
+
+    /// Holds a message that [awaits a SUBACK](Client::awaits_suback).
+    pub(super) fn hold_for_suback(&mut self, live: &mut LiveMessage<'_>, options: DeliveryOptions<'_>) {
+        probe!(Probe::buffered(self.id, live.message(), "SUBACK barrier"));
+        let limits = self.limits;
+        let barrier = self.connected().cold.suback_barrier.as_mut().expect("the barrier is up");
+        barrier.deliveries.push(live.delivery(options));
+        barrier.live += u32::from(!options.retain);
+        let bytes = live.message().size() + size_of::<Message>() as u64;
+        barrier.bytes += bytes;
+        barrier.node_bytes.update(|sum| sum + bytes);
+        // The order yields to the limits: waiting must not cost a message. Retained messages do not count
+        // in number, because a single node also queues them all at once.
+        let bytes_max = limits.queue_bytes_max.saturating_add(limits.outbox_bytes_max.into());
+        let is_full = barrier.live >= limits.queue_messages_max || barrier.bytes >= bytes_max;
+        if is_full || barrier.node_bytes.get() >= NODE_BYTES_MAX {
+            self.lower_suback_barrier();
+        }
+    }
+
+    /// Limits the wait for a message that may be owed to an older subscription, which a shard without a
+    /// quorum must not block.
+    pub(super) fn start_suback_timeout(&mut self) {
+        let deadline = self.shared.now + BARRIER_TIMEOUT;
+        let barrier = self.connected().cold.suback_barrier.as_mut().expect("the barrier is up");
+        if barrier.has_older_subscriptions && barrier.deadline.is_none() {
+            barrier.deadline = Some(deadline);
+            self.shared.barrier_deadlines.push_back((deadline, self.id));
+        }
+    }
+
+    /// Sends the messages that waited for the SUBACK that was just sent. Later responses then wait for the
+    /// remaining retained messages.
+    pub(in crate::gateway) fn on_suback_sent(&mut self) {
+        if self.conn.connected().is_some_and(|connected| connected.cold.suback_barrier.is_some()) {
+            self.lower_suback_barrier();
+            self.raise_response_barrier();
+        }
+    }
+
+    pub(super) fn expire_suback_barrier(&mut self) {
+        let barrier = self.conn.connected().and_then(|connected| connected.cold.suback_barrier.as_ref());
+        if barrier.and_then(|barrier| barrier.deadline).is_some_and(|at| at <= self.shared.now) {
+            self.lower_suback_barrier();
+        }
+    }
+
+    fn lower_suback_barrier(&mut self) {
+        let Some(mut barrier) = self.connected().cold.suback_barrier.take() else { return };
+        for Delivery { message, qos, retain, subscription_ids } in std::mem::take(&mut barrier.deliveries) {
+            let options = DeliveryOptions { qos, retain, ids: &subscription_ids };
+            self.deliver(&mut LiveMessage::owned(&message), options);
+        }
+        self.schedule_delivery();
+    }
+}

@@ -1,0 +1,135 @@
+//! A healthy cluster orders messages and responses like a single node.
+
+use super::if_exact;
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Scope};
+use crate::model::requests::{self, RequestKind};
+use crate::model::{Began, Conn, Copy, Delivery, Model, RecordIndex, SessionLifetime, Sub};
+use broker_core::FeatureLevel;
+use broker_core::time::Duration;
+use sim::history::{Packet, Qos, What};
+
+/// Exemptions:
+/// - Other engines than the simulator, the federated architectures, and everything after the first fault.
+/// - Connections of a cluster that began less than 1 s after it reached feature level 4, or during which
+///   a shard changed its leader.
+/// - A message may precede a SUBACK if an earlier subscription matches it too, or if the run's messages
+///   could fill a queue.
+/// - A response may precede a message if its request was sent before the CONNACK or SUBACK, or if flow
+///   control may have delayed the message: the connection has received a window of messages, or a quarter
+///   of `outbox_bytes_max`, or a message for the session was dropped.
+/// - It may also precede a message of a shared subscription, a retained message that several subscriptions
+///   match, QoS 0 for a resumed session, and the backlog that a single node may have to read from disk.
+pub(in crate::checkers) const PACKET_ORDER: Checker = Checker {
+    number: 79,
+    name: "PacketOrder",
+    statement: "without faults, a SUBACK precedes the messages of its subscription, and a resumed session's queued messages and a subscription's retained messages precede the responses to later requests",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            let mut conns = model.lives.iter().flat_map(|life| life.conns.iter().map(move |id| (life, id)));
+            conns.find_map(|(life, id)| misordered(model, availability, life, &model.conns[id]))
+        })
+    },
+};
+
+/// The time in which all members learn of a new feature level.
+const LEVEL_SPREAD: Duration = Duration::from_secs(1);
+/// The most QoS 2 messages that are in flight to an MQTT 3.1.1 client.
+const WINDOW_V3: u16 = 20;
+/// More than the topic and the properties of any message take.
+const OVERHEAD_BYTES: u64 = 256;
+
+fn misordered(
+    model: &Model<'_>,
+    availability: &Availability,
+    life: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+) -> Option<Violation> {
+    if model.ground.is_cluster()
+        && conn.opened_at < model.level_reached_at(FeatureLevel::new(4))? + LEVEL_SPREAD
+    {
+        return None;
+    }
+    let outages = availability.outages(conn.node, Scope::All, conn.opened_at).into_iter();
+    let faults = model.ground.windows.iter().map(|window| window.from);
+    let healthy_until = faults.chain(outages.map(|(from, _)| from)).min();
+    let (requests, limited_from) = (requests::of(model, conn), flow_limited_from(model, life, conn));
+    let deliveries = model.deliveries_of(life.no).iter().filter(|delivery| delivery.conn == conn.id);
+    let mut judged = deliveries.filter(|it| healthy_until.is_none_or(|until| model.at(it.place) < until));
+    judged.find_map(|delivery| {
+        let message = model.published.get(&delivery.tag?)?;
+        let subs = model.subs_of(life.no).iter();
+        let subs: Vec<_> = subs.filter(|it| it.requested < delivery.place && it.matches(&message.topic)).collect();
+        let violation = |what| Violation::at(model, delivery.place, what).about(message.tag);
+        let is_pending = |sub: &&Sub<'_>| {
+            sub.conn == conn.id && sub.answered.is_none_or(|(place, _)| place > delivery.place)
+        };
+        if life.began == Began::Anew && subs.iter().all(is_pending) && !may_fill_queue(model) {
+            let what = format!("{} reached '{}' before the SUBACK", message.tag, life.client_id);
+            return Some(violation(what).after([subs.first()?.requested]));
+        }
+        let (due_from, kind) = due_from(model, conn, delivery, &subs, message.acknowledged)?;
+        let later = requests.iter().filter(|it| it.sent > due_from && it.sent < limited_from);
+        let mut later = later.filter(|it| !matches!(it.kind, RequestKind::Receipt(_)));
+        let request = later.find(|it| it.answered.is_some_and(|at| at < delivery.place.min(limited_from)))?;
+        let what = format!(
+            "the answer to {} overtook the {kind} message {} for '{}'",
+            request.kind, message.tag, life.client_id
+        );
+        Some(violation(what).after([due_from, request.answered?]))
+    })
+}
+
+/// The CONNACK or SUBACK right after which a single node sends `delivery`, and the kind of the message.
+/// `subs` are the subscriptions that match it.
+fn due_from(
+    model: &Model<'_>,
+    conn: &Conn<'_>,
+    delivery: &Delivery<'_>,
+    subs: &[&Sub<'_>],
+    acknowledged: Option<RecordIndex>,
+) -> Option<(RecordIndex, &'static str)> {
+    let is_exempt = subs.iter().any(|sub| sub.is_shared())
+        || matches!(delivery.copy, Copy::Further { .. })
+        || (conn.resumed() && (delivery.publish.qos == Qos::AtMostOnce || !model.ground.is_cluster()));
+    match subs {
+        _ if is_exempt => None,
+        _ if !delivery.retained => (acknowledged? < conn.opened).then_some((conn.accepted()?, "queued")),
+        [sub] if sub.conn == conn.id && !sub.options.retain_as_published => {
+            Some((sub.granted()?.0, "retained"))
+        }
+        _ => None,
+    }
+}
+
+/// The record from which flow control may have delayed a message on `conn`.
+fn flow_limited_from(model: &Model<'_>, life: &SessionLifetime<'_>, conn: &Conn<'_>) -> RecordIndex {
+    if model.drops.keys().any(|(client_id, _)| *client_id == Some(life.client_id)) {
+        return 0;
+    }
+    let node = model.scenario.topology.nodes.iter().find(|spec| spec.node == conn.node);
+    let limits = &node.expect("a node of the topology").limits;
+    let window = if conn.is_v5() { conn.receive_max() } else { WINDOW_V3 }.min(limits.inflight_max);
+    let (mut messages, mut bytes) = (0, 0);
+    let full = conn.places.iter().copied().find(|place| {
+        match &model.record(*place).what {
+            What::Received { packet: Packet::Publish(publish), .. } => {
+                messages += u16::from(publish.qos != Qos::AtMostOnce);
+                bytes += publish.payload.len() as u64 + OVERHEAD_BYTES;
+            }
+            What::Received { packet: Packet::PubRel(_), .. } => messages += 1,
+            _ => {}
+        }
+        messages >= window || bytes >= u64::from(limits.outbox_bytes_max / 4)
+    });
+    full.unwrap_or(RecordIndex::MAX)
+}
+
+fn may_fill_queue(model: &Model<'_>) -> bool {
+    let count = model.published.len() as u64;
+    model.scenario.topology.nodes.iter().any(|spec| {
+        count >= u64::from(spec.limits.queue_messages_max)
+            || count * (model.payload_bytes_max + OVERHEAD_BYTES) >= spec.limits.queue_bytes_max
+    })
+}
