@@ -1,8 +1,10 @@
-//! The reference model and the cost counts, on every architecture.
+//! The reference model and the cost counts on every architecture, and a single node as a cluster's reference.
 
 use crate::length::short_or_full;
+use broker_core::FeatureLevel;
 use chaos_scenarios::architectures;
-use chaos_scenarios::fault_free::Check;
+use chaos_scenarios::fault_free::{Check, compare_with_single_node};
+use sim::{Opener, Production};
 use std::ops::Range;
 
 fn assert_holds(kind: &str, seeds: Range<u64>) {
@@ -32,4 +34,23 @@ fn a_seed_selects_the_same_script_every_time() {
         |seed| check.run(seed, true, |_| unreachable!("no process is profiled")).expect("it runs").lines;
     assert_eq!(lines(7), lines(7));
     assert_ne!(lines(7), lines(8));
+}
+
+#[test]
+fn cluster_delivers_whatever_a_single_node_delivers() {
+    let check = Check::find("differential/ownership").expect("the check exists");
+    for seed in 0..short_or_full(2, 24) {
+        let report = check.run(seed, false, |_| unreachable!("no process is profiled")).expect("it runs");
+        assert_eq!(report.violation, None, "chaos replay {check} {seed}");
+    }
+}
+
+#[test]
+fn comparison_finds_the_queue_limit_that_clean_sessions_share_at_level_3() {
+    let level_3 = |setup, recovered, now| Production.open_as(FeatureLevel::new(3), setup, recovered, now);
+    let architecture = architectures::find("single-log").expect("it exists").kind;
+    let lines = compare_with_single_node(architecture, 0, &level_3).expect("it runs").lines;
+    for receiver in ["'device", "'dashboard"] {
+        assert!(lines.iter().any(|line| line.starts_with(receiver) && line.contains("lacks")), "{lines:#?}");
+    }
 }

@@ -1,12 +1,16 @@
-//! Checks of fault-free runs: conformance to a reference model, and linear growth of cost.
+//! Checks of fault-free runs: conformance to a reference model and to a single node, and linear growth of
+//! cost.
 //!
-//! These checks drive the core directly, so they have no scenario and no history. A check is named
-//! `KIND/ARCHITECTURE`, and a seed selects its input. The general campaigns run the checks that
-//! [`Check::scheduled`] lists after each of their seeds.
+//! The history checkers do not judge these runs. A check is named `KIND/ARCHITECTURE`, and a seed selects
+//! its input. The general campaigns run the checks that [`Check::scheduled`] lists after each of their seeds.
 
 mod cost;
+mod differential;
 mod reference;
 mod testbed;
+
+#[doc(hidden)]
+pub use differential::compare_with_single_node;
 
 use crate::architectures::{self, Architecture};
 use crate::checkers::Violation;
@@ -24,10 +28,12 @@ pub enum Kind {
     Cost,
     /// The instructions of every function grow linearly with the load. Needs valgrind, and ignores the seed.
     Instructions,
+    /// A cluster delivers whatever a single node delivers, with hundreds of clients and small limits.
+    Differential,
 }
 
 impl Kind {
-    const ALL: [Kind; 3] = [Kind::Reference, Kind::Cost, Kind::Instructions];
+    const ALL: [Kind; 4] = [Kind::Reference, Kind::Cost, Kind::Instructions, Kind::Differential];
 
     /// The name on the command line, and the number and name of the invariant. The numbers are
     /// apart from those of the history checkers.
@@ -36,6 +42,7 @@ impl Kind {
             Kind::Reference => ("reference", 201, "MatchesModel"),
             Kind::Cost => ("cost", 202, "LinearCost"),
             Kind::Instructions => ("instructions", 203, "LinearInstructions"),
+            Kind::Differential => ("differential", 204, "MatchesSingleNode"),
         }
     }
 }
@@ -79,7 +86,8 @@ impl Check {
     /// command that prints [`Check::run_workload`] for a size, line by line.
     ///
     /// # Errors
-    /// If instructions cannot be counted, for example because valgrind is not installed.
+    /// If instructions cannot be counted, for example because valgrind is not installed, or if the check
+    /// does not apply to the architecture.
     pub fn run(
         self,
         seed: u64,
@@ -90,6 +98,7 @@ impl Check {
             Kind::Reference => Ok(reference::check(self.architecture.kind, seed, verbose)),
             Kind::Cost => Ok(cost::check_counts(self.architecture.kind, seed)),
             Kind::Instructions => cost::instructions::check(workload),
+            Kind::Differential => compare_with_single_node(self.architecture.kind, seed, &sim::Production),
         }
     }
 

@@ -12,16 +12,16 @@ use std::sync::{Once, OnceLock};
 pub(crate) fn command() -> clap::Command {
     let number = |name: &'static str| Arg::new(name).long(name).value_parser(value_parser!(u64));
     let parse = |name: &str| {
-        Check::find(name).ok_or("expected reference/, cost/ or instructions/ and the name of an architecture")
+        Check::find(name).ok_or("expected reference/, differential/, cost/ or instructions/ and the name of an architecture")
     };
     clap::Command::new("check")
-        .about("Checks fault-free runs against a reference model of MQTT, or for superlinear cost")
+        .about("Checks fault-free runs against a model of MQTT or a single node, or for superlinear cost")
         .arg(
             Arg::new("check")
                 .value_name("KIND/ARCHITECTURE")
                 .required(true)
                 .value_parser(parse)
-                .help("KIND is reference, cost or instructions, as in reference/ownership"),
+                .help("KIND is reference, differential, cost or instructions, as in reference/ownership"),
         )
         .arg(number("seeds").value_name("N").default_value("1").help("How many seeds"))
         .arg(number("from").value_name("SEED").default_value("0").help("The first seed"))
@@ -79,7 +79,7 @@ pub(crate) fn after(trial: Trial, architecture: &'static Architecture) -> Trial 
     for (check, seed) in Check::scheduled(architecture, trial.seed) {
         let result = match check.kind {
             Kind::Instructions => INSTRUCTIONS.get_or_init(|| run(check, seed, false)).clone(),
-            Kind::Reference | Kind::Cost => run(check, seed, false),
+            Kind::Reference | Kind::Cost | Kind::Differential => run(check, seed, false),
         };
         match result {
             Ok(Report { violation: Some(violation), .. }) => return check.failure(seed, violation, trial),

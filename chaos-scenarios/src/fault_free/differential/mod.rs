@@ -1,0 +1,78 @@
+//! A single node is the reference for a cluster: whatever it delivers, the cluster delivers.
+//!
+//! The simulator runs one crowded workload with small limits on both. The comparison needs no model of
+//! the limits, and accepts no recorded reason for a drop.
+
+mod workload;
+
+use super::Report;
+use sim::history::{History, Packet, Qos, Tag, What};
+use sim::scenario::{Architecture, Scenario};
+use sim::{Opener, Production, RunOptions};
+use std::collections::{BTreeMap, BTreeSet};
+use workload::{Receiver, Workload};
+
+/// A delivered message with its topic, QoS and RETAIN flag.
+type Delivered<'h> = (Tag, &'h str, Qos, bool);
+
+/// Runs the workload of `seed` on a single node, and on a cluster whose cores `opener` opens.
+///
+/// # Errors
+/// If `architecture` has no replicated shards.
+pub fn compare_with_single_node(
+    architecture: Architecture,
+    seed: u64,
+    opener: &dyn Opener,
+) -> Result<Report, String> {
+    let Architecture::Ownership { shards, replicas } = architecture else {
+        return Err("the differential check needs the architecture ownership or single-log".to_owned());
+    };
+    let workload = Workload::new(seed, shards, replicas);
+    let single = sim::run(&on_single_node(&workload.scenario), &Production, RunOptions::default());
+    let cluster = sim::run(&workload.scenario, opener, RunOptions::default());
+    let (expected, actual) = (deliveries(&workload, &single.history), deliveries(&workload, &cluster.history));
+    let (mut lines, mut problems) = (vec![workload.summary.clone()], Vec::new());
+    problems.extend([single.crash.as_ref(), cluster.crash.as_ref()].into_iter().flatten().cloned());
+    for (receiver, expected) in &expected {
+        let actual = &actual[receiver];
+        lines.push(format!("{}: {} on one node, {} in the cluster", receiver.name, expected.len(), actual.len()));
+        problems.extend(compare(receiver, expected, actual));
+    }
+    let violation = problems.first().map(|first| format!("{first} ({} differences in all)", problems.len()));
+    lines.append(&mut problems);
+    Ok(Report { lines, violation })
+}
+
+fn on_single_node(scenario: &Scenario) -> Scenario {
+    let mut single = Scenario { architecture: Architecture::Centralized, ..scenario.clone() };
+    single.topology.nodes.truncate(1);
+    single.clients.iter_mut().for_each(|client| client.nodes = vec![single.topology.nodes[0].node]);
+    single
+}
+
+fn deliveries<'w, 'h>(
+    workload: &'w Workload,
+    history: &'h History,
+) -> BTreeMap<&'w Receiver, BTreeSet<Delivered<'h>>> {
+    let mut all: BTreeMap<_, _> = workload.receivers.values().map(|it| (it, BTreeSet::new())).collect();
+    for record in &history.records {
+        if let What::Received { client, packet: Packet::Publish(publish), .. } = &record.what {
+            let delivered = publish.tag().map(|tag| (tag, &*publish.topic, publish.qos, publish.retain));
+            all.entry(&workload.receivers[client]).or_default().extend(delivered);
+        }
+    }
+    all
+}
+
+fn compare(
+    Receiver { name, is_counted }: &Receiver,
+    expected: &BTreeSet<Delivered<'_>>,
+    actual: &BTreeSet<Delivered<'_>>,
+) -> Option<String> {
+    let (wanted, got) = (expected.len(), actual.len());
+    if wanted == 0 {
+        return Some(format!("one node delivers nothing to '{name}', so the workload tests nothing"));
+    }
+    let (tag, topic, ..) = expected.difference(actual).next().filter(|_| !is_counted || got < wanted)?;
+    Some(format!("'{name}' lacks {tag} on '{topic}'; it got {got} messages, and {wanted} from one node"))
+}
