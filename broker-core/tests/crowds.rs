@@ -153,3 +153,34 @@ fn wills_follow_a_restart_without_waiting_for_a_lease() {
         );
     }
 }
+
+#[test]
+fn first_subscription_of_a_durable_session_gets_every_retained_message_with_qos_0() {
+    for shape in [SINGLE, ONE_SHARD, THREE] {
+        let mut lab = Testbed::new(shape);
+        let (states, panel) = (retain_states(&mut lab), lab.connect("panel", false));
+        let Packet::Subscribe(mut subscribe) = subscription("lab/#") else { unreachable!("a SUBSCRIBE") };
+        subscribe.filters[0].options.qos = QoS::AtMostOnce;
+        lab.send(panel, Packet::Subscribe(subscribe));
+        assert_eq!(received(&mut lab, panel), states, "{shape:?}");
+    }
+}
+
+#[test]
+fn acknowledged_messages_make_room_in_a_small_queue_at_once() {
+    for (shape, limits_bytes) in [(SINGLE, false), (SINGLE, true), (THREE, false), (THREE, true)] {
+        let mut lab = Testbed::stopped(shape);
+        match limits_bytes {
+            true => lab.limits.queue_bytes_max = 200,
+            false => lab.limits.queue_messages_max = 10,
+        }
+        let mut lab = lab.started();
+        let (logger, sensor) = (lab.connect("logger", false), lab.connect("sensor", false));
+        lab.subscribe(logger, "readings");
+        for number in 0..50 {
+            lab.publish(sensor, message("readings", "21.5"));
+            let Some(Packet::Publish(reading)) = lab.next(logger) else { panic!("{shape:?} dropped {number}") };
+            lab.send(logger, Packet::PubAck(ack(reading.id.expect("QoS 1"))));
+        }
+    }
+}

@@ -22,7 +22,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 66] = [
+const OWN: [ScenarioFamily; 67] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,

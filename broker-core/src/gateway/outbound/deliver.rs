@@ -207,6 +207,10 @@ impl Client<'_> {
                 cursor.cache = Some(cache);
             }
             result?;
+            let limits = self.limits;
+            if self.connected().cursors.get_mut(shard).is_some_and(|it| it.take_due_progress(limits)) {
+                self.propose_progress();
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use super::queue_cache::QueueCache;
 use super::window::{PacketIdRange, Window};
 use crate::base::ids::{PacketId, Position, ShardId};
 use crate::base::lazy_box::{Empty, LazyBox};
+use crate::base::limits::Limits;
 use crate::shard::DeliveryStep;
 
 /// The division of a connection's packet identifiers into ranges: one for the queue that the
@@ -69,6 +70,19 @@ impl DeliveryCursor {
             cache: Some(QueueCache::new(base, sent)),
             ..DeliveryCursor::new(id_ranges, shard, base, sent)
         }
+    }
+
+    /// Whether the acknowledged messages take a quarter of a pushed queue's limits. They count against those
+    /// limits until they are reported, so the caller must then report them at once.
+    pub(super) fn take_due_progress(&mut self, limits: &Limits) -> bool {
+        let (acknowledged, in_flight) = (self.progress.len() as u64, u64::from(self.window.in_flight()));
+        let Some(cache) = self.cache.as_mut().filter(|_| acknowledged > 0) else { return false };
+        let is_due = acknowledged >= u64::from(limits.queue_messages_max / 4)
+            || cache.unreported_bytes >= limits.queue_bytes_max / 4;
+        if is_due {
+            cache.unreported_bytes = cache.unreported_bytes / (acknowledged + in_flight) * in_flight;
+        }
+        is_due
     }
 }
 

@@ -46,11 +46,13 @@ pub(crate) struct QueueCache {
     /// The exclusive upper bound on the queue positions that may be sent. The shard leader raises
     /// it as the client's acknowledgements are committed.
     end: Position,
+    /// An estimate of the size of the sent messages whose delivery has not been reported to the shard.
+    pub(super) unreported_bytes: u64,
 }
 
 impl QueueCache {
     pub(crate) fn new(base: Position, sent_before: Position) -> Self {
-        QueueCache { first: base, items: VecDeque::new(), sent_before, end: base }
+        QueueCache { first: base, items: VecDeque::new(), sent_before, end: base, unreported_bytes: 0 }
     }
 
     /// Returns the first position that has not been received yet.
@@ -91,7 +93,10 @@ impl QueueCache {
 
     /// Evicts the items below `position`, which have been sent.
     pub(crate) fn evict_below(&mut self, position: Position) {
-        while self.first < position && self.items.pop_front().is_some() {
+        while self.first < position && let Some(item) = self.items.pop_front() {
+            if let Pushed::Message { message, .. } = item {
+                self.unreported_bytes += message.size();
+            }
             self.first = self.first.next();
         }
     }

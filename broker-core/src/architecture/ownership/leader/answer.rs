@@ -80,6 +80,7 @@ impl ShardLeader {
             Some(Stamp { producer: Producer::Shard(from), .. }) => self.confirm(from, state, out),
             None => {}
         }
+        self.push_retained_qos0(&entry.op, effects, state, out);
         for effect in effects.drain(..) {
             self.dispatch_effect(effect, state, gateway, out);
         }

@@ -9,7 +9,7 @@ use crate::base::ids::{Incarnation, NodeId};
 use crate::base::time::{Instant, WallTime};
 use crate::message::Message;
 use crate::shard::deadlines::TOMBSTONE_TTL;
-use crate::shard::{Attachment, Effect, GatewayId, Publish, ShardState};
+use crate::shard::{Attachment, Effect, GatewayId, Op, PeerOp, Publish, ShardState};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -59,6 +59,37 @@ impl ShardLeader {
                 out.push(OutgoingFrame { to, frame });
             }
             None => self.reconnect_buffer.keep(place, message, target, (state.time(), now)),
+        }
+    }
+
+    /// Sends the retained messages that `op` delivers with QoS 0 for a new subscription, and removes them
+    /// from `effects`. The gateway requests the session's queue only after the SUBACK, and the reconnect
+    /// buffer would drop most of them until then.
+    pub(super) fn push_retained_qos0(
+        &mut self,
+        op: &Op,
+        effects: &mut Vec<Effect>,
+        state: &ShardState,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        let (&Op::Subscribe { session, .. } | &Op::Peer(PeerOp::Route { attachment: session, .. })) = op else {
+            return;
+        };
+        // The gateway knows this connection, because it has routed the connection's SUBSCRIBE.
+        let participant = state.participant(session.incarnation).filter(|it| it.is_bound(session));
+        let Some(bound) = participant.and_then(|participant| participant.bound) else { return };
+        if self.reconnect_buffer.must_buffer(session.incarnation) {
+            return;
+        }
+        let is_own = |effect: &mut Effect| {
+            matches!(effect, Effect::Volatile { session: to, .. } if *to == session.incarnation)
+        };
+        for effect in effects.extract_if(.., is_own) {
+            let Effect::Volatile { message, retain, subscription_ids, .. } = effect else { continue };
+            let (shard, place, wall) = (self.shard, self.next_qos0_sequence(), state.time());
+            let targets = vec![VolatileTarget { session, retain, subscription_ids }];
+            let frame = Frame::VolatilePush { shard, place, wall, message, live: false, targets };
+            out.push(OutgoingFrame { to: bound.gateway.node, frame });
         }
     }
 
