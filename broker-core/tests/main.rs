@@ -19,5 +19,6 @@ mod recovery;
 mod scenarios;
 mod shard_key;
 mod shard_model;
+mod slow_links;
 mod testbed;
 mod topic_matching;

@@ -37,6 +37,8 @@ impl FeatureLevel {
     pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
     /// A leader confirms on request that it has pushed a session's queue.
     pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
+    /// Links carry large frames in chunks, and a leader renews a lease before the gateway's first request.
+    pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -1,6 +1,6 @@
-//! Encodes the outgoing messages of raft-rs.
+//! Encodes the outgoing messages of raft-rs, and keeps it from repeating those in transit.
 
-use super::convert::node_of;
+use super::convert::{node_of, raft_id};
 use super::group::RaftGroup;
 use super::wire::Wire;
 use crate::base::ids::{NodeId, Term};
@@ -9,6 +9,23 @@ use raft::SnapshotStatus;
 use raft::eraftpb::{Message, MessageType};
 
 impl RaftGroup {
+    /// Counts a heartbeat response for the leader's quorum check, without sending entries in return. Returns
+    /// false if `message` is anything else than such a response to this leader, and must be stepped.
+    pub(crate) fn note_responsive(&mut self, from: NodeId, message: &[u8]) -> bool {
+        let is_current = self.is_leader()
+            && matches!(Wire::decode(message), Ok(Wire::HeartbeatResponse { term, .. }) if term == self.term());
+        let Some(progress) = self.raw.raft.mut_prs().get_mut(raft_id(from)).filter(|_| is_current) else {
+            return false;
+        };
+        progress.recent_active = true;
+        true
+    }
+
+    /// Keeps a snapshot transfer to `to` from timing out.
+    pub(crate) fn extend_snapshot_deadline(&mut self, to: NodeId) {
+        self.sending.extend_deadline(to);
+    }
+
     /// Sends the messages that need not wait for fsync. Most are identical appends to each
     /// follower, which are encoded only once.
     pub(super) fn send_before_fsync(&mut self, messages: Vec<Message>, out: &mut Vec<(NodeId, Bytes)>) {

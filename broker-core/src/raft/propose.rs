@@ -68,7 +68,7 @@ impl RaftGroup {
         drop(self.raw.step(message));
     }
 
-    pub(super) fn uncommitted_bytes(&self) -> usize {
+    pub(crate) fn uncommitted_bytes(&self) -> usize {
         self.raw.raft.uncommitted_size() + self.proposals.bytes()
     }
 }

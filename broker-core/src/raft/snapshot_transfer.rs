@@ -103,6 +103,11 @@ impl SnapshotSender {
         silent
     }
 
+    /// Restarts the timeout of the transfer to `to`.
+    pub(super) fn extend_deadline(&mut self, to: NodeId) {
+        self.to.get_mut(&to).into_iter().for_each(|transfer| transfer.silent_ticks = 0);
+    }
+
     /// Aborts the transfer to `to`. True if there was one.
     pub(super) fn cancel(&mut self, to: NodeId) -> bool {
         self.to.remove(&to).is_some()

@@ -16,8 +16,11 @@ use serde::{Deserialize, Serialize};
 /// The format versions of [`Wire`].
 const VERSIONS: Versions = Versions(&[(2, FeatureLevel::FIRST)]);
 
-/// The variant index of [`Wire::HeartbeatResponse`], which postcard writes first.
+/// Variant indexes of [`Wire`], which postcard writes first.
+const APPEND: u8 = 0;
 const HEARTBEAT_RESPONSE: u8 = 3;
+const TAKE_OVER: u8 = 6;
+const PIECE: u8 = 7;
 
 /// A Raft message. The variant order is part of the format: add new variants at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,11 +54,17 @@ pub(crate) fn describe_message(bytes: &[u8]) -> Option<String> {
     Wire::decode(bytes).ok()?.describe()
 }
 
-/// Whether an encoded message may be delayed briefly, which holds only for heartbeat responses.
+/// Whether an encoded message is a heartbeat response, the only kind that may be delayed briefly.
 /// This runs for every outgoing message, so it reads only the variant index. Decoding would copy
 /// all entries of an append.
-pub(crate) fn may_wait(bytes: &[u8]) -> bool {
+pub(crate) fn is_heartbeat_response(bytes: &[u8]) -> bool {
     matches!(bytes, [_version, HEARTBEAT_RESPONSE, ..])
+}
+
+/// Whether an encoded message must follow the leader's earlier entries. All others may overtake them: a
+/// heartbeat commits only entries that its receiver has acknowledged.
+pub(crate) fn is_ordered(bytes: &[u8]) -> bool {
+    matches!(bytes, [_version, APPEND | TAKE_OVER | PIECE, ..])
 }
 
 /// A log position: an index and the term of its entry.
@@ -289,10 +298,18 @@ mod tests {
     fn only_heartbeat_responses_may_be_delayed() {
         for wire in one_of_each() {
             assert_eq!(
-                super::may_wait(&wire.encode()),
+                super::is_heartbeat_response(&wire.encode()),
                 matches!(wire, Wire::HeartbeatResponse { .. }),
                 "{wire:?}"
             );
+        }
+    }
+
+    #[test]
+    fn only_entries_snapshots_and_transfers_are_ordered() {
+        for wire in one_of_each() {
+            let is_ordered = matches!(wire, Wire::Append { .. } | Wire::Piece { .. } | Wire::TakeOver { .. });
+            assert_eq!(super::is_ordered(&wire.encode()), is_ordered, "{wire:?}");
         }
     }
 

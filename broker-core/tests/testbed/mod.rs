@@ -1,5 +1,6 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
+mod links;
 mod members;
 pub(crate) mod memory_disk;
 pub(crate) mod remote;
@@ -64,6 +65,7 @@ pub(crate) struct Testbed {
     pub(crate) delayed_from_bytes: usize,
     /// The node whose links are all down.
     isolated: Option<NodeId>,
+    pub(crate) links: links::SlowLinks,
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
@@ -113,6 +115,7 @@ impl Testbed {
             delayed: None,
             isolated: None,
             delayed_from_bytes: 0,
+            links: Default::default(),
             rewrite: |frame| frame,
             frame_count: 0,
             groups: GroupLimits::default(),
@@ -202,6 +205,7 @@ impl Testbed {
         while self.now < end {
             self.now = self.now + TICK;
             self.complete_slow_writes();
+            self.links.on_tick();
             self.nodes
                 .keys()
                 .copied()
@@ -217,6 +221,7 @@ impl Testbed {
         while let Some((from, to, frame)) = self.frames.pop_front() {
             if self.delayed == Some((from.0, to.0))
                 && (frame.len() >= self.delayed_from_bytes || !delayed.is_empty())
+                || !self.links.carries((from.0, to.0), frame.len())
             {
                 delayed.push_back((from, to, frame));
             } else if [from, to].iter().all(|end| self.nodes.contains_key(end) && self.isolated != Some(*end))
@@ -321,11 +326,17 @@ impl Testbed {
         self.connect_at(node.0, connect)
     }
 
-    pub(crate) fn connect_at(&mut self, node: u32, connect: Connect) -> (ConnId, ReasonCode, bool) {
+    /// Sends CONNECT without waiting for the answer.
+    pub(crate) fn open_at(&mut self, node: u32, connect: Connect) -> ConnId {
         let (conn, node) = (ConnId(self.received.len() as u64 + 1), NodeId(node));
         self.received.insert(conn, (node, Framer::new(1 << 24)));
         self.input(node, Input::ClientOpened { conn, peer: String::new() });
         self.send(conn, Packet::Connect(Box::new(connect)));
+        conn
+    }
+
+    pub(crate) fn connect_at(&mut self, node: u32, connect: Connect) -> (ConnId, ReasonCode, bool) {
+        let conn = self.open_at(node, connect);
         match self.next(conn) {
             Some(Packet::ConnAck(ack)) => (conn, ack.reason, ack.session_present),
             other => panic!("expected CONNACK, got {other:?}"),

@@ -35,6 +35,11 @@ impl Statuses {
     /// Handles the loss of a link. Both sides discard the other's status, so it must be sent again.
     pub(super) fn on_peer_down(&mut self, peer: NodeId) {
         self.received.remove(&peer);
+        self.resend();
+    }
+
+    /// Sends the status with the next heartbeat, even if it has not changed.
+    pub(super) fn resend(&mut self) {
         self.sent = None;
     }
 
@@ -75,7 +80,7 @@ impl Ownership {
         reported.max_by_key(|configuration| configuration.epoch)
     }
 
-    /// Handles a peer's status. Links keep the order of frames. So if the peer has announced itself
+    /// Handles a peer's status. No later frame overtakes a status. So if the peer has announced itself
     /// as a group's leader and its status no longer lists the group, it has stepped down.
     pub(super) fn on_status(&mut self, from: NodeId, status: Status) {
         for group in self.all_groups() {
@@ -99,12 +104,14 @@ impl Ownership {
             }
         });
         let is_reachable = |node: &NodeId| *node == self.node || members.contains_key(node);
+        let mut problems = self.disk_stalls.problems(self.node);
+        problems.extend(self.slow_members.problems(self.node));
         Health {
             node: self.node,
             members: members.keys().copied().collect_btree(),
             reachable: self.linked.iter().copied().filter(is_reachable).collect_btree(),
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
-            problems: self.disk_stalls.problems(self.node),
+            problems,
             closed: closed.map(str::to_owned),
             backlog: self.backlog_gauge.usage.clone(),
             ..Health::default()

@@ -1,5 +1,5 @@
 //! Planned leadership transfers: to a group's preferred leader, and away from a node that is
-//! stopping or whose disk is full or stalled.
+//! stopping, whose disk is full or stalled, or whose links are too slow.
 //!
 //! ```text
 //!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
@@ -52,7 +52,7 @@ pub(super) struct LeadershipTransfers {
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
     stop: Option<LeadershipHandoff>,
-    /// Set while the disk is full or stalled.
+    /// Set while the disk is full or stalled, or the links are too slow.
     disk_fault: Option<LeadershipHandoff>,
 }
 
@@ -127,9 +127,11 @@ impl Ownership {
     }
 
     /// Makes this node give up and avoid the leadership of every group that another member can
-    /// lead, if its disk is full or stalled. Otherwise restores normal behaviour.
+    /// lead, if its disk is full or stalled or its links are too slow. Otherwise restores normal behaviour.
     pub(super) fn update_leadership_avoidance(&mut self, now: Instant) {
-        let since = (self.disk_quota.is_short() || self.disk_stalls.is_stalled()).then_some(now);
+        let is_degraded =
+            self.disk_quota.is_short() || self.disk_stalls.is_stalled() || self.slow_members.is_slow();
+        let since = is_degraded.then_some(now);
         for group in self.groups() {
             self.group_mut(group)
                 .into_iter()
@@ -293,7 +295,9 @@ impl Ownership {
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
-            let eligible = linked && settled && self.group(*group)?.can_transfer_to(to);
+            // Behind a backlog the transfer would time out, and the group refuses proposals meanwhile.
+            let is_prompt = !self.links.has_backlog(to) && !self.slow_members.is_peer_slow(to);
+            let eligible = linked && settled && is_prompt && self.group(*group)?.can_transfer_to(to);
             (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
     }

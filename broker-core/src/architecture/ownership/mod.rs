@@ -59,6 +59,7 @@ pub use peer::frame::describe_frame;
 use peer::frame::{Frame, OutgoingFrame};
 use peer::handshake::PeerHandshake;
 use peer::heartbeats::Heartbeats;
+use peer::link::{Links, SlowMembers};
 use peer::piggyback::PiggybackQueue;
 use shard_client::ShardClient;
 use snapshot_encoding::SnapshotEncoders;
@@ -109,6 +110,9 @@ pub struct Ownership {
     /// leader. They are sent with the next heartbeats. Key: (leader, shard). Value: (term, sequence
     /// number of the last unlogged publish received from that leader).
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
+    /// The frames that wait for each link's window, and the chunks that have arrived.
+    links: Links,
+    slow_members: SlowMembers,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
@@ -228,6 +232,8 @@ impl Ownership {
         self.up.remove(&peer);
         self.update_linked();
         self.contacts.on_peer_down(peer);
+        self.links.on_peer_down(peer);
+        self.slow_members.on_peer_down(peer);
         self.piggyback.on_peer_down(peer);
         self.statuses.on_peer_down(peer);
         self.transfers.on_peer_down(peer);
@@ -267,6 +273,7 @@ impl Ownership {
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
         if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            self.extend_snapshot_deadlines(now);
             let level = self.directory.level();
             let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
             let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
@@ -287,6 +294,7 @@ impl Ownership {
             }
             self.report_founding_level(gateway);
             self.help_stalled_followers();
+            self.check_link_lag(elapsed.ticks, now, &mut out);
             self.check_disk_latency(elapsed.ticks, now, gateway, &mut out);
             self.balance(elapsed.ticks);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);

@@ -7,6 +7,7 @@ use super::cluster::{feature_levels, members};
 use super::health::Statuses;
 use super::leadership_transfer::LeadershipTransfers;
 use super::local_replicas::Replicas;
+use super::peer::link::{Links, SlowMembers};
 use super::peer::piggyback::PiggybackQueue;
 use super::shard_client::ShardClient;
 use super::snapshot_encoding::SnapshotEncoders;
@@ -180,6 +181,8 @@ impl Ownership {
             admin: super::cluster::admin::AdminRequests::default(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
+            links: Links::default(),
+            slow_members: SlowMembers::default(),
             piggyback: PiggybackQueue::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },

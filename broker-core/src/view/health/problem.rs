@@ -31,6 +31,12 @@ impl Problem {
                     kernel log. The node returns by itself when the disk recovers";
         Problem { node, kind: "disk_stalled".to_owned(), text: text.to_owned() }
     }
+
+    pub(crate) fn slow_links(node: NodeId) -> Self {
+        let text = "its links cannot carry the load, unlike those between the other members; check its \
+                    network. The node returns by itself when it has caught up";
+        Problem { node, kind: "links_too_slow".to_owned(), text: text.to_owned() }
+    }
 }
 
 impl fmt::Display for Problem {

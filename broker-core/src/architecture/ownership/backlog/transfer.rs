@@ -53,6 +53,12 @@ impl SegmentTransfers {
         !self.downloads.is_empty()
     }
 
+    /// Keeps waiting for `from`, because a part of a file has arrived. Its responses share one lane.
+    pub(in crate::architecture::ownership) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
+        let sources = self.downloads.values_mut().filter_map(|download| download.source.as_mut());
+        sources.filter(|(peer, _)| *peer == from).for_each(|(_, until)| *until = now + FETCH_TIMEOUT);
+    }
+
     pub(super) fn on_file_read(
         &mut self,
         id: SegmentId,

@@ -36,6 +36,13 @@ impl PendingRequests {
         })
     }
 
+    /// The sequence number up to which all requests are applied or proposed, given the last `applied` one.
+    pub(super) fn last_accepted(&self, gateway: GatewayId, applied: u64) -> u64 {
+        let backlog = self.0.get(&gateway);
+        let gapless = backlog.filter(|backlog| backlog.last.saturating_sub(backlog.run_len) <= applied);
+        gapless.map_or(applied, |backlog| backlog.last.max(applied))
+    }
+
     pub(super) fn on_proposed(&mut self, gateway: GatewayId, sequence: u64) {
         let backlog = self.0.entry(gateway).or_default();
         let continues_run = backlog.last.checked_add(1) == Some(sequence);
@@ -78,6 +85,13 @@ mod tests {
         assert_eq!(receive(&mut pending, 1..=101), 1);
         (0..101).for_each(|_| pending.on_applied(GatewayId::default()));
         assert!(pending.0.is_empty());
+    }
+
+    #[test]
+    fn requests_behind_a_gap_are_not_accepted() {
+        let mut pending = PendingRequests::default();
+        receive(&mut pending, 3..=5);
+        assert_eq!([1, 2, 7].map(|applied| pending.last_accepted(GatewayId::default(), applied)), [1, 5, 7]);
     }
 
     #[test]

@@ -25,6 +25,8 @@ const ALIVE_PERIOD: Duration = Duration::from_secs(4);
 /// Retransmission timeout for outbox entries. The destination shard's leader drops entries during a
 /// leadership transfer or under backpressure.
 const OUTBOX_RETRANSMIT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Up to this many uncommitted bytes, duplicates are cheap to replicate, and are left to the shard.
+const CHEAP_RESEND_BYTES_MAX: usize = 16 << 10;
 
 const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
 
@@ -35,13 +37,17 @@ impl ShardLeader {
         gateway: GatewayId,
         at: Instant,
         state: &ShardState,
+        group: &RaftGroup,
         now: Instant,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        // `last` is 0 if the shard has already dropped this gateway's state. The renewal is then
-        // not confirmed, so the lease expires at the gateway too.
-        let last = state.last_sequence(Producer::Gateway(gateway));
-        if last > 0 {
+        // `applied` is 0 if the shard has dropped this gateway's state, or if the first request is still on
+        // its way. An older gateway cannot tell which, so its lease must expire.
+        let applied = state.last_sequence(Producer::Gateway(gateway));
+        if applied > 0 || state.level() >= FeatureLevel::LINK_LANES {
+            // The gateway resends the requests after `last`.
+            let is_bulk = group.uncommitted_bytes() > CHEAP_RESEND_BYTES_MAX;
+            let last = if is_bulk { self.pending.last_accepted(gateway, applied) } else { applied };
             self.last_seen.insert(gateway, now);
             let frame = Frame::Renewed { shard: self.shard, gateway, at, last };
             out.push(OutgoingFrame { to: gateway.node, frame });

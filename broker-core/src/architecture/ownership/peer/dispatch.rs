@@ -1,9 +1,9 @@
 //! Sends frames to peers, and dispatches incoming frames to their handlers.
 
-use super::frame::BadFrame;
 use super::frame::push_batch::PushBatch;
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
-use super::frame_view::{frame_above_level, invalid_frame, rejected_raft_message, undecodable_frame};
+use super::frame_view::{frame_above_level, rejected_raft_message};
+use super::link::Lane;
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::replica::ShardReplica;
@@ -19,70 +19,12 @@ use crate::membership::{Directory, META};
 use crate::probe::Probe;
 use crate::raft::{RaftGroup, StepError};
 use crate::shard::UnloggedPublishId;
-use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// The frame buffer is reused only while its capacity is at most this many frames.
 const FRAME_BUFFER_CAPACITY_MAX: usize = 64;
 
 impl Ownership {
-    /// Handles a frame from a peer. An undecodable or invalid frame is logged and changes nothing.
-    /// Before the handshake is complete, all frames except those of the handshake are ignored.
-    pub fn on_peer_frame(&mut self, peer: NodeId, bytes: &Bytes, gateway: &mut Gateway) {
-        if self.up.contains(&peer) {
-            self.contacts.on_frame(peer, gateway.now());
-        }
-        match Frame::decode(self.max_level, bytes) {
-            Ok(Frame::Batch(frames)) => {
-                for bytes in &frames {
-                    self.on_decoded(peer, Frame::decode(self.max_level, bytes), bytes, gateway);
-                    // As between inputs, the effects of one frame must precede those of the next.
-                    crate::architecture::settle(self, gateway);
-                }
-            }
-            frame => self.on_decoded(peer, frame, bytes, gateway),
-        }
-    }
-
-    fn on_decoded(
-        &mut self,
-        peer: NodeId,
-        frame: Result<Frame, BadFrame>,
-        bytes: &Bytes,
-        gateway: &mut Gateway,
-    ) {
-        match frame {
-            Ok(Frame::Introduction(introduction, levels)) => {
-                self.on_introduction(peer, (introduction, levels), gateway);
-            }
-            Ok(Frame::OutOfLevel(level)) => {
-                gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
-            }
-            Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
-            Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway),
-            Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
-            Ok(_) if !self.up.contains(&peer) => {}
-            Ok(Frame::PushBatch(batch)) => {
-                match batch
-                    .split()
-                    .filter(|frames| frames.iter().all(|frame| frame.is_valid(peer, self.placement)))
-                {
-                    Some(frames) => frames.into_iter().for_each(|frame| self.on_frame(peer, frame, gateway)),
-                    None => gateway.event(Event::PeerFrameRefused { peer }),
-                }
-            }
-            Ok(frame) if frame.is_valid(peer, self.placement) => self.on_frame(peer, frame, gateway),
-            frame => {
-                probe!(match &frame {
-                    Ok(frame) => invalid_frame(peer, frame),
-                    Err(_) =>
-                        undecodable_frame(peer, bytes, self.max_level, self.peer_levels.get(&peer).copied()),
-                });
-                gateway.event(Event::PeerFrameRefused { peer });
-            }
-        }
-    }
-
     /// Takes the reusable buffer for outgoing frames.
     pub(in crate::architecture::ownership) fn take_frame_buffer(&mut self) -> Vec<OutgoingFrame> {
         std::mem::take(&mut self.frame_buffer)
@@ -127,14 +69,14 @@ impl Ownership {
             } else if self.up.contains(to) && merges_pushes {
                 by_peer.entry(*to).or_default().push(frame);
             } else if self.up.contains(to) {
-                self.piggyback.send(*to, frame, gateway);
+                self.transmit(*to, frame, gateway);
             }
         }
         for (to, frames) in by_peer {
             let mut rest = &frames[..];
             while let Some(first) = rest.first() {
                 let (count, batch) = PushBatch::merge(rest).unzip();
-                self.piggyback.send(to, batch.as_ref().unwrap_or(first), gateway);
+                self.transmit(to, batch.as_ref().unwrap_or(first), gateway);
                 rest = &rest[count.unwrap_or(1)..];
             }
         }
@@ -155,6 +97,7 @@ impl Ownership {
         let (now, wall) = (gateway.now(), gateway.wall());
         match frame {
             Frame::Raft { shard, message } if !self.admit_raft_message(shard, &message) => {}
+            Frame::Raft { shard, message } if self.absorb_heartbeat_response(from, shard, &message, now) => {}
             Frame::Disk(status) => self.on_disk_status(from, status, now),
             Frame::Raft { shard, message } => {
                 let taken = match shard {
@@ -295,7 +238,7 @@ impl Ownership {
                 };
                 out.push(OutgoingFrame { to, frame });
             }
-            // Confirm at once: links are ordered, so the gateway has already handled the leader's
+            // Confirm at once: lanes are ordered, so the gateway has already handled the leader's
             // earlier QoS 0 messages and sent the undeliverable ones back.
             Frame::Recall { shard, session } => {
                 out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
@@ -309,7 +252,8 @@ impl Ownership {
             Frame::Evicted { session } => self.shard_client.evict(session, gateway),
             Frame::Yield { session } => self.shard_client.on_yield(session, from, gateway),
             Frame::Renewed { shard, gateway: addressee, at, last } => {
-                self.shard_client.on_renewed(shard, addressee, at, last);
+                let has_overtaken = self.links.was_in_transit(from, Lane::ToLeader(shard), at);
+                self.shard_client.on_renewed(shard, addressee, (at, now), last, has_overtaken);
                 if addressee.life == self.log.boot_epoch() {
                     self.piggyback.pacer.on_round_trip(from, now.saturating_since(at));
                 }
@@ -471,7 +415,7 @@ impl Ownership {
                 leader.on_not_vouched(term, gateway, &numbers);
             }
             Frame::Holds { sessions, .. } => leader.on_holds(from, sessions, state, out),
-            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, now, out),
+            Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, now, out),
             Frame::AskSession { client_id, .. } => {
                 let query = SessionQuery { client_id, claim: None };
                 leader.on_ask_session(from, query, state, &self.linked, now, out);

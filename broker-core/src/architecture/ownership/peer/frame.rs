@@ -6,6 +6,7 @@
 pub(super) mod push_batch;
 
 use super::admin_frame::AdminFrame;
+use super::link::LinkFrame;
 use super::segment_frame::SegmentFrame;
 use super::status::{DiskLatency, DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;
@@ -101,7 +102,7 @@ pub(in crate::architecture::ownership) enum Frame {
     Holds { shard: ShardId, sessions: Vec<Attachment> },
     /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
     Renew { shard: ShardId, gateway: GatewayId, at: Instant },
-    /// The leader confirms a lease renewal. It has applied the gateway's requests up to `last`.
+    /// The leader confirms a lease renewal. It has applied or proposed the requests up to `last`.
     Renewed { shard: ShardId, gateway: GatewayId, at: Instant, last: u64 },
     /// An operation from the outbox of shard `from`, for the leader of shard `to`.
     Forward { from: ShardId, to: ShardId, sequence: u64, op: PeerOp },
@@ -188,7 +189,7 @@ pub(in crate::architecture::ownership) enum Frame {
         from: Vec<(GatewayId, u64)>,
         messages: Vec<UnloggedMessage>,
     },
-    /// Asks the receiver to confirm that the sender leads the shard in `term`. Links are ordered,
+    /// Asks the receiver to confirm that the sender leads the shard in `term`. Lanes are ordered,
     /// so a confirmation also acknowledges the messages sent earlier in `PassPush` frames, up to
     /// sequence number `upto`.
     Follows { shard: ShardId, term: u64, upto: u64 },
@@ -259,6 +260,8 @@ pub(in crate::architecture::ownership) enum Frame {
     FlushFeed { shard: ShardId, session: Attachment },
     /// The leader has pushed all of the session's queue that the send window allows.
     FeedFlushed { shard: ShardId, session: Attachment },
+    /// A chunk of a large frame, or the link's flow control.
+    Link(LinkFrame),
 }
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
@@ -414,6 +417,7 @@ impl Frame {
                 FeatureLevel::FOURTH
             }
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
+            Frame::Link(_) => FeatureLevel::LINK_LANES,
             _ => FeatureLevel::FIRST,
         }
     }

@@ -27,10 +27,15 @@ impl PiggybackQueue {
         gateway: &mut Gateway,
     ) {
         let bytes = frame.encode();
-        if matches!(frame, Frame::Raft { message, .. } if raft::may_wait(message)) {
+        if matches!(frame, Frame::Raft { message, .. } if raft::is_heartbeat_response(message)) {
             self.deferred.entry(to).or_default().push(bytes);
-            return;
+        } else {
+            self.send_encoded(to, bytes, gateway);
         }
+    }
+
+    /// Sends the peer's deferred frames, then the encoded frame `bytes`.
+    pub(super) fn send_encoded(&mut self, to: NodeId, bytes: Bytes, gateway: &mut Gateway) {
         if !self.deferred.is_empty() {
             self.send_to(to, gateway);
         }

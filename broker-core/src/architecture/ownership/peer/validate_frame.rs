@@ -1,6 +1,7 @@
 //! Validates frames from peers before they are handled, because the sender may be faulty.
 
 use super::frame::{Frame, VolatileTarget};
+use super::link::LinkFrame;
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::membership::{META, Placement};
@@ -87,7 +88,9 @@ impl Frame {
             Frame::StillLeads { shards, .. } => are_shards(*shards),
             Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
             Frame::Directory(directory) => is_valid_directory(directory),
+            Frame::Link(LinkFrame::Chunk { lane, .. }) => lane.is_valid(placement),
             Frame::Cluster(_)
+            | Frame::Link(_)
             | Frame::AskSessionInTerm { .. }
             | Frame::Admin(_)
             | Frame::Segment(_)

@@ -18,18 +18,26 @@ use std::collections::BTreeSet;
 const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 
 impl ShardClient {
-    /// Handles a leader's confirmation of a lease renewal.
+    /// Handles a leader's confirmation of the lease renewal that was sent at `at`. `has_overtaken` says
+    /// whether the renewal may have reached the leader before earlier requests.
     pub(in crate::architecture::ownership) fn on_renewed(
         &mut self,
         shard: ShardId,
         from: GatewayId,
-        at: Instant,
+        (at, now): (Instant, Instant),
         last: u64,
+        has_overtaken: bool,
     ) {
         let stream = self.stream(shard);
-        if stream.gateway == from {
+        // A leader also confirms a stream that it has no state for. The shard cannot have dropped that state
+        // while the lease was valid, so a valid lease proves that the first request is still on its way.
+        let is_trusted = match stream.applied {
+            0 => stream.used_since.max(stream.renewed_at).is_some_and(|since| now <= since + GATEWAY_LEASE),
+            _ => last > 0,
+        };
+        if stream.gateway == from && is_trusted && (last > 0 || stream.requests.answered() == 1) {
             stream.renewed_at = stream.renewed_at.max(Some(at));
-            stream.note_applied(last);
+            stream.note_applied(last, has_overtaken);
         }
     }
 

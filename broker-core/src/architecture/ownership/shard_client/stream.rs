@@ -145,9 +145,9 @@ impl RequestStream {
     /// Records that the leader has applied the requests up to sequence number `last`. If `last` has
     /// not advanced since the previous lease renewal, the later requests are resent, because a
     /// leader may drop requests during a leadership transfer or under backpressure. The shard
-    /// deduplicates by sequence number.
-    pub(super) fn note_applied(&mut self, last: u64) {
-        if last == self.applied {
+    /// deduplicates by sequence number. Requests that were `in_transit` are not resent.
+    pub(super) fn note_applied(&mut self, last: u64, in_transit: bool) {
+        if last == self.applied && !in_transit {
             self.requests.resend_from(last + 1);
         }
         self.applied = last;

@@ -24,6 +24,8 @@ const UNLOGGED_BACKOFF: Duration = Duration::from_secs(10);
 /// leader's shorter timeout triggers the retry. This one is needed when a subscriber gateway
 /// answers on the leader's behalf and that answer is lost.
 const UNLOGGED_TIMEOUT: Duration = Duration::from_secs(2);
+/// Larger messages are logged. On a slow link they would time out, and then travel a second time.
+const UNLOGGED_BYTES_MAX: u64 = 512 << 10;
 
 impl ShardClient {
     /// Sends a connection's oldest queued publish, which must be for `shard`. Returns false if the
@@ -39,7 +41,8 @@ impl ShardClient {
         let skips_log = |held: &HeldPublish| {
             let message = &held.publish.message;
             let is_first = held.unlogged_id.is_none() && held.publish.inbound.is_none();
-            may_skip_log && is_first && message.qos > QoS::AtMostOnce && !message.retain
+            let is_small = message.size() <= UNLOGGED_BYTES_MAX;
+            may_skip_log && is_first && is_small && message.qos > QoS::AtMostOnce && !message.retain
         };
         let is_next = |held: &mut HeldPublish| if skips_log(held) { logged == 0 } else { unlogged == 0 };
         let Some(held) = client.held.pop_front_if(is_next) else { return false };

@@ -122,8 +122,9 @@ section! {
         /// changes the count later.
         #[serde(default = "default_replicas")]
         pub replicas: u8,
-        /// Maximum bytes queued for sending to one member. Above this limit the connection is
-        /// closed, and data that is still needed is resent after reconnecting.
+        /// Maximum bytes queued at the socket to one member. Above this limit the connection is
+        /// closed, and data that is still needed is resent after reconnecting. Up to 256 MiB more
+        /// can wait for a slow link.
         #[serde(default = "default_queue_bytes_max")]
         pub queue_bytes_max: u64,
     }

@@ -62,6 +62,10 @@ impl PushBatch {
         (batch.queues.len() > 1).then(|| (batch.queues.len(), Frame::PushBatch(Box::new(batch))))
     }
 
+    pub(in crate::architecture::ownership) fn shard(&self) -> ShardId {
+        self.shard
+    }
+
     fn added_bytes(&self, item: &Pushed) -> u64 {
         let Pushed::Message { queued, message } = item else { return ITEM_BYTES };
         let group = queued.group.as_ref().map_or(0, |group| group.as_str().len() as u64);

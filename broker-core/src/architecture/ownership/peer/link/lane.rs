@@ -1,0 +1,119 @@
+//! Assigns frames to lanes. Frames keep their order only within a lane.
+
+use crate::architecture::ownership::peer::admin_frame::AdminFrame;
+use crate::architecture::ownership::peer::frame::Frame;
+use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
+use crate::base::ids::ShardId;
+use crate::membership::{META, Placement};
+use crate::raft;
+use serde::{Deserialize, Serialize};
+
+/// An ordered stream within a link. The variant order is part of the wire format.
+///
+/// The protocol relies on no order between lanes, because their frames can take different links: two shards
+/// may have different leaders, and a gateway need not be on the node of the leader or of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) enum Lane {
+    /// The appends and snapshots of a Raft group.
+    Log(ShardId),
+    /// The requests of gateways and other shards.
+    ToLeader(ShardId),
+    /// Answers and pushes. For the meta group, also the directory.
+    FromLeader(ShardId),
+    /// Message segments and the chunks of a backup.
+    Files,
+}
+
+impl Lane {
+    pub(in crate::architecture::ownership) fn is_valid(self, placement: Placement) -> bool {
+        match self {
+            Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
+                group.0 < placement.shards() || group == META
+            }
+            Lane::Files => true,
+        }
+    }
+}
+
+impl Frame {
+    /// `None` for a control frame, which is small and overtakes all queued frames.
+    pub(super) fn lane(&self, placement: Placement) -> Option<Lane> {
+        Some(match self {
+            Frame::Raft { shard, message } => return raft::is_ordered(message).then_some(Lane::Log(*shard)),
+            Frame::Segment(frame) => {
+                return (!matches!(**frame, SegmentFrame::Fetch(..))).then_some(Lane::Files);
+            }
+            Frame::Admin(frame) => match &**frame {
+                AdminFrame::ChangeSettings { .. } | AdminFrame::Export { .. } => Lane::ToLeader(META),
+                AdminFrame::SettingsChanged { .. } => Lane::FromLeader(META),
+                AdminFrame::Exchanges { session, .. } => Lane::FromLeader(session.incarnation.shard()),
+                AdminFrame::Exported { .. } => Lane::Files,
+            },
+            Frame::Request { shard, .. }
+            | Frame::Feed { shard, .. }
+            | Frame::FlushFeed { shard, .. }
+            | Frame::HubFeed { shard, .. }
+            | Frame::Volatile { shard, .. }
+            | Frame::VolatileInTerm { shard, .. }
+            | Frame::Returned { shard, .. }
+            | Frame::Recalled { shard, .. }
+            | Frame::Holds { shard, .. }
+            | Frame::AskSession { shard, .. }
+            | Frame::AskSessionAs { shard, .. }
+            | Frame::Pass { shard, .. }
+            | Frame::Following { shard, .. }
+            | Frame::NotVouched { shard, .. }
+            | Frame::Forward { to: shard, .. } => Lane::ToLeader(*shard),
+            Frame::AskSessionInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
+            Frame::Yielded { session } => Lane::ToLeader(session.incarnation.shard()),
+            Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
+            // `Leads` must follow the sender's pushes of earlier terms, which the gateway drops.
+            Frame::Leads { shard, .. }
+            | Frame::Answer { shard, .. }
+            | Frame::FeedStart { shard, .. }
+            | Frame::FeedFlushed { shard, .. }
+            | Frame::Push { shard, .. }
+            | Frame::HubPush { shard, .. }
+            | Frame::HubPushAgain { shard, .. }
+            | Frame::VolatilePush { shard, .. }
+            | Frame::VolatilePushFrom { shard, .. }
+            | Frame::Recall { shard, .. }
+            | Frame::SessionIs { shard, .. }
+            | Frame::SessionIsTo { shard, .. }
+            | Frame::Passed { shard, .. }
+            | Frame::PassPush { shard, .. }
+            | Frame::Follows { shard, .. }
+            | Frame::Vouch { shard, .. }
+            | Frame::Confirmed { to: shard, .. } => Lane::FromLeader(*shard),
+            Frame::PushBatch(batch) => Lane::FromLeader(batch.shard()),
+            Frame::Evicted { session } | Frame::Yield { session } => {
+                Lane::FromLeader(session.incarnation.shard())
+            }
+            Frame::Directory(_) | Frame::Cluster(_) | Frame::Changed { .. } => Lane::FromLeader(META),
+            Frame::StillLeads { .. }
+            | Frame::Renew { .. }
+            | Frame::Renewed { .. }
+            | Frame::Status(_)
+            | Frame::Disk(_)
+            | Frame::DiskLatency(_)
+            | Frame::Introduction(..)
+            | Frame::Stranger(_)
+            | Frame::OutOfLevel(_)
+            | Frame::Identity(_)
+            | Frame::ShardKey(_)
+            | Frame::Batch(_)
+            | Frame::Link(_) => return None,
+        })
+    }
+
+    /// Whether a timer repeats this frame byte for byte, so that a copy adds nothing while the original
+    /// waits.
+    pub(super) fn is_repeated_verbatim(&self) -> bool {
+        match self {
+            Frame::Forward { .. } => true,
+            Frame::Admin(frame) => matches!(**frame, AdminFrame::ChangeSettings { .. }),
+            Frame::Segment(frame) => matches!(**frame, SegmentFrame::File(..)),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Multiplexes a link, so that bulk data delays neither heartbeats nor the traffic of other shards.
+//!
+//! ```text
+//!   control frames ───────────────────────────────────────────┐
+//!   lane 1 ─► queue ─┐                                        ├─► piggyback ─► pacer ─► driver
+//!   lane 2 ─► queue ─┴─► round robin, in chunks ─► window ────┘
+//! ```
+//! While the window is open, a small frame passes unchanged. A timeout cannot tell a slow link from a lost
+//! frame, so the protocols ask this module whether their frames are still in transit before they resend.
+
+mod lane;
+mod reassembly;
+mod sender;
+mod slow_member;
+#[cfg(test)]
+mod tests;
+mod window;
+
+pub(in crate::architecture::ownership) use lane::Lane;
+pub(in crate::architecture::ownership) use slow_member::SlowMembers;
+
+use super::frame::{BadFrame, Frame};
+use crate::architecture::ownership::Ownership;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use crate::base::time::{Duration, Instant};
+use crate::gateway::Gateway;
+use crate::raft;
+use bytes::Bytes;
+use reassembly::Reassembly;
+use sender::LinkSender;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The time that a follower gets to respond to entries or a snapshot piece after their arrival.
+const RESPONSE_GRACE: Duration = Duration::from_millis(400);
+
+/// The content of `Frame::Link`. The variant order is part of the wire format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) enum LinkFrame {
+    /// The next part of an encoded frame.
+    Chunk { lane: Lane, is_last: bool, bytes: Bytes },
+    /// Asks for an `Ack` with this offset of the sender's window.
+    AckRequest(u64),
+    /// All frames before the `AckRequest` with this offset have arrived.
+    Ack(u64),
+    /// The sender leads a group whose entries queue only for the receiver.
+    Lagging,
+    /// Whether the sender has given up leading because of its links.
+    Slow(bool),
+}
+
+impl LinkFrame {
+    fn encode(self) -> Bytes {
+        Frame::Link(self).encode()
+    }
+}
+
+/// The state of each link that has completed its handshake.
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct Links(BTreeMap<NodeId, Link>);
+
+#[derive(Debug, Default)]
+struct Link {
+    sender: LinkSender,
+    reassembly: Reassembly,
+}
+
+impl Links {
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+        self.0.remove(&peer);
+    }
+
+    /// Whether frames for `peer` wait for the window.
+    pub(in crate::architecture::ownership) fn has_backlog(&self, peer: NodeId) -> bool {
+        self.0.get(&peer).is_some_and(|link| link.sender.has_backlog())
+    }
+
+    /// Whether a control frame that was sent to `peer` at `since` or later may have overtaken a frame of
+    /// `lane`.
+    pub(super) fn was_in_transit(&self, peer: NodeId, lane: Lane, since: Instant) -> bool {
+        self.0.get(&peer).is_some_and(|link| link.sender.was_in_transit(lane, since))
+    }
+}
+
+impl Ownership {
+    /// Sends a frame to a linked peer.
+    pub(super) fn transmit(&mut self, to: NodeId, frame: &Frame, gateway: &mut Gateway) {
+        let has_lanes = self.directory.level() >= FeatureLevel::LINK_LANES;
+        let Some(lane) = frame.lane(self.placement).filter(|_| has_lanes) else {
+            return self.piggyback.send(to, frame, gateway);
+        };
+        let (sender, now) = (&mut self.links.0.entry(to).or_default().sender, gateway.now());
+        // Lease renewals overtake the lane, so no expiry would fence the connection in time. The copy in the
+        // lane is still needed, in case the answer to the connection's attach is queued too.
+        if matches!(frame, Frame::Evicted { .. }) && sender.is_queueing(lane) {
+            self.piggyback.send(to, frame, gateway);
+        }
+        let out = &mut |bytes| self.piggyback.send_encoded(to, bytes, gateway);
+        sender.send(lane, frame.encode(), frame.is_repeated_verbatim(), now, out);
+    }
+
+    /// Handles a valid `Frame::Link`, and returns the encoded frame that it completes.
+    ///
+    /// # Errors
+    /// If the frame contradicts the state of the link.
+    pub(super) fn on_link_frame(
+        &mut self,
+        from: NodeId,
+        frame: LinkFrame,
+        gateway: &mut Gateway,
+    ) -> Result<Option<Bytes>, BadFrame> {
+        let (link, now) = (self.links.0.entry(from).or_default(), gateway.now());
+        let out = &mut |bytes| self.piggyback.send_encoded(from, bytes, gateway);
+        match frame {
+            LinkFrame::Chunk { lane, is_last, bytes } => {
+                if lane == Lane::Files {
+                    self.segment_transfers.extend_deadlines(from, now);
+                }
+                return link.reassembly.add(lane, bytes, is_last);
+            }
+            LinkFrame::Lagging => self.slow_members.on_lagging(now),
+            LinkFrame::Slow(is_slow) => self.slow_members.on_report(from, is_slow),
+            LinkFrame::AckRequest(offset) => out(LinkFrame::Ack(offset).encode()),
+            LinkFrame::Ack(offset) => {
+                // The last status may have overtaken a `Leads` frame that leaves the queue now.
+                if link.sender.has_backlog() {
+                    self.statuses.resend();
+                }
+                if !link.sender.on_ack(offset, now, out) {
+                    return Err(BadFrame);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Handles a Raft message if it is a heartbeat response from a follower whose entries are still in
+    /// transit. raft-rs would take those entries for lost, and send them again with each heartbeat.
+    pub(super) fn absorb_heartbeat_response(
+        &mut self,
+        from: NodeId,
+        group: ShardId,
+        message: &[u8],
+        now: Instant,
+    ) -> bool {
+        raft::is_heartbeat_response(message)
+            && self.links.was_in_transit(from, Lane::Log(group), grace_start(now))
+            && self.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
+    }
+
+    /// Called each tick. Keeps the snapshot transfers whose pieces are still in transit from timing out.
+    pub(in crate::architecture::ownership) fn extend_snapshot_deadlines(&mut self, now: Instant) {
+        let in_transit = self.links.0.iter().flat_map(|(peer, link)| {
+            link.sender.lanes_in_transit(grace_start(now)).map(move |lane| (*peer, lane))
+        });
+        for (peer, lane) in in_transit.collect::<Vec<_>>() {
+            if let Lane::Log(group) = lane
+                && let Some(group) = self.group_mut(group)
+            {
+                group.extend_snapshot_deadline(peer);
+            }
+        }
+    }
+}
+
+fn grace_start(now: Instant) -> Instant {
+    Instant::from_nanos(now.as_nanos().saturating_sub(RESPONSE_GRACE.as_nanos() as u64))
+}

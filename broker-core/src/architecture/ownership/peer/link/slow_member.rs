@@ -1,0 +1,134 @@
+//! Detects a member whose links cannot carry the load, while those between the other members can.
+//!
+//! Heartbeats overtake bulk data, so no election replaces such a member, and it must give up its leaderships.
+//! A leader sends the same entries to all followers, which compares their links without extra traffic:
+//!
+//! ```text
+//!   leader: entries queue for one follower, not for a majority ── Lagging ──► follower ── Slow ──► all
+//! ```
+//! Equally slow links move no leadership. Nor does a single slow link whose ends blame each other.
+
+use super::LinkFrame;
+use crate::architecture::ownership::Ownership;
+use crate::architecture::ownership::peer::frame::{Frame, OutgoingFrame};
+use crate::base::ids::NodeId;
+use crate::base::time::{Duration, Instant};
+use crate::raft::Role;
+use crate::view::health::Problem;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time for which entries must queue without a break.
+const LAG_TICKS: u32 = 50;
+/// They must have queued this many times as long as those for a majority.
+const LAG_FACTOR: u32 = 4;
+/// The time for which a verdict outlasts its cause.
+const HOLD: Duration = Duration::from_secs(10);
+/// The time after which a slow member stops waiting for leadership transfers, which queue behind its entries.
+const STEP_DOWN_AFTER: Duration = Duration::from_secs(2);
+
+#[derive(Debug, Default)]
+pub(in crate::architecture::ownership) struct SlowMembers {
+    lags: BTreeMap<NodeId, Lag>,
+    /// Until when a leader's `Lagging` counts against this node.
+    blamed_until: Instant,
+    /// Until when this node counts as fast, because it has seen a follower lag behind its other links.
+    blaming_until: Instant,
+    slow_since: Option<Instant>,
+    /// The peers that have reported themselves as slow.
+    received: BTreeSet<NodeId>,
+    /// The peers that know this node to be slow.
+    sent: BTreeSet<NodeId>,
+}
+
+/// The ticks for which entries have queued for one follower, and those in which they queued for a majority
+/// too.
+#[derive(Debug, Default)]
+struct Lag {
+    ticks: u32,
+    shared_ticks: u32,
+}
+
+impl SlowMembers {
+    pub(in crate::architecture::ownership) fn is_slow(&self) -> bool {
+        self.slow_since.is_some()
+    }
+
+    pub(in crate::architecture::ownership) fn is_peer_slow(&self, peer: NodeId) -> bool {
+        self.received.contains(&peer)
+    }
+
+    /// A problem for each slow member. `own` is this node.
+    pub(in crate::architecture::ownership) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
+        self.received.iter().copied().chain(self.is_slow().then_some(own)).map(Problem::slow_links)
+    }
+
+    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+        self.lags.remove(&peer);
+        self.received.remove(&peer);
+        self.sent.remove(&peer);
+    }
+
+    pub(super) fn on_lagging(&mut self, now: Instant) {
+        self.blamed_until = now + HOLD;
+    }
+
+    pub(super) fn on_report(&mut self, peer: NodeId, is_slow: bool) {
+        set(&mut self.received, peer, is_slow);
+    }
+}
+
+impl Ownership {
+    /// Called each tick. Judges the links to this node's followers, and acts on the verdicts of its leaders.
+    pub(in crate::architecture::ownership) fn check_link_lag(
+        &mut self,
+        ticks: u32,
+        now: Instant,
+        out: &mut Vec<OutgoingFrame>,
+    ) {
+        self.blame_lagging_followers(ticks, now, out);
+        let members = &mut self.slow_members;
+        let is_slow = now < members.blamed_until && now >= members.blaming_until;
+        for &to in &self.up {
+            if set(&mut members.sent, to, is_slow) {
+                out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Slow(is_slow)) });
+            }
+        }
+        if is_slow != members.is_slow() {
+            members.slow_since = is_slow.then_some(now);
+            self.update_leadership_avoidance(now);
+        }
+        if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER)
+            && self.up.iter().any(|peer| self.links.has_backlog(*peer))
+        {
+            self.step_down();
+        }
+    }
+
+    fn blame_lagging_followers(&mut self, ticks: u32, now: Instant, out: &mut Vec<OutgoingFrame>) {
+        let mut before = std::mem::take(&mut self.slow_members.lags);
+        for (&to, link) in &self.links.0 {
+            let groups = link.sender.lagging_logs().filter_map(|group| self.group(group));
+            let keeps_up =
+                |voter| voter == self.node || (self.up.contains(&voter) && !self.links.has_backlog(voter));
+            let led = groups.filter(|group| matches!(group.role(), Role::Leader { .. }));
+            let Some(is_alone) = led.map(|group| group.members().is_majority(keeps_up)).max() else {
+                continue;
+            };
+            let mut lag = before.remove(&to).unwrap_or_default();
+            if link.sender.is_slow(now) {
+                lag.ticks += ticks;
+                lag.shared_ticks += if is_alone { 0 } else { ticks };
+                if lag.ticks >= LAG_TICKS.max(LAG_FACTOR * lag.shared_ticks) && !self.slow_members.is_slow() {
+                    self.slow_members.blaming_until = now + HOLD;
+                    out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Lagging) });
+                }
+            }
+            self.slow_members.lags.insert(to, lag);
+        }
+    }
+}
+
+/// Adds or removes `node`, and returns whether that changed the set.
+fn set(nodes: &mut BTreeSet<NodeId>, node: NodeId, is_member: bool) -> bool {
+    if is_member { nodes.insert(node) } else { nodes.remove(&node) }
+}
