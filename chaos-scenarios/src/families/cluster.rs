@@ -22,7 +22,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 67] = [
+const OWN: [ScenarioFamily; 69] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -90,6 +90,8 @@ const OWN: [ScenarioFamily; 67] = [
     clients::clean_crowd::FAMILY,
     clients::presence::FAMILY,
     clients::sleeping_devices::FAMILY,
+    failover::narrow_links::ALL_LINKS,
+    failover::narrow_links::ONE_MEMBER,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

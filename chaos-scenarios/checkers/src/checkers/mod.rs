@@ -202,6 +202,9 @@ pub const ALL: &[Checker] = &[
     timing::disks::STALL_HANDLED_IN_TIME,
     timing::presence::PRESENCE_CURRENT,
     timing::packet_order::PACKET_ORDER,
+    timing::narrow_links::ISOLATED,
+    timing::narrow_links::SERVED_ON_NARROW_LINKS,
+    timing::narrow_links::NARROW_MEMBER_HANDLED,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

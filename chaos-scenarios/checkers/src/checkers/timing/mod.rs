@@ -10,6 +10,7 @@ pub(super) mod elections;
 pub(super) mod presence;
 mod groups;
 pub(super) mod packet_order;
+pub(super) mod narrow_links;
 pub(super) mod requests;
 #[cfg(test)]
 mod tests;

@@ -190,7 +190,7 @@ fn published_topic(model: &Model<'_>, place: usize) -> Option<TopicName> {
 
 /// The shards that a PUBLISH may wait for: those of its session, and of all publishes so far on its
 /// connection. `None` if its packet identifier may be in use in any shard.
-fn publish_shards(
+pub(super) fn publish_shards(
     model: &Model<'_>,
     availability: &Availability,
     conn: &Conn<'_>,

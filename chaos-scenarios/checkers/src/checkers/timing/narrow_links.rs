@@ -1,0 +1,230 @@
+//! Bulk data on narrow links delays only the shards that it passes through.
+
+use super::requests::publish_shards;
+use super::{if_exact, seconds, served_until};
+use crate::checkers::{Checker, Violation};
+use crate::model::availability::{Availability, Interval, deadline};
+use crate::model::requests::{self, RequestKind};
+use crate::model::{Conn, Model};
+use broker_core::codec::ReasonCode;
+use broker_core::event::Event;
+use broker_core::ids::{NodeId, ShardId};
+use broker_core::time::{Duration, Instant};
+use broker_core::{FeatureLevel, TopicName};
+use sim::history::{Packet, What};
+use sim::scenario::{Architecture, FaultKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Exemptions:
+/// - Other engines than the simulator, and clusters below feature level 4.
+/// - Runs with any other fault, or with a link below 1 Mbit/s. Checker 52 judges those without a fault.
+pub(in crate::checkers) const ISOLATED: Checker = Checker {
+    number: 80,
+    name: "Isolated",
+    statement: "on narrow links, no message or burst makes a node close a connection as unavailable; checkers 1 and 2 require that no message is lost",
+    clause: "ours",
+    check: |model| if_exact(model, |_| narrowest_rate(model).and_then(|_| lost_connection(model))),
+};
+
+/// Exemptions:
+/// - Those of checker 80.
+/// - A shard orders its requests, so they wait for its bulk data. The bound begins when the narrowest link
+///   could have carried all messages so far as a request, an append, a resend to a new leader and a push for
+///   each subscriber. This applies only to shards that got more than 64 KiB since that link was last idle.
+/// - The bound restarts at the answer to an earlier request of the connection.
+pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
+    number: 81,
+    name: "ServedOnNarrowLinks",
+    statement: "on narrow links, a PUBLISH is answered at most 4 s later than on fast ones, whatever other shards transfer",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |availability| {
+            let periods = busy_periods(&loads(model, availability), narrowest_rate(model)?);
+            let late =
+                model.conns.values().filter_map(|conn| late_publish(model, availability, &periods, conn));
+            late.min_by_key(|violation| violation.at)
+        })
+    },
+};
+
+/// Exemptions:
+/// - Those of checker 80, and clusters with fewer than three members or in which a member lacks a replica.
+/// - Runs in which the narrow links are not exactly those of one member, with one rate of at most 20 Mbit/s.
+/// - Only the messages that other members both receive and lead count as load. Nothing else compares the
+///   member's links with better ones.
+pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
+    number: 82,
+    name: "NarrowMemberHandled",
+    statement: "10 s after a leader has 7 s of entries for the only member with narrow links, that member leads no group, and every member reports its problem; checker 69 then requires timely answers at the others",
+    clause: "ours",
+    check: |model| if_exact(model, |availability| unhandled_member(model, availability)),
+};
+
+const OVERLOAD: Duration = Duration::from_secs(7);
+const HANDLING: Duration = Duration::from_secs(10);
+/// 1 Mbit/s.
+const BYTES_PER_MS_MIN: u64 = 125;
+/// A QoS 2 publish crosses up to eight links, each with half a second of other data in flight.
+const QUEUEING: Duration = Duration::from_secs(4);
+const BULK_BYTES: u64 = 64 << 10;
+/// An upper bound for the headers of a message.
+const OVERHEAD_BYTES: u64 = 100;
+
+/// A message that a client has sent.
+struct Load {
+    at: Instant,
+    gateway: NodeId,
+    shard: ShardId,
+    payload_bytes: u64,
+    subscribers: u64,
+}
+
+/// An interval in which the narrowest link may have been busy, and the payload bytes of each shard.
+type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
+
+/// The rate of the narrowest link in bytes per millisecond, if the run is judged.
+fn narrowest_rate(model: &Model<'_>) -> Option<u64> {
+    model.level_reached_at(FeatureLevel::new(4))?;
+    let rates = model.ground.windows.iter().map(|window| match window.kind {
+        FaultKind::PeerBandwidth { bytes_per_ms, .. } => *bytes_per_ms,
+        _ => 0,
+    });
+    rates.min().filter(|rate| *rate >= BYTES_PER_MS_MIN)
+}
+
+fn transmission_time(bytes: u64, bytes_per_ms: u64) -> Duration {
+    Duration::from_micros(1_000 * bytes / bytes_per_ms)
+}
+
+fn lost_connection(model: &Model<'_>) -> Option<Violation> {
+    model.history.records.iter().enumerate().find_map(|(place, record)| {
+        let What::Broker { node, event: Event::Disconnected { conn, code, why, .. } } = &record.what else {
+            return None;
+        };
+        (*code == ReasonCode::ServerBusy as u8).then(|| {
+            let what = format!("node {node} closed connection {conn}, although all links worked: {why}");
+            Violation { conn: Some(*conn), ..Violation::at(model, place, what) }
+        })
+    })
+}
+
+fn loads(model: &Model<'_>, availability: &Availability) -> Vec<Load> {
+    let loads = model.history.records.iter().filter_map(|record| {
+        let What::Sent { packet: Packet::Publish(publish), .. } = &record.what else { return None };
+        let topic = TopicName::parse(publish.topic.clone()).ok()?;
+        let subscribers = model.sessions().filter(|(_, subs, _)| subs.iter().any(|sub| sub.matches(&topic)));
+        Some(Load {
+            at: record.at,
+            gateway: model.conns[&record.what.conn()?].node,
+            shard: availability.placement.topic_shard(&topic),
+            payload_bytes: publish.payload.len() as u64,
+            subscribers: subscribers.count() as u64,
+        })
+    });
+    loads.collect()
+}
+
+fn busy_periods(loads: &[Load], bytes_per_ms: u64) -> Vec<BusyPeriod> {
+    let mut periods: Vec<BusyPeriod> = Vec::new();
+    for load in loads {
+        let ((from, until), mut shards) = periods
+            .pop_if(|((_, until), _)| load.at <= *until)
+            .unwrap_or(((load.at, load.at), BTreeMap::new()));
+        let bytes = (load.payload_bytes + OVERHEAD_BYTES) * (3 + load.subscribers);
+        *shards.entry(load.shard).or_default() += load.payload_bytes;
+        periods.push(((from, until + transmission_time(bytes, bytes_per_ms)), shards));
+    }
+    periods
+}
+
+fn late_publish(
+    model: &Model<'_>,
+    availability: &Availability,
+    periods: &[BusyPeriod],
+    conn: &Conn<'_>,
+) -> Option<Violation> {
+    let (bound, end) = (availability.budget.response() + QUEUEING, served_until(model, conn));
+    let mut previous_answer = Instant::ZERO;
+    for request in requests::of(model, conn) {
+        let answered_at = request.answered.map_or(end, |place| model.at(place).min(end));
+        let from = model.at(request.sent).max(previous_answer);
+        // A publish waits for those before it, but for no other packet except CONNECT.
+        if matches!(request.kind, RequestKind::Connect | RequestKind::Publish(_)) {
+            previous_answer = previous_answer.max(answered_at);
+        }
+        if !matches!(request.kind, RequestKind::Publish(_)) || answered_at <= from + bound {
+            continue;
+        }
+        let needed = publish_shards(model, availability, conn, &request);
+        let delays = |(shard, bytes): (&ShardId, &u64)| {
+            *bytes > BULK_BYTES && needed.as_ref().is_none_or(|needed| needed.contains(shard))
+        };
+        let excused = periods.iter().filter(|(_, shards)| shards.iter().any(delays));
+        let due_at = deadline(from, bound, excused.map(|(interval, _)| *interval).collect());
+        if answered_at > due_at {
+            let what = format!(
+                "{} to node {} was unanswered at {}; it was sent at {}, and the bulk data of its shards explains \
+                 no such delay",
+                request.kind,
+                conn.node,
+                seconds(due_at),
+                seconds(model.at(request.sent))
+            );
+            let violation = Violation::at(model, request.sent, what).after(request.answered);
+            return Some(Violation { at: due_at, ..violation });
+        }
+    }
+    None
+}
+
+/// The only member with narrow links, their rate, and the interval in which all of them are narrow.
+fn narrow_member(model: &Model<'_>) -> Option<(NodeId, u64, Interval)> {
+    let Architecture::Ownership { replicas, .. } = model.scenario.architecture else { return None };
+    let nodes = || model.scenario.topology.nodes.iter().map(|spec| spec.node);
+    let (windows, rate) = (&model.ground.windows, narrowest_rate(model).filter(|rate| *rate <= 2_500)?);
+    let links = windows.iter().map(|window| match *window.kind {
+        FaultKind::PeerBandwidth { from, to, bytes_per_ms } if bytes_per_ms == rate => Some((from, to)),
+        _ => None,
+    });
+    let links: BTreeSet<(NodeId, NodeId)> = links.collect::<Option<_>>()?;
+    let member = nodes().find(|member| {
+        let others = nodes().filter(|other| other != member);
+        links == others.flat_map(|other| [(*member, other), (other, *member)]).collect()
+    })?;
+    let from = windows.iter().map(|window| window.from).max()?;
+    let until = windows.iter().map(|window| window.until).min()?;
+    (3..=usize::from(replicas)).contains(&nodes().count()).then_some((member, rate, (from, until)))
+}
+
+fn unhandled_member(model: &Model<'_>, availability: &Availability) -> Option<Violation> {
+    let (member, rate, (from, until)) = narrow_member(model)?;
+    // When each leader's link to the member can have carried its entries.
+    let mut free_at: BTreeMap<NodeId, Instant> = BTreeMap::new();
+    let overloads = |load: &Load| {
+        let leader = availability.shards[usize::from(load.shard.0)].leader_at(load.at);
+        leader.filter(|leader| *leader != member && load.gateway != member).is_some_and(|leader| {
+            let free_at = free_at.entry(leader).or_default();
+            *free_at = load.at.max(*free_at) + transmission_time(load.payload_bytes, rate);
+            *free_at >= load.at + OVERLOAD
+        })
+    };
+    let overloaded_at =
+        loads(model, availability).into_iter().filter(|load| load.at >= from).find(overloads)?.at;
+    let due_at = Some(overloaded_at + HANDLING).filter(|due_at| *due_at < until)?;
+    let due = model.history.records.iter().position(|record| record.at > due_at)?;
+    let reports = model.history.records[..due].iter().filter_map(|record| match &record.what {
+        What::Health(health) => Some((health.node, health)),
+        _ => None,
+    });
+    let latest: BTreeMap<_, _> = reports.collect();
+    let (observer, _) = latest.iter().find(|(_, health)| {
+        !health.is_broken(member) || health.groups.iter().any(|group| group.leader == Some(member))
+    })?;
+    let what = format!(
+        "at {}, node {observer} reported node {member} as healthy or as a leader, although its links had been \
+         overloaded since {}",
+        seconds(due_at),
+        seconds(overloaded_at)
+    );
+    Some(Violation { client: None, conn: None, ..Violation::at(model, due, what) })
+}
