@@ -179,7 +179,9 @@ fn acknowledged_messages_make_room_in_a_small_queue_at_once() {
         lab.subscribe(logger, "readings");
         for number in 0..50 {
             lab.publish(sensor, message("readings", "21.5"));
-            let Some(Packet::Publish(reading)) = lab.next(logger) else { panic!("{shape:?} dropped {number}") };
+            let Some(Packet::Publish(reading)) = lab.next(logger) else {
+                panic!("{shape:?} dropped {number}")
+            };
             lab.send(logger, Packet::PubAck(ack(reading.id.expect("QoS 1"))));
         }
     }

@@ -162,7 +162,9 @@ fn retain(lab: &mut Testbed, topics: &[&str], qos: QoS) {
 #[test]
 fn retained_messages_follow_the_suback_and_precede_later_responses() {
     for shape in [SINGLE, THREE] {
-        for (is_durable, qos) in [false, true].into_iter().flat_map(|it| [(it, QoS::AtMostOnce), (it, QoS::AtLeastOnce)]) {
+        for (is_durable, qos) in
+            [false, true].into_iter().flat_map(|it| [(it, QoS::AtMostOnce), (it, QoS::AtLeastOnce)])
+        {
             let (mut lab, layout) = settled(shape);
             retain(&mut lab, &[&layout.near, &layout.far], qos);
             let panel = layout.connect(&mut lab, is_durable);

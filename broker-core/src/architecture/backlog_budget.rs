@@ -50,10 +50,16 @@ pub(super) struct NodeBacklog<'a> {
 }
 
 impl<'a> NodeBacklog<'a> {
-    pub(super) fn new(states: Vec<&'a ShardState>, limits: QueueLimits, options: Option<BacklogOptions>) -> Self {
+    pub(super) fn new(
+        states: Vec<&'a ShardState>,
+        limits: QueueLimits,
+        options: Option<BacklogOptions>,
+    ) -> Self {
         NodeBacklog {
             limits,
-            margin_bytes: options.filter(|options| options.policy.is_unlimited).map(|options| options.margin_bytes),
+            margin_bytes: options
+                .filter(|options| options.policy.is_unlimited)
+                .map(|options| options.margin_bytes),
             bytes: states.iter().map(|state| state.backlog_bytes()).sum(),
             messages: states.iter().map(|state| state.counts().1 as u64).sum(),
             totals: OnceCell::new(),
@@ -71,36 +77,49 @@ impl<'a> NodeBacklog<'a> {
     }
 
     fn full_sessions(&self, state: &ShardState, free_bytes: u64, margin_bytes: u64) -> Vec<Incarnation> {
-        let (messages_max, bytes_max) = (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
+        let (messages_max, bytes_max) =
+            (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         // A lone shard applies the limits itself, without the delay of a sweep.
-        let has_reached = |messages, bytes| self.states.len() > 1 && (messages >= messages_max || bytes >= bytes_max);
+        let has_reached =
+            |messages, bytes| self.states.len() > 1 && (messages >= messages_max || bytes >= bytes_max);
         // Queues that together stay within the limit of one lose nothing, however small the disk is.
         let is_over_budget = self.bytes >= bytes_max && free_bytes < margin_bytes;
         if !is_over_budget && !has_reached(self.messages, self.bytes) {
             return Vec::new();
         }
-        let weight_max = if is_over_budget { threshold(bytes_max, free_bytes, margin_bytes) } else { u64::MAX };
-        let full = self.totals().iter().filter(|total| has_reached(total.messages, total.bytes) || total.weight() >= weight_max);
+        let weight_max =
+            if is_over_budget { threshold(bytes_max, free_bytes, margin_bytes) } else { u64::MAX };
+        let full = self
+            .totals()
+            .iter()
+            .filter(|total| has_reached(total.messages, total.bytes) || total.weight() >= weight_max);
         let (mut sessions, mut groups) = (Vec::new(), BTreeSet::new());
         for total in full {
             match total.session {
                 // A lagging replica may still hold a queue that a later connection has drained.
                 Some(Attachment { incarnation, epoch }) => {
-                    sessions.extend(state.participant(incarnation).filter(|local| local.epoch <= epoch).map(|_| incarnation));
+                    sessions.extend(
+                        state
+                            .participant(incarnation)
+                            .filter(|local| local.epoch <= epoch)
+                            .map(|_| incarnation),
+                    );
                 }
                 None => drop(groups.insert(total.client)),
             }
         }
         sessions.dedup();
         // Lanes sort after all sessions.
-        let lanes = state.participants().filter(|(id, lane)| is_lane(*id) && groups.contains(&lane.client_id));
+        let lanes =
+            state.participants().filter(|(id, lane)| is_lane(*id) && groups.contains(&lane.client_id));
         sessions.extend(lanes.map(|(id, _)| id));
         sessions
     }
 
     /// The use of the budget, given `free_bytes` for new messages on this node.
     fn usage(&self, free_bytes: u64) -> Option<BacklogUsage> {
-        let (messages_max, bytes_max) = (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
+        let (messages_max, bytes_max) =
+            (u64::from(self.limits.queue_messages_max), self.limits.queue_bytes_max);
         let room = free_bytes.saturating_sub(self.margin_bytes?);
         let room = if self.states.iter().any(|state| is_limited(state)) { 0 } else { room };
         // The limits begin to apply at the first size, and leave the queues at least the second.
@@ -126,7 +145,8 @@ impl<'a> NodeBacklog<'a> {
             let parts = self.states.iter().copied().flat_map(ShardState::participants);
             let parts = parts.filter_map(|(incarnation, participant)| {
                 let (messages, bytes) = participant.queue.backlog();
-                let session = (!is_lane(incarnation)).then_some(Attachment { incarnation, epoch: participant.epoch });
+                let session =
+                    (!is_lane(incarnation)).then_some(Attachment { incarnation, epoch: participant.epoch });
                 let client = &participant.client_id;
                 (messages > 0).then_some(QueueTotal { session, client, messages: messages.into(), bytes })
             });

@@ -22,7 +22,8 @@ impl ExpirySearch {
         &mut self,
         led: impl Iterator<Item = (&'a ShardState, WallTime)>,
     ) -> Vec<(ShardId, BacklogOp)> {
-        let due: Vec<_> = led.filter(|(state, now)| state.earliest_expiry().is_some_and(|at| at <= *now)).collect();
+        let due: Vec<_> =
+            led.filter(|(state, now)| state.earliest_expiry().is_some_and(|at| at <= *now)).collect();
         let ops = due.iter().filter_map(|(state, now)| {
             let cursor = self.cursors.entry(state.shard()).or_default();
             Some((state.shard(), state.find_expired(cursor, SWEEP_WORK / due.len() as u64, *now)?))

@@ -70,7 +70,8 @@ impl RaftGroup {
 
     /// Returns the index and the chunks of each complete snapshot once. The caller must accept or discard it.
     pub(crate) fn start_snapshot_validation(&mut self) -> Option<(Index, Vec<Bytes>)> {
-        let deferred = self.receiving.deferred.as_mut().filter(|known| known.validation == Validation::Due)?;
+        let deferred =
+            self.receiving.deferred.as_mut().filter(|known| known.validation == Validation::Due)?;
         deferred.validation = Validation::Running;
         Some((deferred.base.index, deferred.chunks.clone()))
     }
@@ -92,7 +93,8 @@ impl RaftGroup {
     /// The index and the segments of the valid snapshot that waits for its segments.
     pub(crate) fn deferred_snapshot(&self) -> Option<(Index, &[SegmentId])> {
         let deferred = self.receiving.deferred.as_ref()?;
-        (deferred.validation == Validation::Passed).then_some((deferred.base.index, &self.receiving.segments.1[..]))
+        (deferred.validation == Validation::Passed)
+            .then_some((deferred.base.index, &self.receiving.segments.1[..]))
     }
 
     /// Whether a snapshot is on its way to replace this replica's state.

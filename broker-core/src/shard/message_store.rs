@@ -203,7 +203,12 @@ impl MessageStore {
     }
 
     /// Adds the sealable messages from a snapshot of `shard`. `None` if they are inconsistent.
-    pub(super) async fn read_backlog(&mut self, shard: ShardId, level: FeatureLevel, reader: &mut SnapshotReader) -> Option<()> {
+    pub(super) async fn read_backlog(
+        &mut self,
+        shard: ShardId,
+        level: FeatureLevel,
+        reader: &mut SnapshotReader,
+    ) -> Option<()> {
         let policy = reader.value().await?;
         reader.each(|(offset, stored)| self.insert(offset, stored, false)).await?;
         self.segments = Segments::read(shard, policy, level, reader).await?;
@@ -239,7 +244,8 @@ impl MessageStore {
 /// Shows only the fields that snapshots hold.
 impl fmt::Debug for MessageStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _, expiring: _ } = self;
+        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _, expiring: _ } =
+            self;
         let mut fields = f.debug_struct("MessageStore");
         fields.field("next", next).field("by_offset", by_offset);
         if self.seals() {

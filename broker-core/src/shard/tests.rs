@@ -216,7 +216,8 @@ impl fmt::Debug for SnapshotState {
 #[test]
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
-        let (base, extension) = Stepwise::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
+        let (base, extension) =
+            Stepwise::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
         let state = ShardState::restore(chunks, Placement::new(base.shards)).ok()?;
         state.check();
         let written = match (chunks[0][0], extension.level) {

@@ -20,7 +20,8 @@ fn studio(shape: Shape, viewers: &[&str]) -> (Testbed, ConnId) {
 }
 
 fn send_images(lab: &mut Testbed, camera: ConnId, viewer: &str, count: usize) {
-    (0..count).for_each(|number| lab.publish(camera, message(&format!("{viewer}/{number}"), &"x".repeat(1_000))));
+    (0..count)
+        .for_each(|number| lab.publish(camera, message(&format!("{viewer}/{number}"), &"x".repeat(1_000))));
 }
 
 #[test]

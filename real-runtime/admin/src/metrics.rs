@@ -236,9 +236,17 @@ fn encode_health(out: &mut MetricWriter<'_, '_>, health: &Health) -> fmt::Result
     out.gauges("quorate_node_problem", "1 for each problem that keeps a member from serving", problems)?;
     if let Some(usage) = &health.backlog {
         out.gauge("quorate_backlog_bytes", "Disk space of the queued messages on this node", usage.bytes)?;
-        out.gauge("quorate_backlog_budget_bytes", "Disk budget for the queued messages on this node", usage.budget_bytes)?;
+        out.gauge(
+            "quorate_backlog_budget_bytes",
+            "Disk budget for the queued messages on this node",
+            usage.budget_bytes,
+        )?;
         let largest = usage.largest_queue.as_ref().map_or(0, |queue| queue.bytes);
-        out.gauge("quorate_largest_queue_bytes", "Largest queue on this node, or 0 if the backlog is small", largest)?;
+        out.gauge(
+            "quorate_largest_queue_bytes",
+            "Largest queue on this node, or 0 if the backlog is small",
+            largest,
+        )?;
     }
     let Some(tolerance) = health.tolerance() else { return Ok(()) };
     out.gauge(

@@ -58,7 +58,8 @@ impl Centralized {
             files.on_policy_proposed(leadership, policy);
             self.propose_backlog_op(BacklogOp::SetPolicy(policy), gateway);
         }
-        let backlog = NodeBacklog::new(vec![&self.state], self.state.queue_limits(), self.segment_files.port.options);
+        let backlog =
+            NodeBacklog::new(vec![&self.state], self.state.queue_limits(), self.segment_files.port.options);
         self.backlog_gauge.refresh(&backlog, free_bytes, gateway.now());
         if let Some(op) = backlog.update(&self.state, free_bytes) {
             self.propose_backlog_op(op, gateway);

@@ -355,8 +355,11 @@ impl ShardReplica {
     }
 
     fn restore(&mut self, index: Index, chunks: &[Bytes]) {
-        self.state =
-            if chunks.is_empty() { ShardState::new(self.shard, self.placement) } else { self.incoming.take(index) };
+        self.state = if chunks.is_empty() {
+            ShardState::new(self.shard, self.placement)
+        } else {
+            self.incoming.take(index)
+        };
     }
 
     fn apply(

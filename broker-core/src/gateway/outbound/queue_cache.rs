@@ -93,7 +93,9 @@ impl QueueCache {
 
     /// Evicts the items below `position`, which have been sent.
     pub(crate) fn evict_below(&mut self, position: Position) {
-        while self.first < position && let Some(item) = self.items.pop_front() {
+        while self.first < position
+            && let Some(item) = self.items.pop_front()
+        {
             if let Pushed::Message { message, .. } = item {
                 self.unreported_bytes += message.size();
             }

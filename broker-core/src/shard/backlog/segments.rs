@@ -130,7 +130,12 @@ impl Segments {
     }
 
     /// Adds a segment of `messages`.
-    pub(in crate::shard) fn seal(&mut self, shard: ShardId, messages: &[(Offset, StoredMessage)], level: FeatureLevel) {
+    pub(in crate::shard) fn seal(
+        &mut self,
+        shard: ShardId,
+        messages: &[(Offset, StoredMessage)],
+        level: FeatureLevel,
+    ) {
         let (mut segment, file) =
             Segment::encode(shard, messages, self.policy.map_or(0, |policy| policy.segment_bytes));
         // A snapshot of a lower level omits the times, so replicas would disagree about them.

@@ -14,8 +14,8 @@ use crate::shard::participant::retired::RELEASE_STEP;
 use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::SessionRecord;
-use crate::shard::tests::{attach_as, message};
 use crate::shard::state::ExpiryCursor;
+use crate::shard::tests::{attach_as, message};
 use crate::shard::{Effect, Entry, GatewayId, Op, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
@@ -185,15 +185,20 @@ fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
         let waiting = |state: &ShardState| state.participants().next().expect("a queue").1.queue.backlog().0;
         let mut cursor = ExpiryCursor::default();
         for _ in 0..9 {
-            let (before, op) = (waiting(&state), state.find_expired(&mut cursor, 1_001, LATER).expect("an entry"));
+            let (before, op) =
+                (waiting(&state), state.find_expired(&mut cursor, 1_001, LATER).expect("an entry"));
             let op = Op::Backlog(Box::new(op));
-            let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+            let restored =
+                ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
             assert!(state.first_difference(&restored).is_none());
             state.apply(&Entry { at: LATER, stamp: None, op }, &mut Vec::new());
             state.check();
             assert!(before - waiting(&state) <= 1_001);
         }
-        assert_eq!((waiting(&state), state.find_expired(&mut ExpiryCursor::default(), 10_000, LATER)), (kept, None));
+        assert_eq!(
+            (waiting(&state), state.find_expired(&mut ExpiryCursor::default(), 10_000, LATER)),
+            (kept, None)
+        );
     }
 }
 

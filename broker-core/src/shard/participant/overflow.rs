@@ -29,7 +29,8 @@ pub(super) fn limits_of(
     configured: &QueueLimits,
 ) -> QueueLimits {
     // The list is up to a sweep old. A client that has emptied this queue meanwhile must miss nothing.
-    let has_caught_up = |participant: &Participant| participant.bound.is_some() && participant.queue.backlog().0 == 0;
+    let has_caught_up =
+        |participant: &Participant| participant.bound.is_some() && participant.queue.backlog().0 == 0;
     let is_full = participants.full_sessions.binary_search(&session).is_ok()
         && !participants.get(session).is_some_and(has_caught_up);
     limits_unless_full(is_full, messages, configured)

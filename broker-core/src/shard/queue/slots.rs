@@ -292,7 +292,9 @@ impl<'de> Deserialize<'de> for Slots {
             fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Slots, A::Error> {
                 let mut slots = Slots::default();
                 while let Some(element) = elements.next_element()? {
-                    slots.push_element(element).ok_or_else(|| A::Error::custom("a block of slots is malformed"))?;
+                    slots
+                        .push_element(element)
+                        .ok_or_else(|| A::Error::custom("a block of slots is malformed"))?;
                 }
                 Ok(slots)
             }

@@ -194,7 +194,12 @@ impl ShardSnapshotEncoder {
     }
 
     /// Adds the policy and the sealable messages, if segments are enabled.
-    pub(in crate::shard) fn backlog(&mut self, messages: &MessageStore, level: FeatureLevel, includes_unwritten: bool) {
+    pub(in crate::shard) fn backlog(
+        &mut self,
+        messages: &MessageStore,
+        level: FeatureLevel,
+        includes_unwritten: bool,
+    ) {
         let Segments { policy: Some(policy), by_last, unwritten, .. } = &messages.segments else { return };
         self.value(*policy);
         self.map(messages.unsealed());

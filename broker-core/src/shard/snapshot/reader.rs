@@ -79,7 +79,8 @@ impl SnapshotReader {
         for _ in 0..self.value::<usize>().await? {
             let (session, client_id, epoch, bound, span, routes, inbound) = self.value().await?;
             let queue = self.session_queue().await?;
-            participants.insert(session, Participant { client_id, epoch, bound, span, routes, inbound, queue });
+            participants
+                .insert(session, Participant { client_id, epoch, bound, span, routes, inbound, queue });
         }
         Some(participants)
     }

@@ -80,7 +80,12 @@ impl ShardState {
 }
 
 impl Topics {
-    pub(super) fn apply_backlog_op(&mut self, op: &BacklogOp, context: &ShardContext, effects: &mut Vec<Effect>) {
+    pub(super) fn apply_backlog_op(
+        &mut self,
+        op: &BacklogOp,
+        context: &ShardContext,
+        effects: &mut Vec<Effect>,
+    ) {
         match op {
             BacklogOp::SetPolicy(policy) => {
                 if !self.messages.seals() {
@@ -88,7 +93,9 @@ impl Topics {
                 }
                 self.messages.segments.policy = Some(*policy);
             }
-            BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages, context.level),
+            BacklogOp::Compact(segment, messages) => {
+                self.messages.segments.compact(*segment, messages, context.level)
+            }
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
             BacklogOp::ForgoGroupQueues => {}
             BacklogOp::DropExpired(ranges) => {

@@ -40,7 +40,12 @@ impl ShardState {
 
     /// Searches about `work` sessions and positions, and returns the entry for the messages that have expired
     /// by `now`. After the last session, `cursor` returns to the first.
-    pub(crate) fn find_expired(&self, cursor: &mut ExpiryCursor, mut work: u64, now: WallTime) -> Option<BacklogOp> {
+    pub(crate) fn find_expired(
+        &self,
+        cursor: &mut ExpiryCursor,
+        mut work: u64,
+        now: WallTime,
+    ) -> Option<BacklogOp> {
         let (ExpiryCursor(first, resume_at), mut ranges) = (std::mem::take(cursor), Vec::new());
         for (&session, participant) in self.topics.participants.by_session().iter_from(first) {
             let (tail, start) = (participant.queue.tail(), first_unsent(participant));
@@ -52,7 +57,11 @@ impl ShardState {
             }
             work = work.saturating_sub(1 + to.0 - from.0);
             if work == 0 {
-                *cursor = if to < tail { ExpiryCursor(session, to) } else { ExpiryCursor(session.next(), Position(0)) };
+                *cursor = if to < tail {
+                    ExpiryCursor(session, to)
+                } else {
+                    ExpiryCursor(session.next(), Position(0))
+                };
                 break;
             }
         }
@@ -62,12 +71,24 @@ impl ShardState {
 
 impl Topics {
     /// Drops the messages in `range` that have expired by `now`, with a recorded reason.
-    pub(super) fn drop_expired(&mut self, range: QueueRange, context: &ShardContext, effects: &mut Vec<Effect>) {
+    pub(super) fn drop_expired(
+        &mut self,
+        range: QueueRange,
+        context: &ShardContext,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(participant) = self.participants.get_mut(range.session) else { return };
-        let positions: Vec<_> = expired(participant, range.from, range.to, &self.messages, context.time).collect();
+        let positions: Vec<_> =
+            expired(participant, range.from, range.to, &self.messages, context.time).collect();
         let mut group = None;
         for queued in participant.queue.discard(&positions, |queued| self.messages.size_of(queued.offset)) {
-            overflow::record_drop(&participant.client_id, &queued, DropReason::Expired, &self.messages, effects);
+            overflow::record_drop(
+                &participant.client_id,
+                &queued,
+                DropReason::Expired,
+                &self.messages,
+                effects,
+            );
             self.messages.release(queued.offset);
             group = queued.group.or(group);
         }

@@ -165,7 +165,8 @@ impl ShardState {
         let (will_times, writes) = extension.late_wills;
         let mut sessions = SessionTable::restore(next, base.sessions, owners, &mut deadlines, &budget).await;
         sessions.will_times = will_times;
-        let retained = RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines, &budget).await;
+        let retained =
+            RetainedMessages::restore(base.retained, writes, &base.log, &mut deadlines, &budget).await;
         let mut participants =
             Participants::restore(base.participants, base.tombstones, &mut deadlines, &budget).await;
         participants.full_sessions = extension.full_sessions;

@@ -207,7 +207,8 @@ fn debt(
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
         let own = own.or_else(|| counted_expiry(model, message, life.client_id));
-        let own = own.or_else(|| counted_expiry(model, message, &sub.options.filter).filter(|_| sub.is_shared()));
+        let own =
+            own.or_else(|| counted_expiry(model, message, &sub.options.filter).filter(|_| sub.is_shared()));
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
     };
@@ -221,13 +222,19 @@ fn debt(
 
 /// The first count of expired messages of `client_id` that can include `message`. The broker drops messages
 /// that are on disk without reading them, so it cannot name them.
-fn counted_expiry(model: &Model<'_>, message: &Published<'_>, client_id: &str) -> Option<(RecordIndex, DropReason)> {
+fn counted_expiry(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    client_id: &str,
+) -> Option<(RecordIndex, DropReason)> {
     message.expiry_s?;
     let mut later = model.history.records.iter().enumerate().skip(message.first().place);
     later.find_map(|(place, record)| match &record.what {
-        What::Broker { event: Event::BacklogDropped { client_id: whose, reason: DropReason::Expired, .. }, .. } => {
-            (*whose == client_id && model.may_have_expired(message, record.at)).then_some((place, DropReason::Expired))
-        }
+        What::Broker {
+            event: Event::BacklogDropped { client_id: whose, reason: DropReason::Expired, .. },
+            ..
+        } => (*whose == client_id && model.may_have_expired(message, record.at))
+            .then_some((place, DropReason::Expired)),
         _ => None,
     })
 }

@@ -12,7 +12,9 @@ use std::sync::{Once, OnceLock};
 pub(crate) fn command() -> clap::Command {
     let number = |name: &'static str| Arg::new(name).long(name).value_parser(value_parser!(u64));
     let parse = |name: &str| {
-        Check::find(name).ok_or("expected reference/, differential/, cost/ or instructions/ and the name of an architecture")
+        Check::find(name).ok_or(
+            "expected reference/, differential/, cost/ or instructions/ and the name of an architecture",
+        )
     };
     clap::Command::new("check")
         .about("Checks fault-free runs against a model of MQTT or a single node, or for superlinear cost")

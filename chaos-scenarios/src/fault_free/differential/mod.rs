@@ -30,12 +30,18 @@ pub fn compare_with_single_node(
     let workload = Workload::new(seed, shards, replicas);
     let single = sim::run(&on_single_node(&workload.scenario), &Production, RunOptions::default());
     let cluster = sim::run(&workload.scenario, opener, RunOptions::default());
-    let (expected, actual) = (deliveries(&workload, &single.history), deliveries(&workload, &cluster.history));
+    let (expected, actual) =
+        (deliveries(&workload, &single.history), deliveries(&workload, &cluster.history));
     let (mut lines, mut problems) = (vec![workload.summary.clone()], Vec::new());
     problems.extend([single.crash.as_ref(), cluster.crash.as_ref()].into_iter().flatten().cloned());
     for (receiver, expected) in &expected {
         let actual = &actual[receiver];
-        lines.push(format!("{}: {} on one node, {} in the cluster", receiver.name, expected.len(), actual.len()));
+        lines.push(format!(
+            "{}: {} on one node, {} in the cluster",
+            receiver.name,
+            expected.len(),
+            actual.len()
+        ));
         problems.extend(compare(receiver, expected, actual));
     }
     let violation = problems.first().map(|first| format!("{first} ({} differences in all)", problems.len()));

@@ -142,7 +142,13 @@ impl Workload {
         let sensor = self.publisher("sensor");
         self.next_phase();
         for number in 0..6 * self.limit {
-            self.publish(number * STREAM_FILL_MS / self.limit, sensor, "readings", &[Qos::AtLeastOnce], false);
+            self.publish(
+                number * STREAM_FILL_MS / self.limit,
+                sensor,
+                "readings",
+                &[Qos::AtLeastOnce],
+                false,
+            );
         }
         self.next_phase();
     }
@@ -152,7 +158,8 @@ impl Workload {
         for room in 0..3 {
             self.subscriber(&format!("watcher{room}"), room == 0, &format!("offline/{room}/+"), &RELIABLE);
             for number in 0..self.limit {
-                let (client, qos) = (self.publisher(&format!("probe{room}-{number}")), *self.rng.pick(&RELIABLE));
+                let (client, qos) =
+                    (self.publisher(&format!("probe{room}-{number}")), *self.rng.pick(&RELIABLE));
                 let topic = format!("offline/{room}/{number}");
                 self.scenario.clients[client.index()].will =
                     Some(WillSpec { topic, qos, retain: false, delay_s: 0, expiry_s: None });
@@ -169,7 +176,8 @@ impl Workload {
     /// Adds a client that connects at the start of the phase.
     fn client(&mut self, name: &str, is_durable: bool) -> ClientNo {
         let version = *self.rng.pick(&[Version::V311, Version::V5]);
-        let mut spec = if is_durable { ClientSpec::durable(name, version) } else { ClientSpec::clean(name, version) };
+        let mut spec =
+            if is_durable { ClientSpec::durable(name, version) } else { ClientSpec::clean(name, version) };
         spec.nodes = vec![*self.rng.pick(&self.gateways)];
         spec.connect_at = Some(Instant::from_millis(self.now_ms));
         spec.conduct.inflight_max = 256;

@@ -102,7 +102,8 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
     }
     if let Some(text) = nearly_spent_budget(health, options) {
         add("queue_nearly_full", here(), text, Duration::ZERO, false);
-    } else if let Some(queue) = led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
+    } else if let Some(queue) =
+        led().filter_map(|stats| stats.fullest.as_ref()).max_by_key(|queue| queue.percent)
         && queue.percent > options.queue_percent_max
     {
         let percent = queue.percent;
@@ -348,7 +349,8 @@ mod tests {
         let texts = |percent: u8| {
             let queue = json!({ "client": "logger", "messages": 9, "bytes": 5 << 20 });
             let health = health(&json!({ "backlog": { "percent": percent, "largest_queue": queue } }));
-            let conditions = evaluate(NodeId(1), &RuleInput { health, ..RuleInput::default() }, &AlertOptions::default());
+            let conditions =
+                evaluate(NodeId(1), &RuleInput { health, ..RuleInput::default() }, &AlertOptions::default());
             conditions.iter().map(|one| format!("{}: {}", one.alert, one.text)).collect::<String>()
         };
         assert_eq!(texts(80), "");

@@ -34,7 +34,8 @@ impl Ownership {
             self.segment_transfers.on_file_read(id, bytes.as_ref(), &mut out);
         }
         let is_sweep = self.sweep_segments(gateway);
-        let mut has_work = is_sweep && (self.propose_policies(gateway) | self.apply_budget(gateway) | self.propose_expiry(gateway));
+        let mut has_work = is_sweep
+            && (self.propose_policies(gateway) | self.apply_budget(gateway) | self.propose_expiry(gateway));
         for shard in active.iter() {
             has_work |= self.serve_segments(shard, gateway);
         }

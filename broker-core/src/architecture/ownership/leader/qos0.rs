@@ -72,7 +72,8 @@ impl ShardLeader {
         state: &ShardState,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        let (&Op::Subscribe { session, .. } | &Op::Peer(PeerOp::Route { attachment: session, .. })) = op else {
+        let (&Op::Subscribe { session, .. } | &Op::Peer(PeerOp::Route { attachment: session, .. })) = op
+        else {
             return;
         };
         // The gateway knows this connection, because it has routed the connection's SUBSCRIBE.
@@ -81,9 +82,7 @@ impl ShardLeader {
         if self.reconnect_buffer.must_buffer(session.incarnation) {
             return;
         }
-        let is_own = |effect: &mut Effect| {
-            matches!(effect, Effect::Volatile { session: to, .. } if *to == session.incarnation)
-        };
+        let is_own = |effect: &mut Effect| matches!(effect, Effect::Volatile { session: to, .. } if *to == session.incarnation);
         for effect in effects.extract_if(.., is_own) {
             let Effect::Volatile { message, retain, subscription_ids, .. } = effect else { continue };
             let (shard, place, wall) = (self.shard, self.next_qos0_sequence(), state.time());

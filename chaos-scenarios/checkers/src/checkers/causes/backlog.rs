@@ -236,7 +236,9 @@ impl<'s> Queue<'s> {
                 // A group's queue outlives the session, and can give the message to the next one.
                 let routed_at = routed_at.filter(|_| nth >= shared);
                 if let Some((routed_at, expiry_s)) = routed_at.zip(expiry_s) {
-                    queue.expiring.push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
+                    queue
+                        .expiring
+                        .push((queue.copies.len(), routed_at + Duration::from_secs(expiry_s.into())));
                 }
                 queue.copies.push(HeldCopy { added: at, bytes, routed_at, released: None });
             }
@@ -248,10 +250,15 @@ impl<'s> Queue<'s> {
     fn release_expired(&mut self, model: &Model<'_>, client_id: &str, transit: Duration) {
         let (ground, level) = (&model.ground, FeatureLevel::new(4));
         let is_federated = matches!(model.scenario.architecture, Architecture::Federated(_));
-        if self.expiring.is_empty() || self.copies.len() >= EXPIRY_GAP || is_federated || !ground.has_exact_timing() {
+        if self.expiring.is_empty()
+            || self.copies.len() >= EXPIRY_GAP
+            || is_federated
+            || !ground.has_exact_timing()
+        {
             return;
         }
-        let enabled_at = if ground.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
+        let enabled_at =
+            if ground.is_cluster() { model.level_reached_at(level) } else { Some(Instant::ZERO) };
         let conns = || model.by_client_id[client_id].iter().map(|id| &model.conns[id]);
         for &(index, expired_at) in &self.expiring {
             let from = Period::ending(self.copies[index].added, EXPIRY_DELAY + transit).from;
@@ -261,7 +268,10 @@ impl<'s> Queue<'s> {
             };
             let is_enabled = enabled_at.is_some_and(|at| at <= from)
                 && model.scenario.topology.nodes.iter().all(|node| ground.program(node.node, from) >= level);
-            if is_enabled && ground.calm(from, until) && conns().all(|conn| conn.opened_at > until || has_left(conn)) {
+            if is_enabled
+                && ground.calm(from, until)
+                && conns().all(|conn| conn.opened_at > until || has_left(conn))
+            {
                 self.copies[index].release(until);
             }
         }

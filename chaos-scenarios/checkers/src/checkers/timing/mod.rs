@@ -7,10 +7,10 @@
 pub(super) mod deliveries;
 pub(super) mod disks;
 pub(super) mod elections;
-pub(super) mod presence;
 mod groups;
-pub(super) mod packet_order;
 pub(super) mod narrow_links;
+pub(super) mod packet_order;
+pub(super) mod presence;
 pub(super) mod requests;
 #[cfg(test)]
 mod tests;

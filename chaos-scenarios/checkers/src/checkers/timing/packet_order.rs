@@ -60,7 +60,8 @@ fn misordered(
     judged.find_map(|delivery| {
         let message = model.published.get(&delivery.tag?)?;
         let subs = model.subs_of(life.no).iter();
-        let subs: Vec<_> = subs.filter(|it| it.requested < delivery.place && it.matches(&message.topic)).collect();
+        let subs: Vec<_> =
+            subs.filter(|it| it.requested < delivery.place && it.matches(&message.topic)).collect();
         let violation = |what| Violation::at(model, delivery.place, what).about(message.tag);
         let is_pending = |sub: &&Sub<'_>| {
             sub.conn == conn.id && sub.answered.is_none_or(|(place, _)| place > delivery.place)

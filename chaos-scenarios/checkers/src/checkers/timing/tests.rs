@@ -10,7 +10,10 @@ use broker_core::FeatureLevel;
 use broker_core::event::{Event, SessionEnd};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, ConnAck, Connect, Granted, NodeDown, Packet, Publish, Subscription, Tag, Unsubscribe, What, Will};
+use sim::history::{
+    ClientNo, Closer, ConnAck, Connect, Granted, NodeDown, Packet, Publish, Subscription, Tag, Unsubscribe,
+    What, Will,
+};
 use sim::scenario::{ClientSpec, FaultKind, Scenario};
 
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];

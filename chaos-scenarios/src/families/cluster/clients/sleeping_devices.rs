@@ -41,7 +41,8 @@ fn make(seed: u64) -> Scenario {
             };
             // The device stays for a moment, so that the history shows a message that comes too late.
             let sleep = (Action::Disconnect(Disconnect::default()), 200);
-            for (action, delay_ms) in subscribe.into_iter().chain([request]).map(|it| (it, 0)).chain([sleep]) {
+            for (action, delay_ms) in subscribe.into_iter().chain([request]).map(|it| (it, 0)).chain([sleep])
+            {
                 let when = When::After { step, milestone: Milestone::Done, delay_ms };
                 step = builder.scenario.step(when, device, action);
             }
