@@ -154,15 +154,50 @@ fn wills_follow_a_restart_without_waiting_for_a_lease() {
     }
 }
 
+/// Nodes whose queues, windows and send buffers hold only a few messages.
+fn with_small_queues(shape: Shape) -> Testbed {
+    let mut lab = Testbed::stopped(shape);
+    (lab.limits.queue_messages_max, lab.limits.queue_bytes_max) = (10, 500);
+    (lab.limits.inflight_max, lab.limits.outbox_bytes_max) = (4, 1_024);
+    lab.started()
+}
+
 #[test]
-fn first_subscription_of_a_durable_session_gets_every_retained_message_with_qos_0() {
+fn subscriber_gets_more_retained_messages_than_its_queue_holds() {
     for shape in [SINGLE, ONE_SHARD, THREE] {
-        let mut lab = Testbed::new(shape);
-        let (states, panel) = (retain_states(&mut lab), lab.connect("panel", false));
-        let Packet::Subscribe(mut subscribe) = subscription("lab/#") else { unreachable!("a SUBSCRIBE") };
-        subscribe.filters[0].options.qos = QoS::AtMostOnce;
-        lab.send(panel, Packet::Subscribe(subscribe));
-        assert_eq!(received(&mut lab, panel), states, "{shape:?}");
+        let mut lab = with_small_queues(shape);
+        let states = retain_states(&mut lab);
+        for (is_durable, qos) in [false, true].map(|it| [(it, QoS::AtMostOnce), (it, QoS::AtLeastOnce)]).concat() {
+            let panel = if is_durable { lab.connect(&format!("panel {qos:?}"), false) } else { crowd(&mut lab, 1, 1)[0] };
+            let Packet::Subscribe(mut subscribe) = subscription("lab/#") else { unreachable!("a SUBSCRIBE") };
+            subscribe.filters[0].options.qos = qos;
+            lab.send(panel, Packet::Subscribe(subscribe));
+            assert_eq!(received(&mut lab, panel), states, "{shape:?} {is_durable} {qos:?}");
+        }
+    }
+}
+
+#[test]
+fn queue_limits_apply_to_live_messages_behind_retained_ones_and_to_repeated_subscriptions() {
+    for shape in [SINGLE, THREE] {
+        let mut lab = Testbed::stopped(shape);
+        (lab.limits.queue_messages_max, lab.limits.inflight_max) = (10, 4);
+        lab.limits.retained_messages_max = 300;
+        let mut lab = lab.started();
+        retain_states(&mut lab);
+        let (panel, sensor) = (crowd(&mut lab, 1, 1)[0], lab.connect("sensor", true));
+        // The second round shows that the credit of the first has ended.
+        for _ in 0..2 {
+            lab.send(panel, subscription("lab/#"));
+            lab.advance(Duration::from_secs(1));
+            (0..30).for_each(|_| lab.publish(sensor, message("lab/live", "live")));
+            let live = received(&mut lab, panel).iter().filter(|payload| *payload == "live").count();
+            assert!((9..=14).contains(&live), "{shape:?}: {live}");
+        }
+        (0..3).for_each(|_| lab.send(panel, subscription("lab/#")));
+        lab.advance(Duration::from_secs(5));
+        let drops = lab.events.iter().filter(|event| matches!(event, Event::Dropped { payload, .. } if payload != "live"));
+        assert_eq!(drops.count(), 900 - 300 - 10 - 4, "{shape:?}");
     }
 }
 

@@ -39,6 +39,8 @@ impl FeatureLevel {
     pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
     /// Links carry large frames in chunks, and a leader renews a lease before the gateway's first request.
     pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
+    /// The retained messages of a subscription may exceed the limits of a session's queue.
+    pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

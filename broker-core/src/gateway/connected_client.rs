@@ -12,6 +12,7 @@ use super::outbound::delivery_queues::LocalQueue;
 use super::outbound::qos0_backlog::Qos0Backlog;
 use super::outbound::response_barrier::ResponseBarrier;
 use super::outbound::retained_barrier::RetainedBarrier;
+use super::outbound::retained_credit::RetainedCredit;
 use super::outbound::suback_barrier::SubackBarrier;
 use super::outbound::window::Window;
 use super::topic_alias;
@@ -107,10 +108,15 @@ impl ConnectedClient {
 
     /// Whether the queue limits allow another `message` to be queued at this connection.
     pub(crate) fn can_queue(&self, message: &Message, limits: &Limits) -> bool {
-        let bytes = self.local_queue_bytes + message.size();
-        let messages =
-            self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len();
+        let credit = self.cold.retained_credit;
+        let bytes = (self.local_queue_bytes + message.size()).saturating_sub(credit.bytes);
+        let messages = self.queued_messages().saturating_sub(credit.messages);
         messages < limits.queue_messages_max as usize && bytes <= limits.queue_bytes_max
+    }
+
+    /// The number of messages that `local_queue_bytes` counts.
+    pub(crate) fn queued_messages(&self) -> usize {
+        self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len()
     }
 
     /// Returns the user name, or `None` for an anonymous client.
@@ -188,6 +194,7 @@ pub(crate) struct ColdState {
     /// QoS 0 messages that wait for space in the send buffer.
     pub(crate) qos0_backlog: LazyBox<Qos0Backlog>,
     pub(crate) retained_barrier: LazyBox<RetainedBarrier>,
+    pub(crate) retained_credit: RetainedCredit,
     pub(crate) suback_barrier: Option<Box<SubackBarrier>>,
     pub(crate) response_barrier: Option<Box<ResponseBarrier>>,
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
@@ -209,6 +216,7 @@ impl Empty for ColdState {
         rate_limiter: LazyBox::empty(),
         qos0_backlog: LazyBox::empty(),
         retained_barrier: LazyBox::empty(),
+        retained_credit: RetainedCredit::NONE,
         suback_barrier: None,
         response_barrier: None,
         refusals: LazyBox::empty(),

@@ -87,6 +87,16 @@ impl RetainedMessages {
         offsets
     }
 
+    /// `limits`, raised so that a queue can also hold every retained message once.
+    pub(super) fn with_room_for_all(&self, limits: &QueueLimits) -> QueueLimits {
+        let count = u32::try_from(self.by_topic.len()).unwrap_or(u32::MAX);
+        QueueLimits {
+            queue_messages_max: limits.queue_messages_max.saturating_add(count),
+            queue_bytes_max: limits.queue_bytes_max.saturating_add(self.bytes),
+            ..*limits
+        }
+    }
+
     /// Whether retaining `message` would exceed the limit on the count or the total size.
     pub(super) fn would_overflow(
         &self,

@@ -146,7 +146,9 @@ impl Testbed {
 
     pub(crate) fn start(&mut self, node: u32, disk: MemoryDisk) {
         let (Shape(members, shards, replicas), node) = (self.shape, NodeId(node));
-        let founders = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
+        // A node that joins later knows no founders.
+        let founders = (1..=members).filter(|_| node.0 <= members).map(NodeId);
+        let founders = founders.map(|node| (node, Member::plain(node, ""))).collect();
         let setup = Setup {
             node,
             seed: self.now.as_millis() + u64::from(node.0) + self.start.as_millis(),

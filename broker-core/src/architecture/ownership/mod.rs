@@ -273,6 +273,7 @@ impl Ownership {
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
         if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            self.discard_stale_appends();
             self.extend_snapshot_deadlines(now);
             let level = self.directory.level();
             let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;

@@ -10,6 +10,7 @@ pub mod queue_cache;
 mod queue_slice;
 pub(super) mod response_barrier;
 pub(super) mod retained_barrier;
+pub(super) mod retained_credit;
 pub mod send_buffer;
 pub(super) mod suback_barrier;
 pub mod window;
@@ -109,6 +110,9 @@ impl Gateway {
         }
         let options =
             DeliveryOptions { qos: message.qos.min(qos), retain: true, ids: subscription_id.as_slice() };
+        if let Some(connected) = client.conn.connected_mut() {
+            connected.grant_retained_credit(message, client.limits);
+        }
         // No older subscription is owed this copy, so it may wait for as long as the SUBACK does.
         if client.awaits_suback(message) {
             return client.hold_for_suback(&mut LiveMessage::owned(message), options);
@@ -204,6 +208,10 @@ impl Gateway {
     ) {
         let Some(conn) = self.conns.of_session(session) else { return };
         if let Some(mut client) = self.client(conn) {
+            // This includes live messages with Retain As Published. A stalled client still loses its backlog.
+            if retain && let Some(connected) = client.conn.connected_mut() {
+                connected.grant_retained_credit(message, client.limits);
+            }
             client.deliver(
                 &mut LiveMessage::borrowed(message),
                 DeliveryOptions { qos: QoS::AtMostOnce, retain, ids },
@@ -337,6 +345,7 @@ impl Gateway {
             let Some(mut client) = self.client(id) else { continue };
             client.pump_qos0_backlog();
             client.pump_local();
+            client.conn.connected_mut().into_iter().for_each(ConnectedClient::trim_retained_credit);
             let result = pump_shards(&mut client);
             // Clear the flag, so that the connection can be scheduled again.
             client.conn.ready = false;

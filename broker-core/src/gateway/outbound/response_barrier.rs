@@ -38,7 +38,7 @@ impl ResponseBarrier {
 impl Gateway {
     /// Holds the responses to `session` until [`Gateway::on_feed_flushed`] is called for `shard`. Returns
     /// false if there is no such client.
-    pub(crate) fn await_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
+    pub(crate) fn await_feed_flush(&mut self, session: Attachment, shard: ShardId) -> bool {
         let Some(mut client) = self.client_of(session).filter(|client| client.conn.is_client()) else {
             return false;
         };
@@ -47,7 +47,7 @@ impl Gateway {
     }
 
     /// Whether the responses to `session` wait for its queue in `shard`.
-    pub(crate) fn awaits_feed(&mut self, session: Attachment, shard: ShardId) -> bool {
+    pub(crate) fn awaits_feed_flush(&mut self, session: Attachment, shard: ShardId) -> bool {
         let mut client = self.client_of(session);
         client.as_mut().and_then(Client::response_barrier).is_some_and(|it| it.awaited.contains(shard))
     }

@@ -269,6 +269,9 @@ impl Topics {
         if !sends_retained {
             return;
         }
+        // The queue only refers to these messages, so the subscriber may take them at its own pace.
+        let is_paced = context.level >= FeatureLevel::PACED_RETAINED;
+        let limits = if is_paced { self.retained.with_room_for_all(&context.limits) } else { context.limits };
         for offset in self.retained.matching(filter) {
             let message = self.messages.get(offset).clone();
             if message::is_second_hop(&self.participants.by_session()[&session].client_id, &message.publisher)
@@ -288,7 +291,7 @@ impl Topics {
             if recipient.qos == QoS::AtMostOnce {
                 effects.push(recipient.volatile(&message));
             } else {
-                self.participants.enqueue(recipient, offset, &mut self.messages, &context.limits, effects);
+                self.participants.enqueue(recipient, offset, &mut self.messages, &limits, effects);
             }
         }
     }

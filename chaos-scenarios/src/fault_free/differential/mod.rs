@@ -38,7 +38,7 @@ pub fn compare_with_single_node(
         let actual = &actual[receiver];
         lines.push(format!(
             "{}: {} on one node, {} in the cluster",
-            receiver.name,
+            receiver.0,
             expected.len(),
             actual.len()
         ));
@@ -71,7 +71,7 @@ fn deliveries<'w, 'h>(
 }
 
 fn compare(
-    Receiver { name, is_counted }: &Receiver,
+    Receiver(name): &Receiver,
     expected: &BTreeSet<Delivered<'_>>,
     actual: &BTreeSet<Delivered<'_>>,
 ) -> Option<String> {
@@ -79,6 +79,6 @@ fn compare(
     if wanted == 0 {
         return Some(format!("one node delivers nothing to '{name}', so the workload tests nothing"));
     }
-    let (tag, topic, ..) = expected.difference(actual).next().filter(|_| !is_counted || got < wanted)?;
+    let (tag, topic, ..) = expected.difference(actual).next()?;
     Some(format!("'{name}' lacks {tag} on '{topic}'; it got {got} messages, and {wanted} from one node"))
 }

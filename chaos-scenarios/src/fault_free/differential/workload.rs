@@ -23,11 +23,7 @@ const ANY_QOS: [Qos; 3] = [Qos::AtMostOnce, Qos::AtLeastOnce, Qos::ExactlyOnce];
 
 /// A client, or all members of a shared subscription.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Receiver {
-    pub(super) name: String,
-    /// Whether only the number of messages is compared, because the broker chooses which of them fit.
-    pub(super) is_counted: bool,
-}
+pub(super) struct Receiver(pub(super) String);
 
 pub(super) struct Workload {
     pub(super) scenario: Scenario,
@@ -108,9 +104,7 @@ impl Workload {
         }
         for (number, is_durable) in [false, true].into_iter().enumerate() {
             self.subscriber(&format!("scanner{number}"), is_durable, "inventory/#", &[Qos::AtMostOnce]);
-            let name = format!("overwhelmed{number}");
-            let client = self.subscriber(&name, is_durable, "inventory/#", &RELIABLE);
-            self.receivers.insert(client, Receiver { name, is_counted: true });
+            self.subscriber(&format!("auditor{number}"), is_durable, "inventory/#", &RELIABLE);
         }
         self.next_phase();
     }
@@ -137,7 +131,7 @@ impl Workload {
         for number in 0..2 {
             let filter = "$share/workers/readings";
             let worker = self.subscriber(&format!("worker{number}"), true, filter, &[Qos::AtLeastOnce]);
-            self.receivers.insert(worker, Receiver { name: "workers".to_owned(), is_counted: false });
+            self.receivers.insert(worker, Receiver("workers".to_owned()));
         }
         let sensor = self.publisher("sensor");
         self.next_phase();
@@ -193,7 +187,7 @@ impl Workload {
         let client = self.client(name, is_durable);
         let filters = vec![Subscription::plain(filter, *self.rng.pick(qos))];
         self.step(0, client, Action::Subscribe { filters, subscription_id: None });
-        self.receivers.insert(client, Receiver { name: name.to_owned(), is_counted: false });
+        self.receivers.insert(client, Receiver(name.to_owned()));
         client
     }
 

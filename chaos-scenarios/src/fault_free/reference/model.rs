@@ -176,7 +176,7 @@ impl Model {
         let session = self.sessions.get(&client_id);
         let response = match packet {
             Packet::Publish(publish) => self.publish(conn, &client_id, publish, choices),
-            Packet::Subscribe(subscribe) => Some(self.subscribe(&client_id, subscribe)),
+            Packet::Subscribe(subscribe) => Some(self.subscribe(&client_id, subscribe, choices)),
             Packet::Unsubscribe(unsubscribe) => Some(self.unsubscribe(&client_id, unsubscribe)),
             Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack) => {
                 session.queue.acknowledge(ack, matches!(packet, Packet::PubRec(_)));
@@ -257,7 +257,7 @@ impl Model {
     }
 
     /// Handles the filters in order, as if each had its own SUBSCRIBE. [MQTT-3.8.4-5]
-    fn subscribe(&mut self, client_id: &ByteString, subscribe: &Subscribe) -> Packet {
+    fn subscribe(&mut self, client_id: &ByteString, subscribe: &Subscribe, choices: &mut Choices) -> Packet {
         let reasons = subscribe.filters.iter().map(|request| {
             let subscriptions = &self.sessions.get(client_id).subscriptions;
             let others = subscriptions.len() - usize::from(subscriptions.contains_key(&request.filter));
@@ -269,6 +269,7 @@ impl Model {
             let subscription =
                 Subscription { options: request.options, id: subscribe.properties.subscription_id };
             self.sessions.subscribe(client_id, &request.filter, subscription);
+            self.sessions.refill(choices);
             match request.options.qos {
                 QoS::AtMostOnce => ReasonCode::GRANTED_QOS_0,
                 QoS::AtLeastOnce => ReasonCode::GrantedQoS1,

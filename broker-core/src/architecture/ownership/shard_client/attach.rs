@@ -231,7 +231,7 @@ impl ShardClient {
             // Responses do not wait for a shard without a leader.
             if self.level >= FeatureLevel::FEED_FLUSH
                 && let Some(to) = self.stream(shard).requests.leader()
-                && gateway.await_feed(session, shard)
+                && gateway.await_feed_flush(session, shard)
             {
                 out.push(OutgoingFrame { to, frame: Frame::FlushFeed { shard, session } });
             }

@@ -35,7 +35,7 @@ impl ShardClient {
         self.resend_queries_to(shard, gateway, out);
         for PushRequest { session, next } in gateway.push_requests(shard) {
             out.push(OutgoingFrame { to: node, frame: Frame::Feed { shard, session, next } });
-            if gateway.awaits_feed(session, shard) {
+            if gateway.awaits_feed_flush(session, shard) {
                 out.push(OutgoingFrame { to: node, frame: Frame::FlushFeed { shard, session } });
             }
         }

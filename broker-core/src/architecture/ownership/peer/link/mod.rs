@@ -149,6 +149,16 @@ impl Ownership {
             && self.group_mut(group).is_some_and(|group| group.note_responsive(from, message))
     }
 
+    /// Called each tick. Drops the queued appends of the groups that this node no longer leads. Each would
+    /// restart its receiver's election timeout, and so keep the group without a leader.
+    pub(in crate::architecture::ownership) fn discard_stale_appends(&mut self) {
+        let queued = self.links.0.iter().flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
+        let leads = |id| self.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }));
+        for (peer, group) in queued.filter(|(_, id)| !leads(*id)).collect::<Vec<_>>() {
+            self.links.0.entry(peer).or_default().sender.discard_log(group);
+        }
+    }
+
     /// Called each tick. Keeps the snapshot transfers whose pieces are still in transit from timing out.
     pub(in crate::architecture::ownership) fn extend_snapshot_deadlines(&mut self, now: Instant) {
         let in_transit = self.links.0.iter().flat_map(|(peer, link)| {

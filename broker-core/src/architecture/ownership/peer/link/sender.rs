@@ -100,6 +100,22 @@ impl LinkSender {
         self.lanes.get(&lane).is_some_and(|queue| !queue.frames.is_empty())
     }
 
+    /// The groups with queued entries or snapshot pieces.
+    pub(super) fn queued_logs(&self) -> impl Iterator<Item = ShardId> {
+        self.lanes.iter().filter_map(|(lane, queue)| match lane {
+            Lane::Log(group) if !queue.frames.is_empty() => Some(*group),
+            _ => None,
+        })
+    }
+
+    /// Drops the queued frames of a group's log, except one whose first chunks have been sent.
+    pub(super) fn discard_log(&mut self, group: ShardId) {
+        let Some(queue) = self.lanes.get_mut(&Lane::Log(group)) else { return };
+        let begun = usize::from(queue.sent_bytes > 0);
+        self.queued_bytes -= queue.frames.drain(begun..).map(|frame| frame.len()).sum::<usize>();
+        queue.is_behind &= begun > 0;
+    }
+
     /// The groups whose entries or snapshots need more than their share of the link.
     pub(super) fn lagging_logs(&self) -> impl Iterator<Item = ShardId> {
         self.lanes.iter().filter_map(|(lane, queue)| match lane {

@@ -23,7 +23,7 @@ const LAG_TICKS: u32 = 50;
 const LAG_FACTOR: u32 = 4;
 /// The time for which a verdict outlasts its cause.
 const HOLD: Duration = Duration::from_secs(10);
-/// The time after which a slow member stops waiting for leadership transfers, which queue behind its entries.
+/// The time after which a slow member stops waiting for leadership transfers, which its links delay.
 const STEP_DOWN_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
@@ -51,6 +51,11 @@ struct Lag {
 impl SlowMembers {
     pub(in crate::architecture::ownership) fn is_slow(&self) -> bool {
         self.slow_since.is_some()
+    }
+
+    /// Whether a leader's verdict against this node is in force. It ends by itself after [`HOLD`].
+    pub(in crate::architecture::ownership) fn is_blamed(&self, now: Instant) -> bool {
+        now < self.blamed_until
     }
 
     pub(in crate::architecture::ownership) fn is_peer_slow(&self, peer: NodeId) -> bool {
@@ -87,7 +92,7 @@ impl Ownership {
     ) {
         self.blame_lagging_followers(ticks, now, out);
         let members = &mut self.slow_members;
-        let is_slow = now < members.blamed_until && now >= members.blaming_until;
+        let is_slow = members.is_blamed(now) && now >= members.blaming_until;
         for &to in &self.up {
             if set(&mut members.sent, to, is_slow) {
                 out.push(OutgoingFrame { to, frame: Frame::Link(LinkFrame::Slow(is_slow)) });
@@ -97,9 +102,7 @@ impl Ownership {
             members.slow_since = is_slow.then_some(now);
             self.update_leadership_avoidance(now);
         }
-        if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER)
-            && self.up.iter().any(|peer| self.links.has_backlog(*peer))
-        {
+        if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
             self.step_down();
         }
     }
