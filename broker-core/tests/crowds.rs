@@ -167,8 +167,14 @@ fn subscriber_gets_more_retained_messages_than_its_queue_holds() {
     for shape in [SINGLE, ONE_SHARD, THREE] {
         let mut lab = with_small_queues(shape);
         let states = retain_states(&mut lab);
-        for (is_durable, qos) in [false, true].map(|it| [(it, QoS::AtMostOnce), (it, QoS::AtLeastOnce)]).concat() {
-            let panel = if is_durable { lab.connect(&format!("panel {qos:?}"), false) } else { crowd(&mut lab, 1, 1)[0] };
+        for (is_durable, qos) in
+            [false, true].map(|it| [(it, QoS::AtMostOnce), (it, QoS::AtLeastOnce)]).concat()
+        {
+            let panel = if is_durable {
+                lab.connect(&format!("panel {qos:?}"), false)
+            } else {
+                crowd(&mut lab, 1, 1)[0]
+            };
             let Packet::Subscribe(mut subscribe) = subscription("lab/#") else { unreachable!("a SUBSCRIBE") };
             subscribe.filters[0].options.qos = qos;
             lab.send(panel, Packet::Subscribe(subscribe));
@@ -196,7 +202,10 @@ fn queue_limits_apply_to_live_messages_behind_retained_ones_and_to_repeated_subs
         }
         (0..3).for_each(|_| lab.send(panel, subscription("lab/#")));
         lab.advance(Duration::from_secs(5));
-        let drops = lab.events.iter().filter(|event| matches!(event, Event::Dropped { payload, .. } if payload != "live"));
+        let drops = lab
+            .events
+            .iter()
+            .filter(|event| matches!(event, Event::Dropped { payload, .. } if payload != "live"));
         assert_eq!(drops.count(), 900 - 300 - 10 - 4, "{shape:?}");
     }
 }

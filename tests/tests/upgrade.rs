@@ -38,6 +38,9 @@ const PUBLISHERS: [(Version, &str, QoS); 4] = [
 /// The subscribers, who hear all of them.
 const SUBSCRIBERS: [(Version, &str); 2] = [(Version::V5, "subscriber"), (Version::V3, "subscriber of 3.1.1")];
 
+/// A shared subscription whose members stay away throughout. Its backlog must reach a member that joins later.
+const GROUP: &str = "$share/workers/numbers/#";
+
 /// The node that each client begins with, publishers first.
 const PLACES: [u8; 6] = [1, 2, 3, 1, 2, 3];
 
@@ -108,6 +111,11 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
     for subscriber in &mut subscribers {
         subscriber.subscribe(cluster.address(2), &["numbers/#"]).expect("it may subscribe");
     }
+    for (version, name) in [(Version::V5, "absent worker"), (Version::V3, "absent worker of 3.1.1")] {
+        NumberedSubscriber::new(version, name)
+            .subscribe(cluster.address(3), &[GROUP])
+            .expect("it may subscribe");
+    }
     let (teller, news) = mpsc::channel();
     let mut done = Done::default();
     let (publishers, subscribers) = thread::scope(|scope| {
@@ -143,7 +151,11 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
     });
     done.published = publishers.iter().map(|(_, pause)| *pause).max().unwrap_or_default();
     done.received = subscribers.iter().map(|(_, pause)| *pause).max().unwrap_or_default();
+    let mut worker = NumberedSubscriber::new(Version::V5, "new worker");
+    worker.subscribe(cluster.address(1), &[GROUP]).expect("it may subscribe");
+    worker.run(cluster.address(1), PUBLISHERS.len(), || {}).expect("the backlog of the group arrives");
     for (publisher, _) in &publishers {
+        judge(publisher, &worker, &mut done);
         done.messages += publisher.sent();
         subscribers.iter().for_each(|(subscriber, _)| judge(publisher, subscriber, &mut done));
     }

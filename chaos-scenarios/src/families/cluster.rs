@@ -8,6 +8,7 @@ mod clients;
 mod delayed_refusal;
 pub(crate) mod endurance;
 mod failover;
+mod forgotten_session;
 mod full_member;
 mod lost_answer;
 mod many_retained;
@@ -22,7 +23,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 69] = [
+const OWN: [ScenarioFamily; 70] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -92,6 +93,7 @@ const OWN: [ScenarioFamily; 69] = [
     clients::sleeping_devices::FAMILY,
     failover::narrow_links::ALL_LINKS,
     failover::narrow_links::ONE_MEMBER,
+    forgotten_session::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

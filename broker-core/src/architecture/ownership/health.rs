@@ -112,6 +112,7 @@ impl Ownership {
             reachable: self.linked.iter().copied().filter(is_reachable).collect_btree(),
             groups: self.all_groups().map(|group| self.group_health(group)).collect(),
             problems,
+            full_disks: self.disks.full_members(self.node).into_iter().filter(is_reachable).collect_btree(),
             closed: closed.map(str::to_owned),
             backlog: self.backlog_gauge.usage.clone(),
             ..Health::default()

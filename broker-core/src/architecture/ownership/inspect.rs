@@ -48,7 +48,10 @@ impl Inspect for Ownership {
         let shards = self.replicas.iter().map(|(shard, replica)| (shard, replica.group()));
         for (id, group) in shards.chain(self.meta.iter().map(|meta| (META, &meta.group))) {
             work.extend(group.outstanding_work());
-            if group.avoids_leadership() && !self.disk_quota.is_short() && !self.slow_members.is_blamed(gateway.now()) {
+            if group.avoids_leadership()
+                && !self.disk_quota.is_short()
+                && !self.slow_members.is_blamed(gateway.now())
+            {
                 work.push(format!("avoiding the leadership of group {id}, although its disk has space"));
             }
         }

@@ -14,6 +14,8 @@ impl Health {
     pub fn merge(observations: &[Health]) -> Health {
         let mut merged = observations.first().cloned().unwrap_or_default();
         merged.problems = problems(observations);
+        merged.full_disks =
+            observations.iter().flat_map(|one| one.full_disks.iter().copied()).collect_btree();
         let mut trusted: Vec<&Health> =
             observations.iter().filter(|one| !merged.is_broken(one.node)).collect();
         if trusted.is_empty() {

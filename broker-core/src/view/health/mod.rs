@@ -50,6 +50,9 @@ pub struct Health {
     /// Problems that keep a node from serving clients: those of the reporting node, and those of
     /// peers whose links it refuses.
     pub problems: Vec<Problem>,
+    /// The reachable members whose disks are full. They lead no shard if another member can, but still admit
+    /// consumers, so they have no [`Problem`].
+    pub full_disks: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
     /// The messages that the reporting node has dropped because a queue was full.

@@ -205,6 +205,8 @@ pub const ALL: &[Checker] = &[
     timing::narrow_links::ISOLATED,
     timing::narrow_links::SERVED_ON_NARROW_LINKS,
     timing::narrow_links::NARROW_MEMBER_HANDLED,
+    timing::disk_space::SMALL_MINORITY_TOLERATED,
+    timing::disk_space::BACKLOG_ISOLATED,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

@@ -116,6 +116,9 @@ impl HealthReport {
                 None => format!("node {node} cannot be reached"),
             }
         }));
+        lines.extend(health.full_disks.iter().map(|node| {
+            format!("node {node} has a full disk: publishes are refused unless a majority has space")
+        }));
         lines.extend(health.missing_links.iter().map(|(one, other)| {
             format!("nodes {one} and {other} have no link: their clients cannot use the shards that the other one leads")
         }));

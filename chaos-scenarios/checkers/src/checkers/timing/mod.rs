@@ -5,6 +5,7 @@
 //! the bounds.
 
 pub(super) mod deliveries;
+pub(super) mod disk_space;
 pub(super) mod disks;
 pub(super) mod elections;
 mod groups;

@@ -152,8 +152,10 @@ impl Ownership {
     /// Called each tick. Drops the queued appends of the groups that this node no longer leads. Each would
     /// restart its receiver's election timeout, and so keep the group without a leader.
     pub(in crate::architecture::ownership) fn discard_stale_appends(&mut self) {
-        let queued = self.links.0.iter().flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
-        let leads = |id| self.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }));
+        let queued =
+            self.links.0.iter().flat_map(|(peer, link)| link.sender.queued_logs().map(|id| (*peer, id)));
+        let leads =
+            |id| self.group(id).is_some_and(|group| matches!(group.role(), raft::Role::Leader { .. }));
         for (peer, group) in queued.filter(|(_, id)| !leads(*id)).collect::<Vec<_>>() {
             self.links.0.entry(peer).or_default().sender.discard_log(group);
         }

@@ -1,0 +1,139 @@
+//! Neither one member's small disk nor one session's backlog costs other clients a message.
+
+use super::if_exact;
+use crate::checkers::{Checker, Violation};
+use crate::model::Model;
+use broker_core::FeatureLevel;
+use broker_core::codec::ReasonCode;
+use broker_core::event::{DropReason, Event};
+use broker_core::ids::NodeId;
+use broker_core::time::{Duration, Instant};
+use sim::history::What;
+use sim::scenario::{Architecture, CleanStart, FaultKind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Exemptions:
+/// - Other engines than the simulator, clusters below feature level 4, and clusters in which a member lacks a
+///   replica of some shard.
+/// - Runs with any other fault than small disks, and runs whose queue limits always apply.
+/// - A leader whose disk has just become full refuses publishes for up to 3 s, until it has handed over.
+pub(in crate::checkers) const SMALL_MINORITY_TOLERATED: Checker = Checker {
+    number: 83,
+    name: "SmallMinorityTolerated",
+    statement: "while a majority of the members has disk space, no durable session loses a message to a queue limit, no publish is refused for a quota, and within 3 s every member reports a full disk",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |_| {
+            let small = small_disks(model)?;
+            (2 * small.len() < model.scenario.topology.nodes.len()).then_some(())?;
+            let spells = full_spells(model);
+            let is_handing_over = |at| spells.iter().any(|(_, from, _)| (*from..*from + NEWS).contains(&at));
+            first_loss(model, |_| true, is_handing_over).or_else(|| unreported(model, &spells))
+        })
+    },
+};
+
+/// Exemptions:
+/// - The first two of checker 83.
+/// - Runs with a disk of less than six times `queue_bytes_max`, or in which more than one client with a
+///   subscription disconnects. Small queues are never limited, so many of them can fill a disk.
+pub(in crate::checkers) const BACKLOG_ISOLATED: Checker = Checker {
+    number: 84,
+    name: "BacklogIsolated",
+    statement: "the backlog of one absent session meets its limit before the disks are full, so no publish is refused and no other session loses a message",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |_| {
+            let (small, nodes) = (small_disks(model)?, &model.scenario.topology.nodes);
+            let is_large = small.values().all(|bytes| *bytes >= 6 * nodes[0].limits.queue_bytes_max);
+            let subscribers = model.sessions().filter(|(_, subs, _)| !subs.is_empty());
+            let absent =
+                subscribers.filter(|(life, ..)| life.conns.len() > 1).map(|(life, ..)| life.client_id);
+            let [absent] = absent.collect::<Vec<_>>()[..] else { return None };
+            (is_large && small.len() == nodes.len())
+                .then(|| first_loss(model, |it| it != absent, |_| false))?
+        })
+    },
+};
+
+/// The time in which a full member hands over its leaderships, and its peers learn of its disk.
+const NEWS: Duration = Duration::from_secs(3);
+
+/// A member, and the times at which its disk became full and had space again.
+type FullSpell = (NodeId, Instant, Instant);
+
+/// The capacity of each small disk, if the run is judged.
+fn small_disks(model: &Model<'_>) -> Option<BTreeMap<NodeId, u64>> {
+    let (scenario, nodes) = (model.scenario, &model.scenario.topology.nodes);
+    let Architecture::Ownership { replicas, .. } = scenario.architecture else { return None };
+    model.level_reached_at(FeatureLevel::new(4))?;
+    let is_judged = nodes.len() <= usize::from(replicas)
+        && nodes.iter().all(|node| scenario.backlog_options(node).policy.is_unlimited);
+    let disks = scenario.faults_that_happen().map(|fault| match fault.kind {
+        FaultKind::SmallDisk { node, bytes } => Some((node, bytes)),
+        _ => None,
+    });
+    disks.collect::<Option<BTreeMap<_, _>>>().filter(|disks| is_judged && !disks.is_empty())
+}
+
+fn full_spells(model: &Model<'_>) -> Vec<FullSpell> {
+    let mut spells: Vec<FullSpell> = Vec::new();
+    for record in &model.history.records {
+        match &record.what {
+            What::Broker { node, event: Event::NoRoom } => {
+                spells.push((*node, record.at, model.ground.last_at))
+            }
+            What::Broker { node, event: Event::RoomAgain } => {
+                spells
+                    .iter_mut()
+                    .rfind(|spell| spell.0 == *node)
+                    .into_iter()
+                    .for_each(|spell| spell.2 = record.at);
+            }
+            _ => {}
+        }
+    }
+    spells
+}
+
+/// The first message that a full queue cost a durable client that `is_protected`, or that was refused for a
+/// quota although it was not sent when `may_refuse`.
+fn first_loss(
+    model: &Model<'_>,
+    is_protected: impl Fn(&str) -> bool,
+    may_refuse: impl Fn(Instant) -> bool,
+) -> Option<Violation> {
+    let durable: BTreeSet<&str> = model
+        .scenario
+        .clients
+        .iter()
+        .filter(|client| client.clean_start != CleanStart::Always)
+        .map(|client| &*client.client_id)
+        .collect();
+    let drops = model.drops.iter().filter_map(|((client_id, tag), reasons)| {
+        let client_id = client_id.filter(|id| durable.contains(id) && is_protected(id))?;
+        let (place, _) = reasons.iter().find(|(_, reason)| *reason == DropReason::QueueFull)?;
+        Some(Violation::at(model, *place, format!("a queue limit cost '{client_id}' {tag}")).about(*tag))
+    });
+    let refusals = model.published.values().filter(|message| !message.retain).filter_map(|message| {
+        let (place, _) = message.refused.filter(|(_, code)| *code == ReasonCode::QuotaExceeded as u8)?;
+        let what = format!("{} was refused for a quota", message.tag);
+        (!may_refuse(model.at(place))).then(|| Violation::at(model, place, what).about(message.tag))
+    });
+    drops.chain(refusals).min_by_key(|violation| violation.at)
+}
+
+/// The first member whose latest report lacks a disk that has been full for [`NEWS`].
+fn unreported(model: &Model<'_>, spells: &[FullSpell]) -> Option<Violation> {
+    spells.iter().filter(|(_, from, until)| *from + NEWS < *until).find_map(|&(full, from, _)| {
+        let due = model.history.records.iter().position(|record| record.at > from + NEWS)?;
+        let reports = model.history.records[..due].iter().filter_map(|record| match &record.what {
+            What::Health(health) => Some((health.node, health)),
+            _ => None,
+        });
+        let latest: BTreeMap<_, _> = reports.collect();
+        let (observer, _) = latest.iter().find(|(_, health)| !health.full_disks.contains(&full))?;
+        let what = format!("node {observer} did not report the full disk of node {full}");
+        Some(Violation { client: None, conn: None, ..Violation::at(model, due, what) })
+    })
+}
