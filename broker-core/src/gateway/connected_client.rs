@@ -6,14 +6,13 @@ use super::inbound::order::InboundOrder;
 use super::inbound::refusal_order::UnconfirmedRefusals;
 use super::intent::Intent;
 use super::keep_alive::KeepAlive;
+use super::outbound::barrier_state::{ResponseBarrier, SubackBarrier};
 use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
 use super::outbound::delivery_queues::LocalQueue;
 use super::outbound::qos0_backlog::Qos0Backlog;
-use super::outbound::response_barrier::ResponseBarrier;
 use super::outbound::retained_barrier::RetainedBarrier;
 use super::outbound::retained_credit::RetainedCredit;
-use super::outbound::suback_barrier::SubackBarrier;
 use super::outbound::window::Window;
 use super::topic_alias;
 use crate::auth::Permissions;
@@ -115,8 +114,30 @@ impl ConnectedClient {
     }
 
     /// The number of messages that `local_queue_bytes` counts.
-    pub(crate) fn queued_messages(&self) -> usize {
+    fn queued_messages(&self) -> usize {
         self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len()
+    }
+
+    /// Makes room for a retained message that is about to be delivered.
+    pub(super) fn grant_retained_credit(&mut self, message: &Message, limits: &Limits) {
+        // Most such messages are sent at once. Granting nothing then leaves the cold state unallocated.
+        if self.local_queue_bytes > 0 || self.cold.suback_barrier.is_some() {
+            let credit = &mut self.cold.retained_credit;
+            credit.messages = (credit.messages + 1).min(limits.retained_messages_max as usize);
+            credit.bytes = (credit.bytes + message.size()).min(limits.retained_bytes_max);
+        }
+    }
+
+    /// Reduces the credit to the remaining backlog.
+    pub(super) fn trim_retained_credit(&mut self) {
+        let credit = self.cold.retained_credit;
+        // The messages behind a SUBACK barrier have not reached the queues yet.
+        if credit != RetainedCredit::NONE && self.cold.suback_barrier.is_none() {
+            self.cold.retained_credit = RetainedCredit {
+                messages: credit.messages.min(self.queued_messages()),
+                bytes: credit.bytes.min(self.local_queue_bytes),
+            };
+        }
     }
 
     /// Returns the user name, or `None` for an anonymous client.

@@ -2,6 +2,9 @@
 
 mod links;
 mod members;
+mod packets;
+
+pub(crate) use packets::{ack, durable, id, message, payload, subscription};
 pub(crate) mod memory_disk;
 pub(crate) mod remote;
 
@@ -9,12 +12,10 @@ use self::memory_disk::MemoryDisk;
 use broker_core::FeatureLevel;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::{self, Node};
-use broker_core::codec::packet::{
-    Ack, Connect, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
-};
+use broker_core::codec::packet::{Connect, Publish, QoS};
 use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, NodeId, PacketId, WriteId};
+use broker_core::ids::{ConnId, NodeId, WriteId};
 use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
@@ -471,32 +472,4 @@ fn complete<T>(future: impl Future<Output = T>) -> T {
         Poll::Ready(value) => value,
         Poll::Pending => unreachable!("the testbed answers every call at once"),
     }
-}
-
-pub(crate) fn durable(client_id: &str) -> Connect {
-    let mut connect = Connect { clean_start: false, keep_alive_s: 0, ..Connect::new(Version::V5, client_id) };
-    connect.properties.session_expiry_s = Some(u32::MAX);
-    connect
-}
-
-pub(crate) fn subscription(filter: &str) -> Packet {
-    let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-    let filters = vec![SubscribeFilter { filter: filter.into(), options }];
-    Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters })
-}
-
-pub(crate) fn message(topic: &str, payload: &str) -> Publish {
-    Publish::new(topic, payload.to_owned())
-}
-
-pub(crate) fn payload(publish: &Publish) -> String {
-    String::from_utf8_lossy(&publish.payload).into_owned()
-}
-
-pub(crate) fn id(number: u16) -> PacketId {
-    PacketId::new(number).expect("not zero")
-}
-
-pub(crate) fn ack(id: PacketId) -> Ack {
-    Ack::new(id, ReasonCode::Success)
 }

@@ -1,6 +1,7 @@
 //! Messages to clients: subscriptions of clean sessions, delivery queues, in-flight windows and send
 //! buffers.
 
+pub(super) mod barrier_state;
 pub mod deliver;
 pub mod delivery_cursor;
 pub(super) mod delivery_queues;
@@ -8,11 +9,11 @@ pub(super) mod fan_out;
 pub(super) mod qos0_backlog;
 pub mod queue_cache;
 mod queue_slice;
-pub(super) mod response_barrier;
+mod response_barrier;
 pub(super) mod retained_barrier;
 pub(super) mod retained_credit;
 pub mod send_buffer;
-pub(super) mod suback_barrier;
+mod suback_barrier;
 pub mod window;
 
 use self::delivery_cursor::DeliveryCursor;

@@ -5,35 +5,15 @@
 //! miss them. Publishes still take effect at once; only their responses wait.
 
 use super::BARRIER_TIMEOUT;
+use super::barrier_state::ResponseBarrier;
 use crate::base::ids::{ConnId, ShardId};
-use crate::base::time::Instant;
 use crate::codec::packet::Packet;
 use crate::gateway::Gateway;
 use crate::gateway::client::Client;
-use crate::shard::{Attachment, ShardSet};
+use crate::shard::Attachment;
 
 /// A barrier is abandoned once it holds this many responses.
 const RESPONSES_MAX: usize = 1_024;
-
-/// The responses that wait for earlier messages. It exists only while the barrier is up.
-#[derive(Debug)]
-pub(crate) struct ResponseBarrier {
-    deadline: Instant,
-    /// The shards whose leaders have not yet confirmed that they have pushed the session's queue.
-    awaited: ShardSet,
-    responses: Vec<Packet>,
-    /// Whether the responses have stopped waiting. The next delivery pass removes the barrier.
-    is_abandoned: bool,
-}
-
-impl ResponseBarrier {
-    /// Whether `packet` must wait. PUBREL belongs to a delivery, and a SUBSCRIBE is not even routed while
-    /// the barrier is up.
-    pub(crate) fn holds(&self, packet: &Packet) -> bool {
-        use Packet::{PingResp, PubAck, PubComp, PubRec, UnsubAck};
-        !self.is_abandoned && matches!(packet, PubAck(_) | PubRec(_) | PubComp(_) | UnsubAck(_) | PingResp)
-    }
-}
 
 impl Gateway {
     /// Holds the responses to `session` until [`Gateway::on_feed_flushed`] is called for `shard`. Returns

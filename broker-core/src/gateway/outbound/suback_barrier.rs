@@ -5,54 +5,18 @@
 //! other topics do not wait.
 
 use super::BARRIER_TIMEOUT;
+use super::barrier_state::SubackBarrier;
 use super::delivery_queues::{Delivery, DeliveryOptions, LiveMessage};
 use crate::base::ids::ConnId;
-use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::gateway::client::Client;
 use crate::message::Message;
 use crate::probe::Probe;
 use crate::topic::TopicFilter;
 use crate::topic::trie::SubscriptionTrie;
-use std::cell::Cell;
-use std::rc::Rc;
 
 /// The memory that all SUBACK barriers of a node may keep alive.
 const NODE_BYTES_MAX: u64 = 128 << 20;
-
-/// The messages that wait for a SUBACK. Those of a shard's queue wait in that queue instead.
-#[derive(Debug)]
-pub(crate) struct SubackBarrier {
-    filters: SubscriptionTrie<(), ()>,
-    /// Whether the connection had subscriptions before. A message from a shard's queue implies that.
-    has_older_subscriptions: bool,
-    /// Set once a message waits that an older subscription may be owed.
-    deadline: Option<Instant>,
-    deliveries: Vec<Delivery>,
-    /// The number of `deliveries` without RETAIN.
-    live: u32,
-    /// The memory that `deliveries` keep alive.
-    bytes: u64,
-    /// The sum of `bytes` over all barriers of the node.
-    node_bytes: Rc<Cell<u64>>,
-}
-
-impl Drop for SubackBarrier {
-    fn drop(&mut self) {
-        self.node_bytes.update(|sum| sum - self.bytes);
-    }
-}
-
-impl SubackBarrier {
-    pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
-    }
-
-    /// Whether a message waits that an older subscription may be owed.
-    pub(crate) fn has_deadline(&self) -> bool {
-        self.deadline.is_some()
-    }
-}
 
 impl Gateway {
     /// Holds the messages that match `filters` until the connection's next SUBACK.

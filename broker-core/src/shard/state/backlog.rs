@@ -94,7 +94,7 @@ impl Topics {
                 self.messages.segments.policy = Some(*policy);
             }
             BacklogOp::Compact(segment, messages) => {
-                self.messages.segments.compact(*segment, messages, context.level)
+                self.messages.segments.compact(*segment, messages, context.level);
             }
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
             BacklogOp::ForgoGroupQueues => {}

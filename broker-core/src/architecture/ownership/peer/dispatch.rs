@@ -3,7 +3,7 @@
 use super::frame::push_batch::PushBatch;
 use super::frame::{AnswerCondition, Frame, HubItem, OutgoingFrame, UnloggedMessage};
 use super::frame_view::{frame_above_level, rejected_raft_message};
-use super::link::Lane;
+use super::link_frame::Lane;
 use crate::architecture::ownership::clock::{convert_expiry, convert_item_expiry};
 use crate::architecture::ownership::leader::SessionQuery;
 use crate::architecture::ownership::replica::ShardReplica;

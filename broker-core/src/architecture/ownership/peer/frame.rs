@@ -6,7 +6,7 @@
 pub(super) mod push_batch;
 
 use super::admin_frame::AdminFrame;
-use super::link::LinkFrame;
+use super::link_frame::LinkFrame;
 use super::segment_frame::SegmentFrame;
 use super::status::{DiskLatency, DiskStatus, Status};
 use crate::base::feature_level::FeatureLevel;

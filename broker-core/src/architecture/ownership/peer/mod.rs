@@ -8,6 +8,7 @@ mod frame_view;
 pub(super) mod handshake;
 pub(super) mod heartbeats;
 pub(super) mod link;
+mod link_frame;
 mod pacing;
 pub(super) mod piggyback;
 mod receive;

@@ -1,7 +1,7 @@
 //! Validates frames from peers before they are handled, because the sender may be faulty.
 
 use super::frame::{Frame, VolatileTarget};
-use super::link::LinkFrame;
+use super::link_frame::LinkFrame;
 use crate::architecture::ownership::validate::is_valid_directory;
 use crate::base::ids::{NodeId, Position, ShardId};
 use crate::membership::{META, Placement};

@@ -1,6 +1,6 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
-use super::{client_delays, groups, if_exact, seconds, served_until, transfer_time};
+use super::{Acknowledged, client_delays, groups, idle_intervals, if_exact, seconds, transfer_time};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
 use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};
@@ -51,9 +51,6 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 
 /// A leader buffers QoS 0 for a resumed session at most this long.
 const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A message and the record of its acknowledgement.
-pub(super) type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
 
 /// The messages that the broker has accepted, in that order. A will that arrived counts from the last
 /// report of a will of its client before the first arrival.
@@ -192,32 +189,6 @@ fn wait_for_previous_gateway(
         && arrival.is_some_and(|delivery| delivery.publish.qos == Qos::AtMostOnce)
         && availability.impaired(began_at, until).next().is_some();
     if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
-}
-
-/// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
-/// message.
-pub(super) fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
-    let end = served_until(model, conn);
-    let mut open: BTreeSet<u16> = BTreeSet::new();
-    let mut idle_since: Option<Instant> = None;
-    let mut intervals = Vec::new();
-    for record in conn.places.iter().map(|place| model.record(*place)).take_while(|record| record.at <= end) {
-        match &record.what {
-            What::Received { packet: Packet::ConnAck(_), .. } => {}
-            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
-            What::Received { packet: Packet::Publish(publish), .. } => {
-                open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
-            }
-            What::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => _ = open.remove(&ack.id),
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
-            _ => continue,
-        }
-        intervals.extend(idle_since.map(|from| (from, record.at)));
-        idle_since = open.is_empty().then_some(record.at);
-    }
-    intervals.extend(idle_since.map(|from| (from, end)));
-    intervals
 }
 
 /// Whether another member of a group may have had the message first.

@@ -81,7 +81,7 @@ fn full_spells(model: &Model<'_>) -> Vec<FullSpell> {
     for record in &model.history.records {
         match &record.what {
             What::Broker { node, event: Event::NoRoom } => {
-                spells.push((*node, record.at, model.ground.last_at))
+                spells.push((*node, record.at, model.ground.last_at));
             }
             What::Broker { node, event: Event::RoomAgain } => {
                 spells

@@ -19,10 +19,14 @@ pub(super) mod timers;
 
 use super::{Verdict, Violation};
 use crate::model::availability::{Availability, Interval, NEVER};
-use crate::model::{Conn, Model};
+use crate::model::{Conn, Model, Published, RecordIndex};
 use broker_core::time::{Duration, Instant};
-use sim::history::{Packet, What};
+use sim::history::{Packet, Qos, What};
 use sim::scenario::FaultKind;
+use std::collections::BTreeSet;
+
+/// A message and the record of its acknowledgement.
+type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
 
 /// The bytes that a client's connection carries in one round trip.
 const STREAM_WINDOW_BYTES: u32 = 64 << 10;
@@ -93,4 +97,30 @@ fn served_until(model: &Model<'_>, conn: &Conn<'_>) -> Instant {
 /// A time in seconds, for messages.
 fn seconds(at: Instant) -> String {
     format!("{:.3} s", at.saturating_since(Instant::ZERO).as_secs_f64())
+}
+
+/// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
+/// message.
+fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
+    let end = served_until(model, conn);
+    let mut open: BTreeSet<u16> = BTreeSet::new();
+    let mut idle_since: Option<Instant> = None;
+    let mut intervals = Vec::new();
+    for record in conn.places.iter().map(|place| model.record(*place)).take_while(|record| record.at <= end) {
+        match &record.what {
+            What::Received { packet: Packet::ConnAck(_), .. } => {}
+            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
+            What::Received { packet: Packet::Publish(publish), .. } => {
+                open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
+            }
+            What::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
+            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => _ = open.remove(&ack.id),
+            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
+            _ => continue,
+        }
+        intervals.extend(idle_since.map(|from| (from, record.at)));
+        idle_since = open.is_empty().then_some(record.at);
+    }
+    intervals.extend(idle_since.map(|from| (from, end)));
+    intervals
 }

@@ -2,38 +2,10 @@
 
 use crate::architecture::ownership::peer::admin_frame::AdminFrame;
 use crate::architecture::ownership::peer::frame::Frame;
+use crate::architecture::ownership::peer::link_frame::Lane;
 use crate::architecture::ownership::peer::segment_frame::SegmentFrame;
-use crate::base::ids::ShardId;
 use crate::membership::{META, Placement};
 use crate::raft;
-use serde::{Deserialize, Serialize};
-
-/// An ordered stream within a link. The variant order is part of the wire format.
-///
-/// The protocol relies on no order between lanes, because their frames can take different links: two shards
-/// may have different leaders, and a gateway need not be on the node of the leader or of a replica.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum Lane {
-    /// The appends and snapshots of a Raft group.
-    Log(ShardId),
-    /// The requests of gateways and other shards.
-    ToLeader(ShardId),
-    /// Answers and pushes. For the meta group, also the directory.
-    FromLeader(ShardId),
-    /// Message segments and the chunks of a backup.
-    Files,
-}
-
-impl Lane {
-    pub(in crate::architecture::ownership) fn is_valid(self, placement: Placement) -> bool {
-        match self {
-            Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
-                group.0 < placement.shards() || group == META
-            }
-            Lane::Files => true,
-        }
-    }
-}
 
 impl Frame {
     /// `None` for a control frame, which is small and overtakes all queued frames.

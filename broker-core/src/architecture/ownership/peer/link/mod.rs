@@ -16,10 +16,10 @@ mod slow_member;
 mod tests;
 mod window;
 
-pub(in crate::architecture::ownership) use lane::Lane;
 pub(in crate::architecture::ownership) use slow_member::SlowMembers;
 
 use super::frame::{BadFrame, Frame};
+use super::link_frame::{Lane, LinkFrame};
 use crate::architecture::ownership::Ownership;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{NodeId, ShardId};
@@ -29,26 +29,10 @@ use crate::raft;
 use bytes::Bytes;
 use reassembly::Reassembly;
 use sender::LinkSender;
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The time that a follower gets to respond to entries or a snapshot piece after their arrival.
 const RESPONSE_GRACE: Duration = Duration::from_millis(400);
-
-/// The content of `Frame::Link`. The variant order is part of the wire format.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum LinkFrame {
-    /// The next part of an encoded frame.
-    Chunk { lane: Lane, is_last: bool, bytes: Bytes },
-    /// Asks for an `Ack` with this offset of the sender's window.
-    AckRequest(u64),
-    /// All frames before the `AckRequest` with this offset have arrived.
-    Ack(u64),
-    /// The sender leads a group whose entries queue only for the receiver.
-    Lagging,
-    /// Whether the sender has given up leading because of its links.
-    Slow(bool),
-}
 
 impl LinkFrame {
     fn encode(self) -> Bytes {

@@ -1,6 +1,6 @@
 //! Joins the chunks that arrive on a link.
 
-use super::lane::Lane;
+use super::Lane;
 use crate::architecture::ownership::peer::frame::BadFrame;
 use crate::codec::PACKET_BYTES_MAX;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! The sending side of a link. It queues frames by lane, and interleaves the lanes in chunks.
 
+use super::Lane;
 use super::LinkFrame;
-use super::lane::Lane;
 use super::window::SendWindow;
 use crate::base::ids::ShardId;
 use crate::base::time::Instant;

@@ -1,0 +1,48 @@
+//! The frames that [multiplex a link](super::link).
+
+use crate::base::ids::ShardId;
+use crate::membership::{META, Placement};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// The content of `Frame::Link`. The variant order is part of the wire format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) enum LinkFrame {
+    /// The next part of an encoded frame.
+    Chunk { lane: Lane, is_last: bool, bytes: Bytes },
+    /// Asks for an `Ack` with this offset of the sender's window.
+    AckRequest(u64),
+    /// All frames before the `AckRequest` with this offset have arrived.
+    Ack(u64),
+    /// The sender leads a group whose entries queue only for the receiver.
+    Lagging,
+    /// Whether the sender has given up leading because of its links.
+    Slow(bool),
+}
+
+/// An ordered stream within a link. The variant order is part of the wire format.
+///
+/// The protocol relies on no order between lanes, because their frames can take different links: two shards
+/// may have different leaders, and a gateway need not be on the node of the leader or of a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(in crate::architecture::ownership) enum Lane {
+    /// The appends and snapshots of a Raft group.
+    Log(ShardId),
+    /// The requests of gateways and other shards.
+    ToLeader(ShardId),
+    /// Answers and pushes. For the meta group, also the directory.
+    FromLeader(ShardId),
+    /// Message segments and the chunks of a backup.
+    Files,
+}
+
+impl Lane {
+    pub(in crate::architecture::ownership) fn is_valid(self, placement: Placement) -> bool {
+        match self {
+            Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
+                group.0 < placement.shards() || group == META
+            }
+            Lane::Files => true,
+        }
+    }
+}
