@@ -23,7 +23,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 70] = [
+const OWN: [ScenarioFamily; 71] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -94,6 +94,7 @@ const OWN: [ScenarioFamily; 70] = [
     failover::narrow_links::ALL_LINKS,
     failover::narrow_links::ONE_MEMBER,
     forgotten_session::FAMILY,
+    failover::missing_link::FAMILY,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

@@ -38,6 +38,11 @@ impl Statuses {
         self.resend();
     }
 
+    /// The members that `peer` has reported as linked, including itself.
+    pub(super) fn links_of(&self, peer: NodeId) -> Option<&[NodeId]> {
+        self.received.get(&peer).map(|status| &status.linked[..])
+    }
+
     /// Sends the status with the next heartbeat, even if it has not changed.
     pub(super) fn resend(&mut self) {
         self.sent = None;

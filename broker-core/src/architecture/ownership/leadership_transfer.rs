@@ -291,7 +291,8 @@ impl Ownership {
         }
         known.leads.iter().find_map(|(group, (term, since))| {
             let to = *known.preferred.get(group).filter(|to| !self.disk_stalls.is_peer_stalled(**to))?;
-            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since));
+            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since))
+                && !self.is_worse_connected(to);
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
@@ -325,7 +326,7 @@ impl Ownership {
     }
 
     /// The groups of which this node has a replica.
-    fn groups(&self) -> Vec<ShardId> {
+    pub(super) fn groups(&self) -> Vec<ShardId> {
         self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
     }
 
@@ -352,7 +353,7 @@ impl Ownership {
         self.replicas.get(group).map(|replica| replica.group())
     }
 
-    fn quiesce(&mut self, group: ShardId) -> bool {
+    pub(super) fn quiesce(&mut self, group: ShardId) -> bool {
         self.replicas.get_mut(group).is_none_or(ShardReplica::quiesce)
     }
 

@@ -15,6 +15,7 @@ mod advance;
 mod architecture_impl;
 mod arrivals;
 mod backlog;
+mod broken_links;
 mod clock;
 mod cluster;
 mod dirty;
@@ -113,6 +114,7 @@ pub struct Ownership {
     /// The frames that wait for each link's window, and the chunks that have arrived.
     links: Links,
     slow_members: SlowMembers,
+    broken_links: broken_links::BrokenLinks,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
@@ -297,6 +299,7 @@ impl Ownership {
             self.help_stalled_followers();
             self.check_link_lag(elapsed.ticks, now, &mut out);
             self.check_disk_latency(elapsed.ticks, now, gateway, &mut out);
+            self.yield_to_better_connected(elapsed.ticks);
             self.balance(elapsed.ticks);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
             self.shard_client.expire_leases(gateway);

@@ -183,6 +183,7 @@ impl Ownership {
             vouched: BTreeMap::new(),
             links: Links::default(),
             slow_members: SlowMembers::default(),
+            broken_links: super::broken_links::BrokenLinks::default(),
             piggyback: PiggybackQueue::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },

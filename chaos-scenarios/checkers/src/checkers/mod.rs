@@ -207,6 +207,7 @@ pub const ALL: &[Checker] = &[
     timing::narrow_links::NARROW_MEMBER_HANDLED,
     timing::disk_space::SMALL_MINORITY_TOLERATED,
     timing::disk_space::BACKLOG_ISOLATED,
+    timing::narrow_links::BROKEN_LINK_TOLERATED,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

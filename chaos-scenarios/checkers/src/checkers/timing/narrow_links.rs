@@ -1,4 +1,5 @@
-//! Bulk data on narrow links delays only the shards that it passes through.
+//! Bulk data on narrow links delays only the shards that it passes through, and one broken link costs no
+//! connection.
 
 use super::requests::publish_shards;
 use super::{if_exact, seconds, served_until};
@@ -60,6 +61,26 @@ pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
     check: |model| if_exact(model, |availability| unhandled_member(model, availability)),
 };
 
+/// Exemptions:
+/// - Other engines than the simulator, and clusters that reached feature level 4 less than 1 s before the fault.
+/// - Runs with any other fault, and clusters with other than three members that hold all replicas.
+pub(in crate::checkers) const BROKEN_LINK_TOLERATED: Checker = Checker {
+    number: 85,
+    name: "BrokenLinkTolerated",
+    statement: "while two members have no link but both reach the third, no node closes a connection as unavailable",
+    clause: "ours",
+    check: |model| {
+        if_exact(model, |_| {
+            let [window] = &model.ground.windows[..] else { return None };
+            let is_judged = matches!(window.kind, FaultKind::Bridge { .. })
+                && matches!(model.scenario.architecture, Architecture::Ownership { replicas: 3.., .. })
+                && model.scenario.topology.nodes.len() == 3
+                && model.level_reached_at(FeatureLevel::new(4))? + Duration::from_secs(1) <= window.from;
+            is_judged.then(|| lost_connection(model))?
+        })
+    },
+};
+
 const OVERLOAD: Duration = Duration::from_secs(7);
 const HANDLING: Duration = Duration::from_secs(10);
 /// 1 Mbit/s.
@@ -102,7 +123,8 @@ fn lost_connection(model: &Model<'_>) -> Option<Violation> {
             return None;
         };
         (*code == ReasonCode::ServerBusy as u8).then(|| {
-            let what = format!("node {node} closed connection {conn}, although all links worked: {why}");
+            let what =
+                format!("node {node} closed connection {conn}, although it could reach a majority: {why}");
             Violation { conn: Some(*conn), ..Violation::at(model, place, what) }
         })
     })

@@ -7,6 +7,7 @@ pub(super) mod clocks;
 pub(super) mod clog;
 pub(super) mod leaders;
 pub(super) mod leases;
+pub(super) mod missing_link;
 pub(super) mod narrow_links;
 pub(super) mod partitions;
 pub(super) mod pause;

@@ -1,0 +1,73 @@
+//! Moves leadership away from the ends of a broken link.
+//!
+//! Both ends keep their quorum, so no election replaces them, but the clients of each cannot use the shards that
+//! the other leads. A leader therefore yields to a voter that reaches all its peers and more. That is a partial
+//! order, so leadership cannot circle.
+
+use super::Ownership;
+use crate::base::feature_level::FeatureLevel;
+use crate::base::ids::{NodeId, ShardId};
+use std::collections::BTreeMap;
+
+/// The time for which a peer must reach more members. Two members notice the loss of a third up to a second
+/// apart, which must move no leadership.
+const STABLE_TICKS: u32 = 15;
+
+/// The pause after a transfer, during which the group refused proposals, and which may have failed.
+const RETRY_TICKS: u32 = 100;
+
+#[derive(Debug, Default)]
+pub(super) struct BrokenLinks {
+    /// The peers that reach more members than this node, each with the ticks for which it has.
+    better_connected: BTreeMap<NodeId, u32>,
+    /// The ticks until each group may be transferred again.
+    pauses: BTreeMap<ShardId, u32>,
+}
+
+impl Ownership {
+    /// Whether `peer` lacks a link that this node has, so that it is the worse leader.
+    pub(super) fn is_worse_connected(&self, peer: NodeId) -> bool {
+        let theirs = self.statuses.links_of(peer).filter(|_| self.avoids_broken_links());
+        theirs.is_some_and(|theirs| self.linked.iter().any(|node| !theirs.contains(node)))
+    }
+
+    /// Called each tick. Transfers all groups at once, because the lease of a cut-off gateway is running out.
+    pub(super) fn yield_to_better_connected(&mut self, ticks: u32) {
+        let before = std::mem::take(&mut self.broken_links.better_connected);
+        let is_better = |peer: &&NodeId| {
+            self.statuses.links_of(**peer).is_some_and(|theirs| theirs.len() > self.linked.len())
+                && !self.is_worse_connected(**peer)
+                && self.avoids_broken_links()
+        };
+        let ages = self
+            .up
+            .iter()
+            .filter(is_better)
+            .map(|peer| (*peer, before.get(peer).map_or(0, |age| age + ticks)));
+        let ages: Vec<(NodeId, u32)> = ages.collect();
+        self.broken_links.better_connected.extend(ages.iter().copied());
+        self.broken_links.pauses.retain(|_, left| {
+            *left = left.saturating_sub(ticks);
+            *left > 0
+        });
+        for (to, _) in ages.into_iter().filter(|(_, age)| *age >= STABLE_TICKS) {
+            if self.disk_stalls.is_peer_stalled(to) || self.slow_members.is_peer_slow(to) {
+                continue;
+            }
+            for group in self.groups() {
+                let is_due = !self.broken_links.pauses.contains_key(&group)
+                    && self
+                        .group(group)
+                        .is_some_and(|it| it.transfer_target().is_none() && it.can_transfer_to(to));
+                if is_due && self.quiesce(group) {
+                    self.broken_links.pauses.insert(group, RETRY_TICKS);
+                    self.group_mut(group).into_iter().for_each(|replica| replica.transfer_leader(to));
+                }
+            }
+        }
+    }
+
+    fn avoids_broken_links(&self) -> bool {
+        self.directory.level() >= FeatureLevel::FOURTH
+    }
+}
