@@ -14,6 +14,8 @@ pub mod password;
 pub mod rng;
 pub(crate) mod shared_map;
 pub(crate) mod shared_queue;
+pub(crate) mod snapshot_reader;
+pub(crate) mod stepwise;
 pub mod text;
 pub mod time;
 pub mod timers;

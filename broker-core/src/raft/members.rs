@@ -52,7 +52,7 @@ impl RaftGroup {
     /// Makes a leader a follower, if the other voters form a responsive majority without the `stalled` ones.
     pub(crate) fn step_down_if_replaceable(&mut self, stalled: &[NodeId]) {
         let can_vote = |voter| voter != self.node() && self.is_responsive(voter, stalled);
-        if self.is_leader() && self.transfer_target().is_none() && self.members().is_majority(can_vote) {
+        if self.is_leader() && self.members().is_majority(can_vote) {
             self.submit();
             let term = self.raw.raft.term;
             self.raw.raft.become_follower(term, INVALID_ID);

@@ -8,10 +8,10 @@
 
 use super::backlog::segments::Segments;
 use super::backlog::{StoredMessage, weight};
-use super::snapshot::reader::SnapshotReader;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
+use crate::base::snapshot_reader::SnapshotReader;
 use crate::base::time::WallTime;
 use crate::message::Message;
 use serde::Serialize;

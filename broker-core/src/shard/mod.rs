@@ -51,7 +51,6 @@ pub(crate) use shared_subscriptions::Reassignment;
 pub(crate) use shared_subscriptions::peers::Presence;
 pub(crate) use shared_subscriptions::queues::is_lane;
 pub use snapshot::SnapshotError;
-pub(crate) use snapshot::budget::Stepwise;
 pub use snapshot::encoder::ShardSnapshotEncoder;
 pub use state::ShardState;
 pub use verdict::{CachedResponse, Effect, Verdict};

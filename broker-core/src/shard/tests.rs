@@ -5,7 +5,6 @@ use super::peer::PeerOp;
 use super::queue::{Queued, Slot};
 use super::session::Subscription;
 use super::session::migration::MigrationChunk;
-use super::snapshot::budget::Stepwise;
 use super::snapshot::{
     self, BaseSnapshot, SnapshotExtension, WITH_ADMIN, WITH_READ_RULES, WITH_UNLOGGED_IDS,
 };
@@ -20,6 +19,7 @@ use crate::base::format::{
     tests::{check_golden_nested, hold},
 };
 use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
+use crate::base::stepwise::Stepwise;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};

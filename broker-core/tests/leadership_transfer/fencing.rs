@@ -2,7 +2,7 @@
 //! lease expires.
 
 use super::{STABLE_PERIOD, TICK, elected};
-use crate::nodes::SHARDS;
+use crate::nodes::{Nodes, SHARDS};
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
 use broker_core::membership::Placement;
@@ -43,25 +43,29 @@ fn publishes_of_a_taken_over_connection_are_not_acknowledged_beyond_the_bound() 
 
 #[test]
 fn the_messages_queued_for_an_abandoned_subscribe_are_released() {
-    let mut nodes = elected(6);
-    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+    let mut nodes = Nodes::new(5, 600);
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(6));
     let (leaders, placement) = (nodes.leaders(), Placement::new(SHARDS));
-    let session_leader = leaders[&placement.session_shard("c")];
-    let shard = placement.all().find(|shard| leaders[shard] != session_leader).expect("all nodes lead");
+    let health = nodes.health(NodeId(1));
+    let session_shard = health.shards().find(|it| it.group == placement.session_shard("c"));
+    let session_voters = &session_shard.expect("every shard is listed").voters;
+    let shard =
+        placement.all().find(|shard| !session_voters.contains(&leaders[shard])).expect("all nodes lead");
     let topic_leader = leaders[&shard];
-    let gateway = NodeId(6 - session_leader.0 - topic_leader.0);
+    let mut others = (1..=5).map(NodeId).filter(|node| !session_voters.contains(node));
+    let gateway = others.find(|node| *node != topic_leader).expect("two nodes lack that replica");
     nodes.connect(gateway);
     nodes.publish_retained(gateway, shard);
     nodes.settle();
     // The lease with the session's shard expires while the SUBSCRIBE to `#` is unanswered. The lease
     // with the topic's shard stays valid.
-    nodes.unlink(gateway, session_leader);
+    session_voters.iter().for_each(|voter| nodes.unlink(gateway, *voter));
     nodes.advance(Duration::from_secs(5));
     nodes.unlink(gateway, topic_leader);
     nodes.send(gateway, b"\x82\x06\0\x01\0\x01#\x01");
     nodes.advance(Duration::from_millis(3_500));
     assert!(nodes.events.iter().any(|(_, event)| matches!(event, Event::Disconnected { .. })));
-    nodes.link(gateway, session_leader);
+    session_voters.iter().for_each(|voter| nodes.link(gateway, *voter));
     nodes.link(gateway, topic_leader);
     nodes.advance(Duration::from_secs(5));
     assert_eq!(nodes.hub_queue(shard, gateway), 1..1, "the retained message was queued and released");
@@ -94,4 +98,20 @@ fn an_abandoned_connect_does_not_evict_the_next_connection() {
     nodes.advance(Duration::from_secs(2));
     let mut events = nodes.events.iter();
     assert_eq!(events.find(|(_, event)| matches!(event, Event::Disconnected { .. })), None);
+}
+
+#[test]
+fn one_broken_link_fences_no_client() {
+    let mut nodes = elected(6);
+    nodes.advance(STABLE_PERIOD + Duration::from_secs(3));
+    nodes.connect(NodeId(1));
+    Placement::new(SHARDS).all().for_each(|shard| nodes.publish(NodeId(1), shard));
+    nodes.settle();
+    nodes.unlink(NodeId(1), NodeId(2));
+    nodes.advance(3 * STABLE_PERIOD);
+    assert!(nodes.leaders().values().all(|leader| *leader == NodeId(3)), "{:?}", nodes.leaders());
+    assert!(!nodes.events.iter().any(|(_, event)| matches!(event, Event::Disconnected { .. })));
+    nodes.link(NodeId(1), NodeId(2));
+    nodes.advance(2 * STABLE_PERIOD);
+    assert_eq!(nodes.leaders(), nodes.preferred());
 }

@@ -136,7 +136,7 @@ impl Ownership {
             self.update_leadership_avoidance(now);
         }
         if self.disk_stalls.is_stalled && age >= STEP_DOWN_AGE {
-            self.step_down();
+            self.step_down(false);
         }
         // Without a new write, the last measurement would decide.
         let is_suspect = self.disk_stalls.is_stalled || self.disk_stalls.contrary_ticks > 0;

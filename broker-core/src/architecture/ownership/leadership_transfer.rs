@@ -142,10 +142,13 @@ impl Ownership {
 
     /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung disk
     /// keeps the leader from applying a configuration change, or the entries of earlier terms.
-    pub(super) fn step_down(&mut self) {
+    /// A group with a transfer in progress is skipped, unless the caller `aborts_transfers`.
+    pub(super) fn step_down(&mut self, aborts_transfers: bool) {
         let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
         for group in self.groups() {
-            self.group_mut(group).into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
+            let replica =
+                self.group_mut(group).filter(|it| aborts_transfers || it.transfer_target().is_none());
+            replica.into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
         }
     }
 

@@ -6,12 +6,13 @@
 use super::Ownership;
 use crate::architecture::snapshot_encoder::{PAUSE, SLICE_BYTES_MAX, SLOW_PAUSE};
 use crate::base::ids::{Index, NodeId, ShardId};
+use crate::base::stepwise::Stepwise;
 use crate::base::time::{Duration, Instant};
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::membership::Placement;
 use crate::raft::{RaftGroup, StepError};
-use crate::shard::{ShardState, SnapshotError, Stepwise};
+use crate::shard::{ShardState, SnapshotError};
 use std::collections::BTreeMap;
 
 /// How often the sender is told that its transfer is still in progress.

@@ -4,7 +4,7 @@
 use super::Ownership;
 use super::local_replicas::Replicas;
 use crate::api::Output;
-use crate::architecture::snapshot_encoder::SnapshotEncoder;
+use crate::architecture::snapshot_encoder::{PAUSE, SnapshotEncoder};
 use crate::base::time::Instant;
 use crate::event::Event;
 use crate::gateway::Gateway;
@@ -58,13 +58,16 @@ impl Ownership {
                     (base, SnapshotEncoder::new([(shard, state)], bytes, now))
                 });
         }
+        let mut next_follower_at = None;
         if let Some((_, encoding)) = &mut self.encoders.follower_snapshot {
             if !encoding.encode_step(now) {
                 return Some(encoding.next_at());
             }
             self.finish_follower_snapshot();
+            // Another shard's follower may be waiting, and must not wait for the next tick.
+            next_follower_at = Some(now + PAUSE);
         }
-        let (_, encoding) = self.encoders.snapshot.as_mut()?;
+        let Some((_, encoding)) = &mut self.encoders.snapshot else { return next_follower_at };
         if !encoding.encode_step(now) {
             return Some(encoding.next_at());
         }
@@ -72,7 +75,7 @@ impl Ownership {
         let snapshot = snapshot.complete(encoding.into_encoded());
         self.snapshots.note_size(snapshot.chunks.iter().map(|chunk| chunk.len() as u64).sum());
         gateway.output(Output::Snapshot(snapshot));
-        None
+        next_follower_at
     }
 
     fn finish_follower_snapshot(&mut self) {

@@ -6,12 +6,12 @@
 //! encoding of [`BaseSnapshot`](super::BaseSnapshot), followed by that of
 //! [`SnapshotExtension`](super::SnapshotExtension).
 
-use super::budget::{ITEM_WORK, SLOT_WORK};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::Incarnation;
 use crate::base::shared_map::{SharedMap, Walk};
 use crate::base::shared_queue::SharedQueue;
+use crate::base::stepwise::{ITEM_WORK, SLOT_WORK};
 use crate::shard::backlog::segments::Segments;
 use crate::shard::hub::HubQueue;
 use crate::shard::message_store::MessageStore;

@@ -4,9 +4,8 @@
 //! At feature level 1, a snapshot contains only [`BaseSnapshot`]. At higher levels, [`SnapshotExtension`]
 //! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder), and read by [`decode`].
 
-pub(super) mod budget;
 pub(super) mod encoder;
-pub(super) mod reader;
+mod reader;
 #[cfg(test)]
 mod tests;
 
@@ -31,11 +30,11 @@ use crate::base::format::Versions;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::SharedMap;
+use crate::base::snapshot_reader::SnapshotReader;
+use crate::base::stepwise::Budget;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::topic::TopicName;
-use budget::Budget;
 use bytes::Bytes;
-use reader::SnapshotReader;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;

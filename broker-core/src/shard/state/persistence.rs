@@ -8,6 +8,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{COUNTER_MAX, Offset};
 use crate::base::rng::mix;
+use crate::base::stepwise::{Budget, SLOT_WORK, Stepwise};
 use crate::membership::Placement;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
@@ -20,7 +21,6 @@ use crate::shard::request_id::GatewayId;
 use crate::shard::retained::RetainedMessages;
 use crate::shard::shard_set::ShardSet;
 use crate::shard::shared_subscriptions::SharedSubscriptions;
-use crate::shard::snapshot::budget::{Budget, SLOT_WORK, Stepwise};
 use crate::shard::snapshot::encoder::ShardSnapshotEncoder;
 use crate::shard::snapshot::{
     self, SnapshotError, WITH_ADMIN, WITH_BACKLOG, WITH_RETIRED, WITH_UNLOGGED_IDS,

@@ -4,6 +4,7 @@ use crate::base::ids::{Epoch, Incarnation};
 use crate::base::lazy_box::LazyBox;
 use crate::base::name_index::NameIndex;
 use crate::base::shared_map::SharedMap;
+use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::WallTime;
 use crate::shard::by_session::BySession;
 use crate::shard::deadlines::Deadlines;
@@ -12,7 +13,6 @@ use crate::shard::session::SessionRecord;
 use crate::shard::session::attachment::Attachment;
 use crate::shard::session::owner::{Claim, Owner};
 use crate::shard::shard_set::ShardSet;
-use crate::shard::snapshot::budget::{Budget, ITEM_WORK};
 use bytestring::ByteString;
 use std::collections::BTreeSet;
 

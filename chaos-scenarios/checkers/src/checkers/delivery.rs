@@ -35,7 +35,7 @@ pub(super) const ACK_OWNED: Checker = Checker {
 /// - `Expired` may be recorded 1 s (0.25 s in the simulator, unless nodes are federated) plus the clock
 ///   error early. `SessionEnded` may be recorded 1 s plus the clock error before a
 ///   session expiry.
-/// - Expired messages on disk are only counted. Such a record is a reason for each message of that client
+/// - Expired messages on disk are only counted. Such a record is a reason for each message of that queue
 ///   that may have expired by then.
 /// - An expired message counts towards `QueueFull`, except in a simulation at feature level 4 in which no
 ///   fault occurred and its client was away, from 2 s before it was sent until 2 s after its expiry.

@@ -2,9 +2,10 @@
 
 use super::flow::beyond;
 use super::{Checker, Verdict, Violation};
-use crate::model::{Conn, Grant, Model, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Grant, Model, Published, RecordIndex, SessionLifetime};
 use broker_core::limits::Limits;
 use sim::history::{Packet, What};
+use sim::scenario::Architecture;
 use std::collections::BTreeSet;
 
 /// Exemptions:
@@ -12,7 +13,8 @@ use std::collections::BTreeSet;
 /// - Packet size counts only topic and payload.
 /// - Subscriptions that were ever given up, or are inherited by an uncertain session.
 /// - The queue is judged only by live messages that were sent and acknowledged while the client was
-///   surely away, against the limit times the number of shards. Its bytes are not judged.
+///   surely away, against the limit times the number of shards. Its bytes are not judged, nor are the
+///   messages of shared subscriptions, which have their own queues outside the federated architectures.
 /// - A connection counts only until its last answered request.
 pub(super) const BOUNDED: Checker = Checker {
     number: 39,
@@ -78,13 +80,18 @@ fn subscriptions(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits)
 }
 
 /// Checks the queue by the messages that were accepted while the client was away and delivered
-/// after. All of them were queued at once.
+/// after. All of them were queued at once. A shared subscription has a queue of its own.
 fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Option<Violation> {
     // In a cluster a session has a queue in each shard.
     let most = limits.queue_messages_max as usize * model.scenario.shards();
     if model.deliveries_of(life.no).len() <= most {
         return None;
     }
+    let has_group_queues = !matches!(model.scenario.architecture, Architecture::Federated(_));
+    let may_come_from_group = |message: &Published<'_>| {
+        has_group_queues
+            && model.subs_of(life.no).iter().any(|sub| sub.is_shared() && sub.matches(&message.topic))
+    };
     life.conns.windows(2).find_map(|pair| {
         let (before, after) = (&model.conns[&pair[0]], &model.conns[&pair[1]]);
         let settled_at = before.settled_at(&model.ground)?;
@@ -94,6 +101,7 @@ fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Opti
             message.is_some_and(|message| {
                 let sent_away = model.at(message.first().place) > settled_at;
                 sent_away
+                    && !may_come_from_group(message)
                     && message.acknowledged.is_some_and(|place| place < asked)
                     && !delivery.retained
                     && delivery.begins()

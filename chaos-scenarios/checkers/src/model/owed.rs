@@ -7,6 +7,7 @@ use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
+use broker_core::internal::message::is_node;
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Qos, Tag, What};
 use std::cell::LazyCell;
@@ -206,9 +207,9 @@ fn debt(
     };
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
-        let own = own.or_else(|| counted_expiry(model, message, life.client_id));
-        let own =
-            own.or_else(|| counted_expiry(model, message, &sub.options.filter).filter(|_| sub.is_shared()));
+        // The message may also have waited in the queue of its group, of another member, or for another node.
+        let may_hold = |holder: &str| holder == life.client_id || sub.is_shared() || is_node(holder);
+        let own = own.or_else(|| counted_expiry(model, message, may_hold));
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
     };
@@ -220,12 +221,12 @@ fn debt(
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
 }
 
-/// The first count of expired messages of `client_id` that can include `message`. The broker drops messages
-/// that are on disk without reading them, so it cannot name them.
+/// The first count of expired messages in a queue that `may_hold` accepts, which can include `message`. The
+/// broker drops messages that are on disk without reading them, so it cannot name them.
 fn counted_expiry(
     model: &Model<'_>,
     message: &Published<'_>,
-    client_id: &str,
+    may_hold: impl Fn(&str) -> bool,
 ) -> Option<(RecordIndex, DropReason)> {
     message.expiry_s?;
     let mut later = model.history.records.iter().enumerate().skip(message.first().place);
@@ -233,7 +234,7 @@ fn counted_expiry(
         What::Broker {
             event: Event::BacklogDropped { client_id: whose, reason: DropReason::Expired, .. },
             ..
-        } => (*whose == client_id && model.may_have_expired(message, record.at))
+        } => (may_hold(whose) && model.may_have_expired(message, record.at))
             .then_some((place, DropReason::Expired)),
         _ => None,
     })

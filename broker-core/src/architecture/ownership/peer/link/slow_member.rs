@@ -18,13 +18,13 @@ use crate::view::health::Problem;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which entries must queue without a break.
-const LAG_TICKS: u32 = 50;
+const LAG_TICKS: u32 = 40;
 /// They must have queued this many times as long as those for a majority.
 const LAG_FACTOR: u32 = 4;
 /// The time for which a verdict outlasts its cause.
 const HOLD: Duration = Duration::from_secs(10);
 /// The time after which a slow member stops waiting for leadership transfers, which its links delay.
-const STEP_DOWN_AFTER: Duration = Duration::from_secs(2);
+const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
 pub(in crate::architecture::ownership) struct SlowMembers {
@@ -103,7 +103,7 @@ impl Ownership {
             self.update_leadership_avoidance(now);
         }
         if self.slow_members.slow_since.is_some_and(|since| now >= since + STEP_DOWN_AFTER) {
-            self.step_down();
+            self.step_down(true);
         }
     }
 

@@ -10,18 +10,18 @@ use std::task::{Context, Poll, Waker};
 
 /// The least work of an item, since even a small one costs a memory lookup. The unit of work is the time
 /// that one byte of a snapshot takes to encode or decode.
-pub(in crate::shard) const ITEM_WORK: usize = 64;
+pub(crate) const ITEM_WORK: usize = 64;
 
 /// The work of a queue slot, although a packed one has only about two bytes.
-pub(in crate::shard) const SLOT_WORK: usize = 16;
+pub(crate) const SLOT_WORK: usize = 16;
 
 /// The work that is left in the current step.
 #[derive(Clone, Default)]
-pub(in crate::shard) struct Budget(Rc<Cell<usize>>);
+pub(crate) struct Budget(Rc<Cell<usize>>);
 
 impl Budget {
     /// Counts `work` that was just done. If none is left, the caller continues in the next step.
-    pub(in crate::shard) fn spend(&self, work: usize) -> impl Future<Output = ()> {
+    pub(crate) fn spend(&self, work: usize) -> impl Future<Output = ()> {
         self.0.set(self.0.get().saturating_sub(work));
         poll_fn(move |_| if self.0.get() > 0 { Poll::Ready(()) } else { Poll::Pending })
     }
@@ -34,7 +34,7 @@ pub(crate) struct Stepwise<T> {
 }
 
 impl<T> Stepwise<T> {
-    pub(in crate::shard) fn new<F: Future<Output = T> + 'static>(start: impl FnOnce(Budget) -> F) -> Self {
+    pub(crate) fn new<F: Future<Output = T> + 'static>(start: impl FnOnce(Budget) -> F) -> Self {
         let budget = Budget::default();
         Stepwise { future: Box::pin(start(budget.clone())), budget }
     }
@@ -49,7 +49,7 @@ impl<T> Stepwise<T> {
     }
 
     /// Does all remaining work.
-    pub(in crate::shard) fn finish(mut self) -> T {
+    pub(crate) fn finish(mut self) -> T {
         loop {
             if let Some(result) = self.step(usize::MAX) {
                 return result;
