@@ -19,8 +19,10 @@ impl Scenario {
             BacklogOptions::new(node.segment_bytes, u16::try_from(self.shards()).unwrap_or(u16::MAX));
         let queue_limits = |limits: &Limits| (limits.queue_messages_max, limits.queue_bytes_max);
         options.policy.is_unlimited = queue_limits(&node.limits) == queue_limits(&Limits::default());
-        // By default, a queue and the margin both have 16 WAL segments. Small runs can keep that proportion.
-        if queue_limits(&node.limits) == (Limits::default().queue_messages_max, 16 * node.segment_bytes) {
+        // By default, a queue and the margin both have 16 WAL segments. Small disks can keep that proportion.
+        if queue_limits(&node.limits) == (Limits::default().queue_messages_max, 16 * node.segment_bytes)
+            && self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::SmallDisk { .. }))
+        {
             (options.policy.is_unlimited, options.margin_bytes) = (true, node.limits.queue_bytes_max);
         }
         if node.segment_bytes < WalOptions::SEGMENT_BYTES {

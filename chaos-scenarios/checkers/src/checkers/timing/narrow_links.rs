@@ -17,7 +17,7 @@ use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Exemptions:
-/// - Other engines than the simulator, and clusters below feature level 4.
+/// - Other engines than the simulator, and clusters that got more than 64 KiB below feature level 4.
 /// - Runs with any other fault, or with a link below 1 Mbit/s. Checker 52 judges those without a fault.
 pub(in crate::checkers) const ISOLATED: Checker = Checker {
     number: 80,
@@ -105,7 +105,13 @@ type BusyPeriod = (Interval, BTreeMap<ShardId, u64>);
 
 /// The rate of the narrowest link in bytes per millisecond, if the run is judged.
 fn narrowest_rate(model: &Model<'_>) -> Option<u64> {
-    model.level_reached_at(FeatureLevel::new(4))?;
+    let has_lanes_at = model.level_reached_at(FeatureLevel::new(4))?;
+    let earlier = model.history.records.iter().take_while(|record| record.at < has_lanes_at);
+    let earlier_bytes = earlier.map(|record| match &record.what {
+        What::Sent { packet: Packet::Publish(publish), .. } => publish.payload.len() as u64,
+        _ => 0,
+    });
+    (earlier_bytes.sum::<u64>() <= BULK_BYTES).then_some(())?;
     let rates = model.ground.windows.iter().map(|window| match window.kind {
         FaultKind::PeerBandwidth { bytes_per_ms, .. } => *bytes_per_ms,
         _ => 0,
