@@ -7,9 +7,11 @@
 
 pub mod admin;
 mod aggregate_views;
+mod backlog_budget;
 pub mod centralized;
 mod disk_quota;
 mod effects;
+mod expiry_search;
 mod exports;
 pub mod federated;
 pub(crate) mod inspect;

@@ -24,11 +24,23 @@ impl FeatureLevel {
     /// exchange their cluster identity, disk space and status. Also adds message segments, replicated
     /// settings, the shard key and bridges.
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
-    /// Hub queues never drop a message, long queues are released in steps, an absent session can be full
+    /// Hub queues never drop a message, long queues are released in steps, a session can be full
     /// across shards, and members exchange their disk latency.
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
     /// A late retained will does not replace a newer retained message.
     pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
+    /// A shared subscription has a queue of its own, from which its members take messages.
+    pub(crate) const GROUP_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
+    /// Segments record the expiry of their messages, and expired messages leave a queue before their turn.
+    pub(crate) const EAGER_EXPIRY: FeatureLevel = FeatureLevel::FOURTH;
+    /// Leaders log the sessions that have exceeded their share of a node's disk.
+    pub(crate) const DISK_BUDGET: FeatureLevel = FeatureLevel::FOURTH;
+    /// A leader confirms on request that it has pushed a session's queue.
+    pub(crate) const FEED_FLUSH: FeatureLevel = FeatureLevel::FOURTH;
+    /// Links carry large frames in chunks, and a leader renews a lease before the gateway's first request.
+    pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
+    /// The retained messages of a subscription may exceed the limits of a session's queue.
+    pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -6,11 +6,13 @@ use super::inbound::order::InboundOrder;
 use super::inbound::refusal_order::UnconfirmedRefusals;
 use super::intent::Intent;
 use super::keep_alive::KeepAlive;
+use super::outbound::barrier_state::{ResponseBarrier, SubackBarrier};
 use super::outbound::delivery_cursor::{DeliveryCursors, PacketIdRanges};
 pub use super::outbound::delivery_queues::Delivery;
 use super::outbound::delivery_queues::LocalQueue;
 use super::outbound::qos0_backlog::Qos0Backlog;
 use super::outbound::retained_barrier::RetainedBarrier;
+use super::outbound::retained_credit::RetainedCredit;
 use super::outbound::window::Window;
 use super::topic_alias;
 use crate::auth::Permissions;
@@ -105,10 +107,37 @@ impl ConnectedClient {
 
     /// Whether the queue limits allow another `message` to be queued at this connection.
     pub(crate) fn can_queue(&self, message: &Message, limits: &Limits) -> bool {
-        let bytes = self.local_queue_bytes + message.size();
-        let messages =
-            self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len();
+        let credit = self.cold.retained_credit;
+        let bytes = (self.local_queue_bytes + message.size()).saturating_sub(credit.bytes);
+        let messages = self.queued_messages().saturating_sub(credit.messages);
         messages < limits.queue_messages_max as usize && bytes <= limits.queue_bytes_max
+    }
+
+    /// The number of messages that `local_queue_bytes` counts.
+    fn queued_messages(&self) -> usize {
+        self.local_queue.len() + self.cold.retained_barrier.len() + self.cold.qos0_backlog.len()
+    }
+
+    /// Makes room for a retained message that is about to be delivered.
+    pub(super) fn grant_retained_credit(&mut self, message: &Message, limits: &Limits) {
+        // Most such messages are sent at once. Granting nothing then leaves the cold state unallocated.
+        if self.local_queue_bytes > 0 || self.cold.suback_barrier.is_some() {
+            let credit = &mut self.cold.retained_credit;
+            credit.messages = (credit.messages + 1).min(limits.retained_messages_max as usize);
+            credit.bytes = (credit.bytes + message.size()).min(limits.retained_bytes_max);
+        }
+    }
+
+    /// Reduces the credit to the remaining backlog.
+    pub(super) fn trim_retained_credit(&mut self) {
+        let credit = self.cold.retained_credit;
+        // The messages behind a SUBACK barrier have not reached the queues yet.
+        if credit != RetainedCredit::NONE && self.cold.suback_barrier.is_none() {
+            self.cold.retained_credit = RetainedCredit {
+                messages: credit.messages.min(self.queued_messages()),
+                bytes: credit.bytes.min(self.local_queue_bytes),
+            };
+        }
     }
 
     /// Returns the user name, or `None` for an anonymous client.
@@ -186,6 +215,9 @@ pub(crate) struct ColdState {
     /// QoS 0 messages that wait for space in the send buffer.
     pub(crate) qos0_backlog: LazyBox<Qos0Backlog>,
     pub(crate) retained_barrier: LazyBox<RetainedBarrier>,
+    pub(crate) retained_credit: RetainedCredit,
+    pub(crate) suback_barrier: Option<Box<SubackBarrier>>,
+    pub(crate) response_barrier: Option<Box<ResponseBarrier>>,
     pub(crate) refusals: LazyBox<UnconfirmedRefusals>,
     /// Whether the connection has asked for a shared subscription.
     pub(crate) has_joined_group: bool,
@@ -205,6 +237,9 @@ impl Empty for ColdState {
         rate_limiter: LazyBox::empty(),
         qos0_backlog: LazyBox::empty(),
         retained_barrier: LazyBox::empty(),
+        retained_credit: RetainedCredit::NONE,
+        suback_barrier: None,
+        response_barrier: None,
         refusals: LazyBox::empty(),
         has_joined_group: false,
         retransmits_first: false,

@@ -1,21 +1,20 @@
 //! The shard's message store. Messages are reference-counted, and shared by all queues.
 //!
 //! A message is in one of three places:
-//! - *pinned* in memory, if a later entry may need its content: retained messages, and those for shared
-//!   subscriptions and hub queues;
+//! - *pinned* in memory, if a later entry may need its content: retained messages, those for hub queues,
+//!   and those for shared subscriptions without group queues;
 //! - *unsealed*, in memory, if it is among the newest for other subscriptions;
 //! - *sealed* in a [segment](super::backlog).
 
-use super::backlog::segment::Segment;
 use super::backlog::segments::Segments;
 use super::backlog::{StoredMessage, weight};
-use crate::base::backlog_policy::BacklogPolicy;
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Offset, ShardId};
 use crate::base::shared_map::SharedMap;
+use crate::base::snapshot_reader::SnapshotReader;
+use crate::base::time::WallTime;
 use crate::message::Message;
-use crate::wal::message_files::SegmentId;
-use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::collections::BTreeSet;
 use std::fmt;
 use std::iter;
@@ -25,12 +24,12 @@ use std::rc::Rc;
 const SEALS_PER_ENTRY_MAX: usize = 8;
 
 /// Reference-counted messages by offset. Offsets are never reused.
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize)]
 pub(super) struct MessageStore {
     next: Offset,
     /// The pinned messages, which are all messages until segments are enabled.
     by_offset: SharedMap<Offset, StoredMessage>,
-    /// The total size of the messages in memory. Recomputed by [`MessageStore::counted`].
+    /// The total size of the messages in memory.
     #[serde(skip)]
     bytes: u64,
     /// The offsets of these messages are above those of all segments.
@@ -38,26 +37,19 @@ pub(super) struct MessageStore {
     unsealed: SharedMap<Offset, StoredMessage>,
     #[serde(skip)]
     unsealed_weight: u64,
+    /// The messages in memory that expire.
+    #[serde(skip)]
+    expiring: BTreeSet<(WallTime, Offset)>,
     #[serde(skip)]
     pub(super) segments: Segments,
 }
 
-/// The section of a snapshot with the sealable messages.
-#[derive(Deserialize)]
-pub(super) struct BacklogSnapshot {
-    policy: BacklogPolicy,
-    unsealed: SharedMap<Offset, StoredMessage>,
-    segments: Vec<Segment>,
-    unwritten: SharedMap<SegmentId, Bytes>,
-}
-
 impl MessageStore {
-    /// Recomputes the total sizes after decoding a snapshot.
-    pub(super) fn counted(mut self) -> Self {
-        self.bytes =
-            self.by_offset.values().chain(self.unsealed.values()).map(|stored| stored.message.size()).sum();
-        self.unsealed_weight = self.unsealed.values().map(|stored| weight(stored.message.size())).sum();
-        self
+    /// Reads the [parts](MessageStore::parts) from a snapshot.
+    pub(super) async fn read(reader: &mut SnapshotReader) -> Option<Self> {
+        let mut store = MessageStore { next: reader.value().await?, ..MessageStore::default() };
+        reader.each(|(offset, stored)| store.insert(offset, stored, true)).await?;
+        Some(store)
     }
 
     /// Adds a pinned message with one reference.
@@ -67,16 +59,9 @@ impl MessageStore {
 
     /// Adds a message with one reference. Unless it `is_pinned`, only the current entry may add more.
     pub(super) fn append_as(&mut self, message: Rc<Message>, is_pinned: bool) -> Offset {
-        let (offset, size) = (self.next, message.size());
+        let offset = self.next;
         self.next = offset.next();
-        self.bytes += size;
-        let stored = StoredMessage { message, references: 1 };
-        if is_pinned || !self.seals() {
-            self.by_offset.insert(offset, stored);
-        } else {
-            self.unsealed_weight += weight(size);
-            self.unsealed.insert(offset, stored);
-        }
+        self.insert(offset, StoredMessage { message, references: 1 }, is_pinned || !self.seals());
         offset
     }
 
@@ -132,6 +117,16 @@ impl MessageStore {
         size.expect("a referenced message is in the store")
     }
 
+    /// A time by which the message at `offset` has expired. For a sealed message it is up to a second late.
+    pub(super) fn expires_at(&self, offset: Offset) -> Option<WallTime> {
+        self.resident(offset).map_or_else(|| self.segments.expires_at(offset), |message| message.expires_at)
+    }
+
+    /// No result of [`MessageStore::expires_at`] is before this time.
+    pub(super) fn earliest_expiry(&self) -> Option<WallTime> {
+        self.expiring.first().map(|(at, _)| *at).into_iter().chain(self.segments.earliest_expiry()).min()
+    }
+
     /// The offsets of all messages in order, each repeated once per reference.
     pub(super) fn references(&self) -> impl Iterator<Item = Offset> {
         let count = |(offset, stored): (&Offset, &StoredMessage)| (*offset, stored.references);
@@ -181,7 +176,7 @@ impl MessageStore {
     }
 
     /// Seals the oldest messages while more than the policy allows are unsealed.
-    pub(super) fn seal_excess(&mut self, shard: ShardId) {
+    pub(super) fn seal_excess(&mut self, shard: ShardId, level: FeatureLevel) {
         let Some(policy) = self.segments.policy else { return };
         for _ in 0..SEALS_PER_ENTRY_MAX {
             if self.unsealed_weight <= policy.memory_bytes.into() {
@@ -195,22 +190,43 @@ impl MessageStore {
             {
                 messages.push((offset, self.remove(offset)));
             }
-            self.segments.seal(shard, &messages);
+            self.segments.seal(shard, &messages, level);
         }
+    }
+
+    pub(super) fn unsealed_weight(&self) -> u64 {
+        self.unsealed_weight
     }
 
     pub(super) fn unsealed(&self) -> &SharedMap<Offset, StoredMessage> {
         &self.unsealed
     }
 
-    /// Adds the messages of a [`BacklogSnapshot`]. `None` if it is inconsistent.
-    pub(super) fn with_backlog(self, shard: ShardId, backlog: BacklogSnapshot) -> Option<Self> {
-        let BacklogSnapshot { policy, unsealed, segments, unwritten } = backlog;
-        let segments = Segments::restore(shard, policy, segments, unwritten)?;
-        let offsets =
-            segments.by_last.iter().map(|(last, _)| last).chain(unsealed.iter().map(|(offset, _)| offset));
-        let is_ordered = offsets.chain([&self.next]).is_sorted_by(|one, next| one < next);
-        is_ordered.then_some(MessageStore { unsealed, segments, ..self })
+    /// Adds the sealable messages from a snapshot of `shard`. `None` if they are inconsistent.
+    pub(super) async fn read_backlog(
+        &mut self,
+        shard: ShardId,
+        level: FeatureLevel,
+        reader: &mut SnapshotReader,
+    ) -> Option<()> {
+        let policy = reader.value().await?;
+        reader.each(|(offset, stored)| self.insert(offset, stored, false)).await?;
+        self.segments = Segments::read(shard, policy, level, reader).await?;
+        let sealed = self.segments.by_last.iter().map(|(last, _)| last);
+        let offsets = sealed.chain(self.unsealed.iter().map(|(offset, _)| offset));
+        offsets.chain([&self.next]).is_sorted_by(|one, next| one < next).then_some(())
+    }
+
+    fn insert(&mut self, offset: Offset, stored: StoredMessage, is_pinned: bool) {
+        let size = stored.message.size();
+        self.bytes += size;
+        self.expiring.extend(stored.message.expires_at.map(|at| (at, offset)));
+        if is_pinned {
+            self.by_offset.insert(offset, stored);
+        } else {
+            self.unsealed_weight += weight(size);
+            self.unsealed.insert(offset, stored);
+        }
     }
 
     fn remove(&mut self, offset: Offset) -> StoredMessage {
@@ -218,6 +234,9 @@ impl MessageStore {
         self.unsealed_weight -= unsealed.as_ref().map_or(0, |stored| weight(stored.message.size()));
         let stored = unsealed.or_else(|| self.by_offset.remove(&offset)).expect("the message is in memory");
         self.bytes -= stored.message.size();
+        if let Some(at) = stored.message.expires_at {
+            self.expiring.remove(&(at, offset));
+        }
         stored
     }
 }
@@ -225,7 +244,8 @@ impl MessageStore {
 /// Shows only the fields that snapshots hold.
 impl fmt::Debug for MessageStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _ } = self;
+        let MessageStore { next, by_offset, unsealed, segments, bytes: _, unsealed_weight: _, expiring: _ } =
+            self;
         let mut fields = f.debug_struct("MessageStore");
         fields.field("next", next).field("by_offset", by_offset);
         if self.seals() {

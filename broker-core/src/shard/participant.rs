@@ -16,6 +16,7 @@ use super::session::migration::MigrationChunk;
 use super::verdict::Effect;
 use crate::base::ids::{Epoch, Incarnation, Offset, PacketId, Position};
 use crate::base::shared_map::SharedMap;
+use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::WallTime;
 use crate::codec::packet::QoS;
 use crate::event::DropReason;
@@ -76,11 +77,6 @@ impl Participant {
             inbound: BTreeSet::new(),
             queue: Queue::default(),
         }
-    }
-
-    /// Whether the connection of `epoch` was the session's last, and has ended.
-    pub(crate) fn is_absent_since(&self, epoch: Epoch) -> bool {
-        self.bound.is_none() && self.epoch == epoch
     }
 
     /// The fields that a snapshot encodes before the session's queued messages.
@@ -162,17 +158,23 @@ pub(super) struct Participants {
     tombstones: SharedMap<Incarnation, WallTime>,
     /// An index of the participants' non-shared subscriptions.
     routes: SubscriptionTrie<Incarnation, Subscription>,
-    /// The absent sessions whose queues in all shards together have reached the limits, in ascending order.
-    pub(super) full_sessions: Vec<Attachment>,
+    /// The sessions whose queues in all shards together have reached their limit, in ascending order.
+    pub(super) full_sessions: Vec<Incarnation>,
 }
 
 impl Participants {
+    pub(super) fn new() -> Self {
+        let (by_session, tombstones) = (BySession::default(), SharedMap::new());
+        Participants { by_session, tombstones, routes: SubscriptionTrie::new(), full_sessions: Vec::new() }
+    }
+
     /// Builds the subscription index from `by_session`, and schedules the removal of the tombstones
     /// of ended sessions.
-    pub(super) fn new(
+    pub(super) async fn restore(
         by_session: BySession<Participant>,
         tombstones: SharedMap<Incarnation, WallTime>,
         deadlines: &mut Deadlines,
+        budget: &Budget,
     ) -> Self {
         let mut routes = SubscriptionTrie::new();
         for (session, participant) in &by_session {
@@ -181,9 +183,11 @@ impl Participants {
                     routes.insert(filter, *session, *subscription);
                 }
             }
+            budget.spend(ITEM_WORK * (1 + participant.routes.len())).await;
         }
         for (session, until) in tombstones.iter() {
             deadlines.schedule(Some(*until), || Timeout::Tombstone(*session));
+            budget.spend(ITEM_WORK).await;
         }
         Participants { by_session, tombstones, routes, full_sessions: Vec::new() }
     }
@@ -202,6 +206,12 @@ impl Participants {
 
     pub(super) fn get_mut(&mut self, session: Incarnation) -> Option<&mut Participant> {
         self.by_session.get_mut(&session)
+    }
+
+    /// The queue of a [lane](super::shared_subscriptions::queues) of `group`, which is created if necessary.
+    pub(super) fn lane_mut(&mut self, lane: Incarnation, group: &TopicFilter) -> &mut Queue {
+        let new = || Participant::new(group.to_string().into(), Epoch(0));
+        &mut self.by_session.get_or_insert_with(lane, new).queue
     }
 
     pub(super) fn is_connected(&self, session: Incarnation) -> bool {
@@ -378,7 +388,7 @@ impl Participants {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let message = messages.get(offset).clone();
-        // The messages of shared subscriptions stay in memory, so their limits always apply.
+        // Without group queues, shared messages stay in memory, so their limits always apply.
         let limits = if recipient.group.is_some() {
             *limits
         } else {

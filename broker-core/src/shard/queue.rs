@@ -98,9 +98,23 @@ impl Queue {
         (from.0..).map(Position).zip(self.slots.scan((from.0 - self.base.0) as usize))
     }
 
+    /// Builds a queue from the fields in a snapshot.
+    pub(super) fn from_parts(
+        base: Position,
+        slots: Slots,
+        (sent, waiting, bytes): (Position, u32, u64),
+    ) -> Self {
+        Queue { base, slots, sent, waiting, bytes }
+    }
+
     /// The fields that follow the slots in a snapshot.
     pub(super) fn after_slots(&self) -> impl Serialize + use<> {
         (self.sent, self.waiting, self.bytes)
+    }
+
+    /// Copies the messages that came through shared subscriptions.
+    pub(super) fn shared(&self) -> Vec<(Position, Queued)> {
+        self.slots.shared().map(|(index, queued)| (Position(self.base.0 + index as u64), queued)).collect()
     }
 
     pub(super) fn push(&mut self, queued: Queued, bytes: u64) {
@@ -159,11 +173,32 @@ impl Queue {
             }
             Slot::Done => None,
         };
+        self.advance_base();
+        taken
+    }
+
+    /// Completes the waiting slots at `positions`, which are in ascending order, and returns their messages.
+    /// Unlike [`Queue::finish`], this keeps a long queue packed.
+    pub(super) fn discard(&mut self, positions: &[Position], bytes: impl Fn(&Queued) -> u64) -> Vec<Queued> {
+        let indices: Vec<_> = positions.iter().map(|position| (position.0 - self.base.0) as usize).collect();
+        let mut taken = Vec::new();
+        self.slots.update(&indices, |slot| {
+            let Slot::Waiting(queued) = std::mem::replace(slot, Slot::Done) else {
+                unreachable!("only a waiting message is discarded")
+            };
+            self.waiting -= 1;
+            self.bytes -= bytes(&queued);
+            taken.push(queued);
+        });
+        self.advance_base();
+        taken
+    }
+
+    fn advance_base(&mut self) {
         while matches!(self.slots.front(), Some(Slot::Done)) {
             self.slots.pop_front();
             self.base = self.base.next();
         }
-        taken
     }
 
     /// Records that messages below position `mark` may have been sent. The recorded position never

@@ -10,6 +10,7 @@ use super::entry::QueueLimits;
 use super::late_wills::RetainedWrites;
 use super::message_store::MessageStore;
 use crate::base::ids::Offset;
+use crate::base::stepwise::{Budget, ITEM_WORK};
 use crate::base::time::WallTime;
 use crate::message::Message;
 use crate::topic::{RetainedTopics, TopicFilter, TopicName};
@@ -29,18 +30,24 @@ impl RetainedMessages {
         RetainedMessages { by_topic: RetainedTopics::new(), bytes: 0, writes: RetainedWrites::default() }
     }
 
-    /// Rebuilds the retained messages from a snapshot, and schedules their expiry.
-    pub(super) fn restore(
+    /// Rebuilds the retained messages from a snapshot, and schedules their expiry. `None` if one of
+    /// them is not in memory.
+    pub(super) async fn restore(
         retained: Vec<(TopicName, Offset)>,
         writes: RetainedWrites,
         messages: &MessageStore,
         deadlines: &mut Deadlines,
-    ) -> Self {
+        budget: &Budget,
+    ) -> Option<Self> {
         let mut restored = RetainedMessages { writes, ..RetainedMessages::new() };
         for (topic, offset) in retained {
+            if !messages.is_pinned(offset) {
+                return None;
+            }
             restored.insert(topic, offset, messages, deadlines);
+            budget.spend(ITEM_WORK).await;
         }
-        restored
+        Some(restored)
     }
 
     pub(super) fn by_topic(&self) -> &RetainedTopics<Offset> {
@@ -78,6 +85,16 @@ impl RetainedMessages {
         let mut offsets = Vec::new();
         self.by_topic.for_each_match(filter, |_, offset| offsets.push(*offset));
         offsets
+    }
+
+    /// `limits`, raised so that a queue can also hold every retained message once.
+    pub(super) fn with_room_for_all(&self, limits: &QueueLimits) -> QueueLimits {
+        let count = u32::try_from(self.by_topic.len()).unwrap_or(u32::MAX);
+        QueueLimits {
+            queue_messages_max: limits.queue_messages_max.saturating_add(count),
+            queue_bytes_max: limits.queue_bytes_max.saturating_add(self.bytes),
+            ..*limits
+        }
     }
 
     /// Whether retaining `message` would exceed the limit on the count or the total size.

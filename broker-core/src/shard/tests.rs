@@ -19,6 +19,7 @@ use crate::base::format::{
     tests::{check_golden_nested, hold},
 };
 use crate::base::ids::{Epoch, Incarnation, NodeId, Offset, PacketId, Position};
+use crate::base::stepwise::Stepwise;
 use crate::base::time::{ClockOffset, Duration, WallTime};
 use crate::codec::ReasonCode;
 use crate::codec::packet::{PayloadFormat, PublishProperties, QoS, RetainHandling, SubscriptionOptions};
@@ -215,7 +216,8 @@ impl fmt::Debug for SnapshotState {
 #[test]
 fn snapshot_round_trips_at_every_feature_level() {
     let read = |chunks: &[bytes::Bytes]| {
-        let (base, extension) = snapshot::decode(chunks).ok()?;
+        let (base, extension) =
+            Stepwise::new(|budget| snapshot::decode(chunks.to_vec(), budget)).finish().ok()?;
         let state = ShardState::restore(chunks, Placement::new(base.shards)).ok()?;
         state.check();
         let written = match (chunks[0][0], extension.level) {

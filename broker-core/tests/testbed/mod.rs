@@ -1,6 +1,10 @@
 //! A node or cluster in memory with MQTT 5.0 clients, which a backup or a restore can call.
 
+mod links;
 mod members;
+mod packets;
+
+pub(crate) use packets::{ack, durable, id, message, payload, subscription};
 pub(crate) mod memory_disk;
 pub(crate) mod remote;
 
@@ -8,12 +12,10 @@ use self::memory_disk::MemoryDisk;
 use broker_core::FeatureLevel;
 use broker_core::auth::{Decision, Permissions};
 use broker_core::broker::{self, Node};
-use broker_core::codec::packet::{
-    Ack, Connect, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,
-};
+use broker_core::codec::packet::{Connect, Publish, QoS};
 use broker_core::codec::{Framer, Packet, ReasonCode, Version, decode, encode};
 use broker_core::event::Event;
-use broker_core::ids::{ConnId, NodeId, PacketId, WriteId};
+use broker_core::ids::{ConnId, NodeId, WriteId};
 use broker_core::internal::admin::{Admin, AdminError, Command, Outcome, SettingsChange};
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::internal::backlog::{BacklogOptions, BacklogPolicy, Overflow};
@@ -64,9 +66,12 @@ pub(crate) struct Testbed {
     pub(crate) delayed_from_bytes: usize,
     /// The node whose links are all down.
     isolated: Option<NodeId>,
+    pub(crate) links: links::SlowLinks,
     /// Changes each frame on arrival.
     pub(crate) rewrite: fn(Bytes) -> Bytes,
     pub(crate) key: FoundingKey,
+    /// The newest level of the nodes that start from now on.
+    pub(crate) max_level: FeatureLevel,
     /// The number of frames that nodes have received, without coalesced heartbeats. The number of those
     /// depends on whether the quorum checks of a node's groups coincide.
     pub(crate) frame_count: usize,
@@ -105,11 +110,13 @@ impl Testbed {
             limits: Limits::default(),
             version: Version::V5,
             key: FoundingKey::DEFAULT,
+            max_level: FeatureLevel::NEWEST,
             federation: None,
             permissions: Permissions::all(),
             delayed: None,
             isolated: None,
             delayed_from_bytes: 0,
+            links: Default::default(),
             rewrite: |frame| frame,
             frame_count: 0,
             groups: GroupLimits::default(),
@@ -140,7 +147,9 @@ impl Testbed {
 
     pub(crate) fn start(&mut self, node: u32, disk: MemoryDisk) {
         let (Shape(members, shards, replicas), node) = (self.shape, NodeId(node));
-        let founders = (1..=members).map(NodeId).map(|node| (node, Member::plain(node, ""))).collect();
+        // A node that joins later knows no founders.
+        let founders = (1..=members).filter(|_| node.0 <= members).map(NodeId);
+        let founders = founders.map(|node| (node, Member::plain(node, ""))).collect();
         let setup = Setup {
             node,
             seed: self.now.as_millis() + u64::from(node.0) + self.start.as_millis(),
@@ -161,7 +170,7 @@ impl Testbed {
         let others: Vec<NodeId> = self.nodes.keys().copied().collect();
         let mut broker = match self.federation {
             Some(federation) => broker::open_federated(federation, setup, recovered, self.now),
-            None => broker::open_with_key(FeatureLevel::NEWEST, self.key, setup, recovered, self.now),
+            None => broker::open_with_key(self.max_level, self.key, setup, recovered, self.now),
         }
         .expect("the node opens");
         let options = BacklogOptions { policy: self.backlog, margin_bytes: 1 << 30 };
@@ -199,6 +208,7 @@ impl Testbed {
         while self.now < end {
             self.now = self.now + TICK;
             self.complete_slow_writes();
+            self.links.on_tick();
             self.nodes
                 .keys()
                 .copied()
@@ -214,6 +224,7 @@ impl Testbed {
         while let Some((from, to, frame)) = self.frames.pop_front() {
             if self.delayed == Some((from.0, to.0))
                 && (frame.len() >= self.delayed_from_bytes || !delayed.is_empty())
+                || !self.links.carries((from.0, to.0), frame.len())
             {
                 delayed.push_back((from, to, frame));
             } else if [from, to].iter().all(|end| self.nodes.contains_key(end) && self.isolated != Some(*end))
@@ -318,11 +329,17 @@ impl Testbed {
         self.connect_at(node.0, connect)
     }
 
-    pub(crate) fn connect_at(&mut self, node: u32, connect: Connect) -> (ConnId, ReasonCode, bool) {
+    /// Sends CONNECT without waiting for the answer.
+    pub(crate) fn open_at(&mut self, node: u32, connect: Connect) -> ConnId {
         let (conn, node) = (ConnId(self.received.len() as u64 + 1), NodeId(node));
         self.received.insert(conn, (node, Framer::new(1 << 24)));
         self.input(node, Input::ClientOpened { conn, peer: String::new() });
         self.send(conn, Packet::Connect(Box::new(connect)));
+        conn
+    }
+
+    pub(crate) fn connect_at(&mut self, node: u32, connect: Connect) -> (ConnId, ReasonCode, bool) {
+        let conn = self.open_at(node, connect);
         match self.next(conn) {
             Some(Packet::ConnAck(ack)) => (conn, ack.reason, ack.session_present),
             other => panic!("expected CONNACK, got {other:?}"),
@@ -397,6 +414,7 @@ impl Testbed {
                     delivered.push(publish);
                 }
                 Packet::PubRel(release) => self.send(conn, Packet::PubComp(ack(release.id))),
+                Packet::SubAck(_) => {}
                 other => panic!("unexpected {other:?}"),
             }
         }
@@ -454,32 +472,4 @@ fn complete<T>(future: impl Future<Output = T>) -> T {
         Poll::Ready(value) => value,
         Poll::Pending => unreachable!("the testbed answers every call at once"),
     }
-}
-
-pub(crate) fn durable(client_id: &str) -> Connect {
-    let mut connect = Connect { clean_start: false, keep_alive_s: 0, ..Connect::new(Version::V5, client_id) };
-    connect.properties.session_expiry_s = Some(u32::MAX);
-    connect
-}
-
-pub(crate) fn subscription(filter: &str) -> Packet {
-    let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-    let filters = vec![SubscribeFilter { filter: filter.into(), options }];
-    Packet::Subscribe(Subscribe { id: id(1), properties: Default::default(), filters })
-}
-
-pub(crate) fn message(topic: &str, payload: &str) -> Publish {
-    Publish::new(topic, payload.to_owned())
-}
-
-pub(crate) fn payload(publish: &Publish) -> String {
-    String::from_utf8_lossy(&publish.payload).into_owned()
-}
-
-pub(crate) fn id(number: u16) -> PacketId {
-    PacketId::new(number).expect("not zero")
-}
-
-pub(crate) fn ack(id: PacketId) -> Ack {
-    Ack::new(id, ReasonCode::Success)
 }

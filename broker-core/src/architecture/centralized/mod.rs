@@ -16,8 +16,10 @@ mod snapshot;
 mod subscribe;
 
 use super::SHARD;
+use super::backlog_budget::BacklogGauge;
 use super::disk_quota::DiskQuota;
 use super::effects;
+use super::expiry_search::ExpirySearch;
 use super::segment_files::SegmentFiles;
 use super::snapshot_encoder::SnapshotEncoder;
 use super::snapshot_policy::SnapshotPolicy;
@@ -33,6 +35,7 @@ use crate::gateway::{Gateway, Intent, LeaderTotals};
 use crate::message::Message;
 use crate::replication::{Committed, LocalGroup, Receipt};
 use crate::shard::admin::AdminOp;
+use crate::shard::backlog::BacklogOp;
 use crate::shard::deadlines::ALIVE_INTERVAL;
 use crate::shard::{
     Attachment, DeliveryStep, Effect, Entry, Op, Publish, QueueLimits, ReadRules, ShardState, Verdict,
@@ -85,6 +88,8 @@ pub struct Centralized {
     encoding: Option<SnapshotEncoder>,
     disk_quota: DiskQuota,
     segment_files: SegmentFiles,
+    expiry_search: ExpirySearch,
+    backlog_gauge: BacklogGauge,
     /// The last connection that was closed because a publish had to be refused. Its later publishes
     /// are ignored too.
     cut_off: Option<ConnId>,
@@ -130,6 +135,8 @@ impl Centralized {
             encoding: None,
             disk_quota: DiskQuota::default(),
             segment_files: SegmentFiles::default(),
+            expiry_search: ExpirySearch::default(),
+            backlog_gauge: BacklogGauge::default(),
             cut_off: None,
             pending_wills: PendingWills::default(),
             admin: admin::AdminRequests::default(),
@@ -142,6 +149,9 @@ impl Centralized {
     /// since there are no peers to stay compatible with.
     pub fn boot(&mut self, limits: QueueLimits, gateway: &mut Gateway) {
         self.propose(gateway, Op::Boot(limits), Ticket::Silent, true);
+        if self.admin.is_federated && self.state.level() < FeatureLevel::GROUP_QUEUES {
+            self.propose(gateway, Op::Backlog(Box::new(BacklogOp::ForgoGroupQueues)), Ticket::Silent, true);
+        }
         if self.state.level() < self.max_level {
             self.propose(gateway, Op::Level(self.max_level), Ticket::Silent, true);
         }
@@ -307,7 +317,7 @@ impl Centralized {
         self.continue_snapshot(now, gateway);
         let next_check = self.snapshots.next_check_at(&self.disk_quota, now);
         let piece = self.encoding.as_ref().map(SnapshotEncoder::next_at);
-        let sweep = self.segment_files.deadline();
+        let sweep = self.sweep_deadline(gateway);
         let next = [Some(alive), due, stall_ends, next_check, piece, sweep].into_iter().flatten().min();
         gateway.timers().set(TimerKind::Expiry, next.unwrap_or(alive));
     }

@@ -1,5 +1,5 @@
 //! Planned leadership transfers: to a group's preferred leader, and away from a node that is
-//! stopping or whose disk is full or stalled.
+//! stopping, whose disk is full or stalled, or whose links are too slow.
 //!
 //! ```text
 //!   stable for 10 s ──► transfer to the preferred leader ──► it leads ──► next group
@@ -52,7 +52,7 @@ pub(super) struct LeadershipTransfers {
     /// The transfer in progress: the group, this node's term as its leader, and the starting tick.
     current: Option<(ShardId, Term, u64)>,
     stop: Option<LeadershipHandoff>,
-    /// Set while the disk is full or stalled.
+    /// Set while the disk is full or stalled, or the links are too slow.
     disk_fault: Option<LeadershipHandoff>,
 }
 
@@ -127,9 +127,11 @@ impl Ownership {
     }
 
     /// Makes this node give up and avoid the leadership of every group that another member can
-    /// lead, if its disk is full or stalled. Otherwise restores normal behaviour.
+    /// lead, if its disk is full or stalled or its links are too slow. Otherwise restores normal behaviour.
     pub(super) fn update_leadership_avoidance(&mut self, now: Instant) {
-        let since = (self.disk_quota.is_short() || self.disk_stalls.is_stalled()).then_some(now);
+        let is_degraded =
+            self.disk_quota.is_short() || self.disk_stalls.is_stalled() || self.slow_members.is_slow();
+        let since = is_degraded.then_some(now);
         for group in self.groups() {
             self.group_mut(group)
                 .into_iter()
@@ -140,10 +142,13 @@ impl Ownership {
 
     /// Leaves the groups that this node still leads to an election. A transfer is impossible while a hung disk
     /// keeps the leader from applying a configuration change, or the entries of earlier terms.
-    pub(super) fn step_down(&mut self) {
+    /// A group with a transfer in progress is skipped, unless the caller `aborts_transfers`.
+    pub(super) fn step_down(&mut self, aborts_transfers: bool) {
         let stalled: Vec<NodeId> = self.disk_stalls.stalled_peers().collect();
         for group in self.groups() {
-            self.group_mut(group).into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
+            let replica =
+                self.group_mut(group).filter(|it| aborts_transfers || it.transfer_target().is_none());
+            replica.into_iter().for_each(|replica| replica.step_down_if_replaceable(&stalled));
         }
     }
 
@@ -289,11 +294,14 @@ impl Ownership {
         }
         known.leads.iter().find_map(|(group, (term, since))| {
             let to = *known.preferred.get(group).filter(|to| !self.disk_stalls.is_peer_stalled(**to))?;
-            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since));
+            let linked = known.links.get(&to).is_some_and(|since| known.is_stable(*since))
+                && !self.is_worse_connected(to);
             // During a reconfiguration, `reconfigure_towards` decides on leadership transfers.
             let settled =
                 self.directory.assignments().get(group).is_some_and(|assignment| assignment.settled);
-            let eligible = linked && settled && self.group(*group)?.can_transfer_to(to);
+            // Behind a backlog the transfer would time out, and the group refuses proposals meanwhile.
+            let is_prompt = !self.links.has_backlog(to) && !self.slow_members.is_peer_slow(to);
+            let eligible = linked && settled && is_prompt && self.group(*group)?.can_transfer_to(to);
             (eligible && known.is_stable(*since) && !self.awaits_lease(*group)).then_some((*group, *term, to))
         })
     }
@@ -321,7 +329,7 @@ impl Ownership {
     }
 
     /// The groups of which this node has a replica.
-    fn groups(&self) -> Vec<ShardId> {
+    pub(super) fn groups(&self) -> Vec<ShardId> {
         self.replicas.iter().map(|(shard, _)| shard).chain(self.meta.iter().map(|_| META)).collect()
     }
 
@@ -348,7 +356,7 @@ impl Ownership {
         self.replicas.get(group).map(|replica| replica.group())
     }
 
-    fn quiesce(&mut self, group: ShardId) -> bool {
+    pub(super) fn quiesce(&mut self, group: ShardId) -> bool {
         self.replicas.get_mut(group).is_none_or(ShardReplica::quiesce)
     }
 

@@ -15,6 +15,7 @@ mod advance;
 mod architecture_impl;
 mod arrivals;
 mod backlog;
+mod broken_links;
 mod clock;
 mod cluster;
 mod dirty;
@@ -30,6 +31,7 @@ mod peer;
 mod replica;
 mod report;
 mod shard_client;
+mod snapshot_decoding;
 mod snapshot_encoding;
 mod ticks;
 mod unlogged_publish;
@@ -58,6 +60,7 @@ pub use peer::frame::describe_frame;
 use peer::frame::{Frame, OutgoingFrame};
 use peer::handshake::PeerHandshake;
 use peer::heartbeats::Heartbeats;
+use peer::link::{Links, SlowMembers};
 use peer::piggyback::PiggybackQueue;
 use shard_client::ShardClient;
 use snapshot_encoding::SnapshotEncoders;
@@ -108,6 +111,10 @@ pub struct Ownership {
     /// leader. They are sent with the next heartbeats. Key: (leader, shard). Value: (term, sequence
     /// number of the last unlogged publish received from that leader).
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
+    /// The frames that wait for each link's window, and the chunks that have arrived.
+    links: Links,
+    slow_members: SlowMembers,
+    broken_links: broken_links::BrokenLinks,
     /// Low-priority frames that wait to be piggybacked on other frames.
     piggyback: PiggybackQueue,
     /// The identity that this node sends in the peer handshake.
@@ -146,6 +153,8 @@ pub struct Ownership {
     disks: disk_space::Disks,
     disk_stalls: disk_stall::DiskStalls,
     segment_files: SegmentFiles,
+    expiry_search: super::expiry_search::ExpirySearch,
+    backlog_gauge: super::backlog_budget::BacklogGauge,
     segment_transfers: backlog::SegmentTransfers,
     /// The number of WAL records recovered after the snapshot, and the last LSN. `None` once the
     /// recovery event has been emitted.
@@ -225,6 +234,8 @@ impl Ownership {
         self.up.remove(&peer);
         self.update_linked();
         self.contacts.on_peer_down(peer);
+        self.links.on_peer_down(peer);
+        self.slow_members.on_peer_down(peer);
         self.piggyback.on_peer_down(peer);
         self.statuses.on_peer_down(peer);
         self.transfers.on_peer_down(peer);
@@ -264,6 +275,8 @@ impl Ownership {
     pub fn on_timer(&mut self, now: Instant, gateway: &mut Gateway) {
         let mut out = Vec::new();
         if let Some(elapsed) = self.ticks.poll(now).filter(|_| !self.suspends_elections(now)) {
+            self.discard_stale_appends();
+            self.extend_snapshot_deadlines(now);
             let level = self.directory.level();
             let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
             let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
@@ -284,7 +297,9 @@ impl Ownership {
             }
             self.report_founding_level(gateway);
             self.help_stalled_followers();
+            self.check_link_lag(elapsed.ticks, now, &mut out);
             self.check_disk_latency(elapsed.ticks, now, gateway, &mut out);
+            self.yield_to_better_connected(elapsed.ticks);
             self.balance(elapsed.ticks);
             gateway.redirect_clients(DISCONNECTS_PER_TICK);
             self.shard_client.expire_leases(gateway);

@@ -7,13 +7,16 @@ use super::cluster::{feature_levels, members};
 use super::health::Statuses;
 use super::leadership_transfer::LeadershipTransfers;
 use super::local_replicas::Replicas;
+use super::peer::link::{Links, SlowMembers};
 use super::peer::piggyback::PiggybackQueue;
 use super::shard_client::ShardClient;
 use super::snapshot_encoding::SnapshotEncoders;
 use super::ticks::Ticks;
 use super::{LEASE_RENEWAL_INTERVAL, Ownership, validate};
 use crate::api::{ClusterSetup, Recovered};
+use crate::architecture::backlog_budget::BacklogGauge;
 use crate::architecture::disk_quota::DiskQuota;
+use crate::architecture::expiry_search::ExpirySearch;
 use crate::architecture::segment_files::SegmentFiles;
 use crate::architecture::snapshot_policy::SnapshotPolicy;
 use crate::base::feature_level::FeatureLevel;
@@ -178,6 +181,9 @@ impl Ownership {
             admin: super::cluster::admin::AdminRequests::default(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
+            links: Links::default(),
+            slow_members: SlowMembers::default(),
+            broken_links: super::broken_links::BrokenLinks::default(),
             piggyback: PiggybackQueue::default(),
             leaders: vec![(None, 0); usize::from(cluster.shards)],
             introduction: Introduction { folder: 0, life: 0, start: 0 },
@@ -202,6 +208,8 @@ impl Ownership {
             disk_stalls: super::disk_stall::DiskStalls::default(),
             disks: super::disk_space::Disks::default(),
             segment_files: SegmentFiles::default(),
+            expiry_search: ExpirySearch::default(),
+            backlog_gauge: BacklogGauge::default(),
             segment_transfers: SegmentTransfers::default(),
             recovery: Some((recovered.records.len() as u64, last)),
         };

@@ -1,21 +1,22 @@
 //! Tests of packed queues, and of the formats of message segments.
 
-use super::BacklogOp;
+use super::{BacklogOp, QueueRange};
 use crate::base::backlog_policy::{BacklogPolicy, Overflow};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::format::tests::check_golden_nested;
-use crate::base::ids::{Offset, Position};
+use crate::base::ids::{Incarnation, Offset, Position};
 use crate::base::time::WallTime;
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::message::Message;
-use crate::shard::entry::Expected;
+use crate::shard::entry::{Detach, Expected};
 use crate::shard::participant::retired::RELEASE_STEP;
 use crate::shard::queue::slots::Slots;
 use crate::shard::queue::{Queued, Slot};
 use crate::shard::session::SessionRecord;
+use crate::shard::state::ExpiryCursor;
 use crate::shard::tests::{attach_as, message};
-use crate::shard::{Effect, Entry, Op, ShardState, Verdict};
+use crate::shard::{Effect, Entry, GatewayId, Op, ShardState, Verdict};
 use crate::topic::TopicFilter;
 use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 use std::collections::VecDeque;
@@ -125,12 +126,97 @@ fn long_queue_of_an_ended_session_is_released_in_steps_that_survive_a_snapshot()
 #[test]
 fn encodings_of_level_4_are_stable_and_refused_at_level_3() {
     let mut state = upgraded(4);
-    let op = BacklogOp::SetFullSessions(state.sessions().map(SessionRecord::attachment).collect());
+    let op = BacklogOp::SetFullSessions(state.sessions().map(|record| record.incarnation).collect());
     apply(&mut state, Op::Backlog(Box::new(op.clone())));
     assert!(ShardState::check_snapshot(FeatureLevel::THIRD, &state.snapshot()).is_err());
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert_eq!(restored.full_sessions().len(), 1);
     check_golden_nested("FullSessions", &[("op_and_snapshot", (op, state.snapshot()))]);
+}
+
+#[test]
+fn encodings_of_group_queues_are_stable() {
+    let mut state = ShardState::standalone();
+    apply(&mut state, Op::Level(FeatureLevel::GROUP_QUEUES));
+    apply(&mut state, attach_as("alice"));
+    let session = state.sessions().next().expect("a session").attachment();
+    let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
+    let filters = vec![(TopicFilter::parse(&"$share/g/t".into()).expect("valid"), options)];
+    apply(&mut state, Op::Subscribe { session, subscription_id: None, filters });
+    // The member takes the first message with a lower QoS, and is lost before the second.
+    for op in [
+        Op::Report(Rc::new(message())),
+        Op::GatewayLost(GatewayId::default()),
+        Op::Report(Rc::new(message())),
+    ] {
+        apply(&mut state, op);
+    }
+    let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+    assert!(state.first_difference(&restored).is_none());
+    assert_eq!(restored.participants().filter(|(id, _)| crate::shard::is_lane(*id)).count(), 1);
+    check_golden_nested(
+        "GroupQueues",
+        &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],
+    );
+}
+
+const LATER: WallTime = WallTime::from_millis(10_000);
+
+/// An absent session whose queue has `lasting` messages, and then `expiring` ones.
+fn with_expiring(lasting: usize, expiring: u64) -> ShardState {
+    let mut state = upgraded(lasting);
+    apply(&mut state, Op::Level(FeatureLevel::EAGER_EXPIRY));
+    let session = state.sessions().next().expect("a session").attachment();
+    let sent = vec![(state.shard(), Position(0))];
+    apply(&mut state, Op::Detach(Detach { session, expiry_s: None, discard_will: false, sent, grace_ms: 0 }));
+    for number in 0..expiring {
+        let expires_at = Some(WallTime::from_millis(1_000 + number % 3 * 700));
+        apply(&mut state, Op::Report(Rc::new(Message { expires_at, ..message() })));
+    }
+    state
+}
+
+#[test]
+fn expiry_takes_bounded_steps_and_leaves_bounded_gaps() {
+    // Behind a lasting message, the positions 4,095 and 8,191 keep theirs.
+    for (lasting, kept) in [(0, 0), (1, 3)] {
+        let snapshot = with_expiring(lasting, 9_000).snapshot();
+        let mut state = ShardState::restore_standalone(&snapshot).expect("a fresh snapshot decodes");
+        let waiting = |state: &ShardState| state.participants().next().expect("a queue").1.queue.backlog().0;
+        let mut cursor = ExpiryCursor::default();
+        for _ in 0..9 {
+            let (before, op) =
+                (waiting(&state), state.find_expired(&mut cursor, 1_001, LATER).expect("an entry"));
+            let op = Op::Backlog(Box::new(op));
+            let restored =
+                ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
+            assert!(state.first_difference(&restored).is_none());
+            state.apply(&Entry { at: LATER, stamp: None, op }, &mut Vec::new());
+            state.check();
+            assert!(before - waiting(&state) <= 1_001);
+        }
+        assert_eq!(
+            (waiting(&state), state.find_expired(&mut ExpiryCursor::default(), 10_000, LATER)),
+            (kept, None)
+        );
+    }
+}
+
+#[test]
+fn replica_keeps_the_messages_of_a_logged_range_that_have_not_expired() {
+    let mut state = with_expiring(1, 30);
+    let op = state.find_expired(&mut ExpiryCursor::default(), 100, LATER).expect("an entry");
+    let entry = Entry { at: WallTime::from_millis(1_699), stamp: None, op: Op::Backlog(Box::new(op)) };
+    state.apply(&entry, &mut Vec::new());
+    let waiting = state.participants().next().expect("a queue").1.queue.backlog().0;
+    assert!((21..31).contains(&waiting), "{waiting} messages are left, and 10 of 31 have expired");
+}
+
+#[test]
+fn encodings_of_expiry_are_stable() {
+    let range = QueueRange { session: Incarnation(1), from: Position(2), to: Position(300) };
+    let value = (BacklogOp::DropExpired(vec![range]), with_expiring(0, 4).snapshot());
+    check_golden_nested("Expiry", &[("op_and_snapshot", value)]);
 }
 
 proptest! {

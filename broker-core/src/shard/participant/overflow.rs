@@ -12,7 +12,7 @@ use crate::shard::queue::{Queued, Slot};
 use crate::shard::verdict::Effect;
 use bytestring::ByteString;
 
-/// The limits for the messages of non-shared subscriptions.
+/// The limits for messages that can move to disk.
 pub(in crate::shard) fn limits(messages: &MessageStore, configured: &QueueLimits) -> QueueLimits {
     if messages.segments.policy.is_some_and(|policy| policy.is_unlimited) {
         QueueLimits { queue_messages_max: u32::MAX, queue_bytes_max: u64::MAX, ..*configured }
@@ -28,10 +28,20 @@ pub(super) fn limits_of(
     messages: &MessageStore,
     configured: &QueueLimits,
 ) -> QueueLimits {
-    let full = &participants.full_sessions;
-    let is_full = full.binary_search_by_key(&session, |last| last.incarnation).is_ok_and(|index| {
-        participants.get(session).is_some_and(|participant| participant.is_absent_since(full[index].epoch))
-    });
+    // The list is up to a sweep old. A client that has emptied this queue meanwhile must miss nothing.
+    let has_caught_up =
+        |participant: &Participant| participant.bound.is_some() && participant.queue.backlog().0 == 0;
+    let is_full = participants.full_sessions.binary_search(&session).is_ok()
+        && !participants.get(session).is_some_and(has_caught_up);
+    limits_unless_full(is_full, messages, configured)
+}
+
+/// Like [`limits`], but allows no growth if a queue `is_full` across shards.
+pub(in crate::shard) fn limits_unless_full(
+    is_full: bool,
+    messages: &MessageStore,
+    configured: &QueueLimits,
+) -> QueueLimits {
     if is_full {
         return limits(messages, &QueueLimits { queue_messages_max: 0, queue_bytes_max: 0, ..*configured });
     }
@@ -111,6 +121,6 @@ pub(in crate::shard) fn record_drop(
     }
 }
 
-fn has_policy(messages: &MessageStore, overflow: Overflow) -> bool {
+pub(in crate::shard) fn has_policy(messages: &MessageStore, overflow: Overflow) -> bool {
     messages.segments.policy.is_some_and(|policy| policy.overflow == overflow)
 }

@@ -20,7 +20,7 @@ const HEAD: usize = 1_024;
 /// A copy-on-write queue of slots.
 #[derive(Clone, Default)]
 pub(in crate::shard) struct Slots {
-    /// The oldest slots. Only these can be changed.
+    /// The oldest slots. Only these can be borrowed mutably.
     head: SharedQueue<Slot>,
     rest: Option<Box<Rest>>,
 }
@@ -59,6 +59,13 @@ impl From<Slot> for Element {
             Slot::Received => Element::Received,
             Slot::Done => Element::Done,
         }
+    }
+}
+
+impl Element {
+    /// The number of slots that the element stands for.
+    pub(in crate::shard) fn slots(&self) -> usize {
+        if matches!(self, Element::Block(_)) { BLOCK } else { 1 }
     }
 }
 
@@ -108,13 +115,27 @@ impl Slots {
         self.get(0)
     }
 
-    /// Whether any message came through a shared subscription. Unpacks no block.
+    /// Whether any message came through a shared subscription.
     pub(in crate::shard) fn has_shared(&self) -> bool {
-        let is_shared = |slot: &Slot| matches!(slot, Slot::Waiting(queued) if queued.group.is_some());
-        self.head.iter().any(is_shared)
-            || self.rest.as_ref().is_some_and(|rest| {
-                rest.blocks.iter().flat_map(|block| block.templates.iter()).chain(&rest.tail).any(is_shared)
-            })
+        self.shared().next().is_some()
+    }
+
+    /// The messages that came through shared subscriptions, with their indexes. Unpacks only their blocks.
+    pub(in crate::shard) fn shared(&self) -> impl Iterator<Item = (usize, Queued)> {
+        fn shared(index: usize, slot: &Slot) -> Option<(usize, Queued)> {
+            let Slot::Waiting(queued) = slot else { return None };
+            queued.group.is_some().then(|| (index, queued.clone()))
+        }
+        let head = self.head.iter().enumerate().filter_map(|(index, slot)| shared(index, slot));
+        head.chain(self.rest.iter().flat_map(|rest| {
+            let blocks = (self.head.len()..).step_by(BLOCK).zip(rest.blocks.iter());
+            let packed = blocks
+                .filter(|(_, block)| block.templates.iter().any(|slot| shared(0, slot).is_some()))
+                .flat_map(|(first, block)| (first..).zip(block.unpack()))
+                .filter_map(|(index, slot)| shared(index, &slot));
+            let tail = (self.len() - rest.tail.len()..).zip(&rest.tail);
+            packed.chain(tail.filter_map(|(index, slot)| shared(index, slot)))
+        }))
     }
 
     /// Borrows a slot, which keeps its block unpacked. Use [`Slots::scan`] to read far ahead.
@@ -151,6 +172,27 @@ impl Slots {
         self.head.get_mut(index)
     }
 
+    /// Changes the slots at `indices`, which exist and are in ascending order. Blocks stay packed.
+    pub(in crate::shard) fn update(&mut self, indices: &[usize], mut change: impl FnMut(&mut Slot)) {
+        let head = self.head.len();
+        let (in_head, in_rest) = indices.split_at(indices.partition_point(|index| *index < head));
+        for index in in_head {
+            change(self.head.get_mut(*index).expect("the index is within the head"));
+        }
+        for run in in_rest.chunk_by(|one, next| (one - head) / BLOCK == (next - head) / BLOCK) {
+            let Rest { blocks, tail } = self.rest.as_deref_mut().expect("the slots exist");
+            let mut change_run =
+                |slots: &mut [Slot]| run.iter().for_each(|index| change(&mut slots[(index - head) % BLOCK]));
+            if let Some(block) = blocks.get_mut((run[0] - head) / BLOCK) {
+                let mut slots: Vec<Slot> = block.unpack().collect();
+                change_run(&mut slots);
+                *block = Rc::new(Block::pack(slots));
+            } else {
+                change_run(tail);
+            }
+        }
+    }
+
     pub(in crate::shard) fn push_back(&mut self, slot: Slot) {
         if self.rest.is_none() && self.head.len() < HEAD {
             return self.head.push_back(slot);
@@ -160,6 +202,21 @@ impl Slots {
         if rest.tail.len() == BLOCK {
             rest.blocks.push_back(Rc::new(Block::pack(std::mem::take(&mut rest.tail))));
         }
+    }
+
+    /// Appends the slots of a decoded element. `None` if it is malformed.
+    pub(in crate::shard) fn push_element(&mut self, element: Element) -> Option<()> {
+        match element {
+            Element::Waiting(queued) => self.push_back(Slot::Waiting(queued)),
+            Element::Received => self.push_back(Slot::Received),
+            Element::Done => self.push_back(Slot::Done),
+            Element::Block(block) if block.unpack().count() != BLOCK => return None,
+            Element::Block(block) => match self.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
+                Some(rest) => rest.blocks.push_back(block),
+                None => block.unpack().for_each(|slot| self.push_back(slot)),
+            },
+        }
+        Some(())
     }
 
     pub(in crate::shard) fn pop_front(&mut self) -> Option<Slot> {
@@ -235,20 +292,9 @@ impl<'de> Deserialize<'de> for Slots {
             fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Slots, A::Error> {
                 let mut slots = Slots::default();
                 while let Some(element) = elements.next_element()? {
-                    match element {
-                        Element::Waiting(queued) => slots.push_back(Slot::Waiting(queued)),
-                        Element::Received => slots.push_back(Slot::Received),
-                        Element::Done => slots.push_back(Slot::Done),
-                        Element::Block(block) if block.unpack().count() != BLOCK => {
-                            return Err(A::Error::custom("a block of slots is malformed"));
-                        }
-                        Element::Block(block) => {
-                            match slots.rest.as_mut().filter(|rest| rest.tail.is_empty()) {
-                                Some(rest) => rest.blocks.push_back(block),
-                                None => block.unpack().for_each(|slot| slots.push_back(slot)),
-                            }
-                        }
-                    }
+                    slots
+                        .push_element(element)
+                        .ok_or_else(|| A::Error::custom("a block of slots is malformed"))?;
                 }
                 Ok(slots)
             }

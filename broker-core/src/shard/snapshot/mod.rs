@@ -2,14 +2,17 @@
 //! (<https://postcard.jamesmunns.com/wire-format>).
 //!
 //! At feature level 1, a snapshot contains only [`BaseSnapshot`]. At higher levels, [`SnapshotExtension`]
-//! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder).
+//! follows. Both are written by [`ShardSnapshotEncoder`](encoder::ShardSnapshotEncoder), and read by [`decode`].
 
 pub(super) mod encoder;
+mod reader;
+#[cfg(test)]
+mod tests;
 
 use super::admin::AdminState;
 use super::by_session::BySession;
 use super::deduplication::Streams;
-use super::entry::{Attachment, QueueLimits};
+use super::entry::QueueLimits;
 use super::hub::{HubQueue, UnloggedIds};
 use super::late_wills::{RetainedWrites, WillTimes};
 use super::message_store::MessageStore;
@@ -21,15 +24,18 @@ use super::session::SessionRecord;
 use super::session::owner::Owner;
 use super::session::read_rules::ReadRules;
 use super::shared_subscriptions::Groups;
+use super::shared_subscriptions::queues::GroupQueues;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::format::{self, Versions};
+use crate::base::format::Versions;
 use crate::base::ids::{Incarnation, Offset, ShardId};
 use crate::base::lazy_box::LazyBox;
 use crate::base::shared_map::SharedMap;
+use crate::base::snapshot_reader::SnapshotReader;
+use crate::base::stepwise::Budget;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::topic::TopicName;
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::rc::Rc;
@@ -58,11 +64,10 @@ pub(super) const WITH_ADMIN: u8 = 20;
 pub(super) const WITH_BACKLOG: u8 = 21;
 
 /// The format version of a snapshot with all of [`SnapshotExtension`]. The message segments follow as an
-/// option.
+/// option, each with the expiry times of its messages.
 pub(super) const WITH_RETIRED: u8 = 23;
 
 /// The part of a snapshot that is present at every feature level.
-#[derive(Deserialize)]
 #[cfg_attr(test, derive(Debug, Serialize))]
 pub(super) struct BaseSnapshot {
     pub(super) shard: ShardId,
@@ -83,7 +88,7 @@ pub(super) struct BaseSnapshot {
 }
 
 /// The shard state introduced by feature level [`FeatureLevel::OWNED_SESSIONS`] and later levels.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub(super) struct SnapshotExtension {
     /// The feature level at which entries are applied.
     pub(super) level: FeatureLevel,
@@ -108,9 +113,12 @@ pub(super) struct SnapshotExtension {
     /// The times that decide whether a late will is superseded.
     #[serde(skip)]
     pub(super) late_wills: (WillTimes, RetainedWrites),
-    /// The absent sessions that are full across shards.
+    /// The index of the queues of shared subscriptions, whose messages are among the participants.
     #[serde(skip)]
-    pub(super) full_sessions: Vec<Attachment>,
+    pub(super) group_queues: GroupQueues,
+    /// The sessions that are full across shards.
+    #[serde(skip)]
+    pub(super) full_sessions: Vec<Incarnation>,
 }
 
 /// An error restoring a shard snapshot.
@@ -149,65 +157,68 @@ impl fmt::Display for SnapshotError {
 impl std::error::Error for SnapshotError {}
 
 /// Decodes a shard snapshot.
-pub(super) fn decode(chunks: &[Bytes]) -> Result<(BaseSnapshot, SnapshotExtension), SnapshotError> {
-    check(FeatureLevel::NEWEST, chunks)?;
-    let bytes = chunks.concat();
-    let (state, extension) = match bytes.split_first() {
-        Some((&version, state)) if version == VERSIONS.of(FeatureLevel::FIRST) => {
-            (format::exactly(state), SnapshotExtension::default())
-        }
-        Some((&WITH_UNLOGGED_IDS, state)) => format::exactly(state)
-            .map_or((None, SnapshotExtension::default()), |(state, extension, unlogged_ids)| {
-                (Some(state), SnapshotExtension { unlogged_ids, ..extension })
-            }),
-        Some((&WITH_READ_RULES, state)) => format::exactly(state).map_or(
-            (None, SnapshotExtension::default()),
-            |(state, extension, unlogged_ids, read_rules)| {
-                (Some(state), SnapshotExtension { unlogged_ids, read_rules, ..extension })
-            },
-        ),
-        Some((&WITH_ADMIN, state)) => format::exactly(state).map_or(
-            (None, SnapshotExtension::default()),
-            |(state, extension, unlogged_ids, read_rules, admin)| {
-                (Some(state), SnapshotExtension { unlogged_ids, read_rules, admin, ..extension })
-            },
-        ),
-        Some((&WITH_BACKLOG, state)) => {
-            let (state, extension, unlogged_ids, read_rules, admin, backlog): (BaseSnapshot, _, _, _, _, _) =
-                format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
-            (
-                Some(BaseSnapshot { log, ..state }),
-                SnapshotExtension { unlogged_ids, read_rules, admin, ..extension },
-            )
-        }
-        Some((&WITH_RETIRED, state)) => {
-            let (mut state, rest): (BaseSnapshot, _) =
-                format::exactly(state).ok_or(SnapshotError::Malformed)?;
-            let (extension, unlogged_ids, read_rules, admin, retired, late_wills, full_sessions, backlog) =
-                rest;
-            if let Some(backlog) = backlog {
-                state.log = state.log.with_backlog(state.shard, backlog).ok_or(SnapshotError::Malformed)?;
-            }
-            (
-                Some(state),
-                SnapshotExtension {
-                    unlogged_ids,
-                    read_rules,
-                    admin,
-                    retired,
-                    late_wills,
-                    full_sessions,
-                    ..extension
-                },
-            )
-        }
-        Some((_, state)) => format::exactly(state)
-            .map_or((None, SnapshotExtension::default()), |(state, extension)| (Some(state), extension)),
-        None => return Err(SnapshotError::Malformed),
-    };
-    let state = state.map(|state: BaseSnapshot| BaseSnapshot { log: state.log.counted(), ..state });
-    state.map(|state| (state, extension)).ok_or(SnapshotError::Malformed)
+pub(super) async fn decode(
+    chunks: Vec<Bytes>,
+    budget: Budget,
+) -> Result<(BaseSnapshot, SnapshotExtension), SnapshotError> {
+    check(FeatureLevel::NEWEST, &chunks)?;
+    let mut reader = SnapshotReader::new(chunks, budget).await;
+    read(&mut reader).await.filter(|_| reader.is_at_end()).ok_or(SnapshotError::Malformed)
+}
+
+/// Each version has the sections of the previous one, and adds some.
+async fn read(reader: &mut SnapshotReader) -> Option<(BaseSnapshot, SnapshotExtension)> {
+    let version: u8 = reader.value().await?;
+    let (mut base, mut extension) = (read_base(reader).await?, SnapshotExtension::default());
+    if version > VERSIONS.of(FeatureLevel::FIRST) {
+        extension.level = reader.value().await?;
+        extension.owners = reader.map().await?;
+        extension.clock = reader.value().await?;
+    }
+    if version >= WITH_UNLOGGED_IDS {
+        extension.unlogged_ids = reader.map().await?;
+    }
+    if version >= WITH_READ_RULES {
+        extension.read_rules = reader.map().await?;
+    }
+    if version >= WITH_ADMIN {
+        extension.admin = reader.value().await?;
+    }
+    let mut has_backlog = version == WITH_BACKLOG;
+    if version >= WITH_RETIRED {
+        extension.retired = reader.participants().await?;
+        let will_times = WillTimes { alive_at: reader.value().await?, ends: reader.map().await? };
+        let writes = RetainedWrites { stored_at: reader.map().await?, deletions: reader.value().await? };
+        extension.late_wills = (will_times, writes);
+        extension.group_queues = reader.value().await?;
+        (extension.full_sessions, has_backlog) = reader.value().await?;
+    }
+    if has_backlog {
+        base.log.read_backlog(base.shard, extension.level, reader).await?;
+    }
+    Some((base, extension))
+}
+
+async fn read_base(reader: &mut SnapshotReader) -> Option<BaseSnapshot> {
+    let (shard, shards, limits, time) = reader.value().await?;
+    let (streams, outboxes, next_incarnation) = reader.value().await?;
+    Some(BaseSnapshot {
+        shard,
+        shards,
+        limits,
+        time,
+        streams,
+        outboxes,
+        next_incarnation,
+        sessions: reader.list().await?,
+        log: MessageStore::read(reader).await?,
+        participants: reader.participants().await?,
+        tombstones: reader.map().await?,
+        publishers: PublisherFencing::from_parts(reader.map().await?, reader.queue().await?),
+        groups: reader.value().await?,
+        hubs: reader.list::<(GatewayId, HubQueue)>().await?.into_iter().collect(),
+        retained: reader.list().await?,
+    })
 }
 
 /// Checks that a binary whose highest feature level is `program` supports the snapshot's format

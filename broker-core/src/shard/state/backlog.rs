@@ -1,6 +1,7 @@
 //! Applies backlog operations, and gives the node access to sealed messages.
 
 use super::ShardState;
+use super::context::ShardContext;
 use super::topics::Topics;
 use crate::base::collect::CollectBTree as _;
 use crate::base::ids::{Incarnation, Offset, Position};
@@ -8,8 +9,9 @@ use crate::message::Message;
 use crate::shard::backlog::BacklogOp;
 use crate::shard::backlog::segment::decode_page;
 use crate::shard::backlog::segments::{READ_AHEAD, Segments};
-use crate::shard::entry::Attachment;
+use crate::shard::entry::QueueLimits;
 use crate::shard::queue::Slot;
+use crate::shard::verdict::Effect;
 use std::rc::Rc;
 
 impl ShardState {
@@ -23,8 +25,18 @@ impl ShardState {
     }
 
     /// The list of the last [`BacklogOp::SetFullSessions`].
-    pub(crate) fn full_sessions(&self) -> &[Attachment] {
+    pub(crate) fn full_sessions(&self) -> &[Incarnation] {
         &self.topics.participants.full_sessions
+    }
+
+    /// The limits that the last leader has logged.
+    pub(crate) fn queue_limits(&self) -> QueueLimits {
+        self.context.limits
+    }
+
+    /// The disk space of the messages that can be sealed, whether or not they are.
+    pub(crate) fn backlog_bytes(&self) -> u64 {
+        self.segments().file_bytes() + self.topics.messages.unsealed_weight()
     }
 
     /// The offset that the next stored message will get.
@@ -68,7 +80,12 @@ impl ShardState {
 }
 
 impl Topics {
-    pub(super) fn apply_backlog_op(&mut self, op: &BacklogOp) {
+    pub(super) fn apply_backlog_op(
+        &mut self,
+        op: &BacklogOp,
+        context: &ShardContext,
+        effects: &mut Vec<Effect>,
+    ) {
         match op {
             BacklogOp::SetPolicy(policy) => {
                 if !self.messages.seals() {
@@ -76,18 +93,22 @@ impl Topics {
                 }
                 self.messages.segments.policy = Some(*policy);
             }
-            BacklogOp::Compact(segment, messages) => self.messages.segments.compact(*segment, messages),
+            BacklogOp::Compact(segment, messages) => {
+                self.messages.segments.compact(*segment, messages, context.level);
+            }
             BacklogOp::SetFullSessions(sessions) => self.participants.full_sessions.clone_from(sessions),
+            BacklogOp::ForgoGroupQueues => {}
+            BacklogOp::DropExpired(ranges) => {
+                ranges.iter().for_each(|range| self.drop_expired(*range, context, effects));
+            }
         }
     }
 
     /// The messages whose content a later entry may need.
     pub(super) fn pinned_offsets(&self) -> impl Iterator<Item = Offset> {
         let queues = self.participants.by_session().values().map(|participant| &participant.queue);
-        let shared = queues.flat_map(|queue| queue.scan(queue.base())).filter_map(|(_, slot)| match slot {
-            Slot::Waiting(queued) if queued.group.is_some() => Some(queued.offset),
-            _ => None,
-        });
+        let queues = queues.filter(|_| !self.shared.has_queues());
+        let shared = queues.flat_map(|queue| queue.slots().shared()).map(|(_, queued)| queued.offset);
         let hubs = self.hubs.by_gateway().values().flat_map(|hub| hub.iter().map(|entry| entry.offset));
         shared.chain(hubs).chain(self.retained.by_topic().iter().map(|(_, offset)| *offset))
     }

@@ -14,7 +14,9 @@ mod admin;
 mod backlog;
 mod browse;
 mod context;
+mod expiry;
 pub mod export;
+mod groups;
 pub(crate) mod inspect;
 mod invariants;
 mod late_wills;
@@ -29,6 +31,7 @@ mod topics;
 mod view;
 
 use super::admin::{AdminState, AdminVerdict};
+use super::backlog::BacklogOp;
 use super::deadlines::{Deadlines, Timeout};
 use super::deduplication::{SequenceCheck, Streams};
 use super::entry::{Attachment, Entry, Op, Publish, QueueLimits};
@@ -40,11 +43,11 @@ use super::verdict::{CachedResponse, Effect, Verdict};
 use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::{Incarnation, ShardId};
 use crate::base::limits::Limits;
-use crate::base::shared_map::SharedMap;
 use crate::base::time::{ClockOffset, WallTime};
 use crate::event::SessionEnd;
 use crate::membership::Placement;
 use context::ShardContext;
+pub(crate) use expiry::ExpiryCursor;
 use router::PeerRouter;
 use session_lifecycle::SessionLifecycle;
 use session_table::SessionTable;
@@ -69,18 +72,12 @@ impl ShardState {
     /// Creates the empty state of one shard of `placement`. Default limits apply until the first
     /// [`Op::Boot`] or [`Op::Lead`].
     pub fn new(shard: ShardId, placement: Placement) -> Self {
-        let mut deadlines = Deadlines::default();
         let limits = QueueLimits::from(&Limits::default());
         ShardState {
             clock: ClockOffset::default(),
             streams: Streams::default(),
-            sessions: SessionTable::new(
-                Incarnation::first_of(shard),
-                Vec::new(),
-                SharedMap::new(),
-                &mut deadlines,
-            ),
-            topics: Topics::new(&mut deadlines),
+            sessions: SessionTable::new(Incarnation::first_of(shard)),
+            topics: Topics::new(),
             outboxes: Outboxes::default(),
             admin: AdminState::default(),
             dirty_outboxes: ShardSet::default(),
@@ -90,7 +87,7 @@ impl ShardState {
                 limits,
                 level: FeatureLevel::default(),
                 time: WallTime::default(),
-                deadlines,
+                deadlines: Deadlines::default(),
             },
         }
     }
@@ -110,17 +107,29 @@ impl ShardState {
         self.context.time = last_entry_at.max(entry.at);
         // Raise the feature level if the operation needs it. This is safe because an operation is
         // proposed only once all replicas support its level.
-        self.context.level = self.context.level.max(entry.op.level());
+        self.raise_level(&entry.op, effects);
         let verdict = match entry.stamp {
             None => self.apply_unstamped(&entry.op, last_entry_at, effects),
             Some(stamp) => self.apply_stamped(stamp, &entry.op, last_entry_at, effects),
         };
-        self.topics.messages.seal_excess(self.context.shard);
+        self.topics.messages.seal_excess(self.context.shard, self.context.level);
         if !self.dirty_outboxes.is_empty() {
             let dirty = std::mem::take(&mut self.dirty_outboxes);
             effects.extend(dirty.iter().map(|to| Effect::Forward { to }));
         }
         verdict
+    }
+
+    fn raise_level(&mut self, op: &Op, effects: &mut Vec<Effect>) {
+        let before = self.context.level;
+        self.context.level = before.max(op.level());
+        let is_federated = matches!(op, Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues);
+        if before < FeatureLevel::GROUP_QUEUES
+            && self.context.level >= FeatureLevel::GROUP_QUEUES
+            && !is_federated
+        {
+            self.topics.dispatcher(&self.context.limits, effects).enable();
+        }
     }
 
     fn apply_unstamped(&mut self, op: &Op, last_entry_at: WallTime, effects: &mut Vec<Effect>) -> Verdict {
@@ -131,7 +140,10 @@ impl ShardState {
                 self.context.limits = *limits;
                 self.lifecycle(effects).close_all(last_entry_at, |_| true);
             }
-            Op::Lead(limits) => self.context.limits = *limits,
+            Op::Lead(limits) => {
+                self.context.limits = *limits;
+                self.topics.dispatcher(limits, effects).refill_all();
+            }
             Op::GatewayLost(gateway) => self.drop_gateway(*gateway, last_entry_at, effects),
             _ => {}
         }
@@ -258,7 +270,7 @@ impl ShardState {
                 if fenced.is_empty() { Verdict::Applied } else { Verdict::PartlyFenced(fenced) }
             }
             Op::Backlog(op) => {
-                self.topics.apply_backlog_op(op);
+                self.topics.apply_backlog_op(op, &self.context, effects);
                 Verdict::Applied
             }
             Op::Will(op) => {

@@ -6,14 +6,16 @@ use crate::base::ids::NodeId;
 
 impl Health {
     /// Merges the health reports of all nodes that responded into the health of the cluster. The
-    /// result keeps the first report's `node`, `closed` and `queue_drops`, and its lists of members
-    /// and groups.
+    /// result keeps the first report's `node`, `closed`, `queue_drops` and `backlog`, and its lists
+    /// of members and groups.
     ///
     /// A member is reachable if another member has a link to it, even if it did not respond itself.
     /// Nodes with a problem may have a wrong view of the cluster, so only their problems are used.
     pub fn merge(observations: &[Health]) -> Health {
         let mut merged = observations.first().cloned().unwrap_or_default();
         merged.problems = problems(observations);
+        merged.full_disks =
+            observations.iter().flat_map(|one| one.full_disks.iter().copied()).collect_btree();
         let mut trusted: Vec<&Health> =
             observations.iter().filter(|one| !merged.is_broken(one.node)).collect();
         if trusted.is_empty() {

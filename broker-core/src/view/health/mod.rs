@@ -13,6 +13,7 @@
 //! A [`Health`] holds observations. All derived results (readiness, quorums, failure tolerance) are
 //! its methods, so consumers only need to format them.
 
+mod backlog;
 mod group;
 mod merge;
 mod problem;
@@ -21,6 +22,7 @@ mod tests;
 
 use crate::base::ids::NodeId;
 use crate::membership::{Directory, META};
+pub use backlog::{BacklogUsage, QueueSize};
 pub use group::{GroupHealth, GroupState};
 pub(crate) use problem::HealthLog;
 pub use problem::{Problem, QueueDrops, replacement_advice};
@@ -48,10 +50,15 @@ pub struct Health {
     /// Problems that keep a node from serving clients: those of the reporting node, and those of
     /// peers whose links it refuses.
     pub problems: Vec<Problem>,
+    /// The reachable members whose disks are full. They lead no shard if another member can, but still admit
+    /// consumers, so they have no [`Problem`].
+    pub full_disks: BTreeSet<NodeId>,
     /// Why the reporting node deliberately refuses new clients, for example because it is drained.
     pub closed: Option<String>,
     /// The messages that the reporting node has dropped because a queue was full.
     pub queue_drops: QueueDrops,
+    /// The use of the reporting node's disk budget. `None` if the queue limits always apply instead.
+    pub backlog: Option<BacklogUsage>,
 }
 
 /// The number of arbitrary node failures that leave every Raft group with a quorum.

@@ -201,6 +201,13 @@ pub const ALL: &[Checker] = &[
     messages::UNALTERED,
     timing::disks::STALL_HANDLED_IN_TIME,
     timing::presence::PRESENCE_CURRENT,
+    timing::packet_order::PACKET_ORDER,
+    timing::narrow_links::ISOLATED,
+    timing::narrow_links::SERVED_ON_NARROW_LINKS,
+    timing::narrow_links::NARROW_MEMBER_HANDLED,
+    timing::disk_space::SMALL_MINORITY_TOLERATED,
+    timing::disk_space::BACKLOG_ISOLATED,
+    timing::narrow_links::BROKEN_LINK_TOLERATED,
 ];
 
 /// The checkers that judge two bridged sites as one broker, besides those of the internal state. The others

@@ -7,6 +7,7 @@ use super::{LifetimeId, Model, RecordIndex, SessionLifetime};
 use broker_core::auth::Action;
 use broker_core::event::{DropReason, Event};
 use broker_core::ids::ConnId;
+use broker_core::internal::message::is_node;
 use broker_core::{FeatureLevel, TopicName};
 use sim::history::{Qos, Tag, What};
 use std::cell::LazyCell;
@@ -66,7 +67,38 @@ pub(super) fn read(model: &Model<'_>) -> Vec<Owed> {
         let matching = subscribers.entry(&message.topic).or_insert_with(|| subscribed(model, &message.topic));
         owed.extend(matching.iter().filter_map(|subscriber| debt(model, message, receivers, subscriber)));
     }
+    excuse_counted_drops(model, &mut owed);
     owed
+}
+
+/// QoS 2 that may have been sent to a member ends with its session. \[MQTT-4.8.2-5\] If such messages are on
+/// disk, the broker only counts them, so each count excuses as many earlier messages of that member's groups.
+fn excuse_counted_drops(model: &Model<'_>, owed: &mut [Owed]) {
+    let mut missing: Vec<&mut Owed> =
+        owed.iter_mut().filter(|owed| owed.group.is_some() && owed.missing == Missing::Silently).collect();
+    missing.retain(|owed| model.published[&owed.tag].qos == Qos::ExactlyOnce);
+    missing.sort_by_key(|owed| owed.sent);
+    let reason = DropReason::SessionEnded;
+    for (place, record) in model.history.records.iter().enumerate() {
+        let What::Broker { event: Event::BacklogDropped { client_id, count, reason: why }, .. } =
+            &record.what
+        else {
+            continue;
+        };
+        let lives = model.lives.iter().filter(|life| *why == reason && life.client_id == &client_id[..]);
+        let subs =
+            lives.flat_map(|life| model.subs_of(life.no)).filter(|sub| sub.options.qos == Qos::ExactlyOnce);
+        let groups: BTreeSet<String> = subs.map(|sub| sub.filter.to_string()).collect();
+        // A message is owed once for each member.
+        let mut excused = BTreeSet::new();
+        for owed in missing.iter_mut().filter(|owed| owed.missing == Missing::Silently && owed.sent < place) {
+            let Some(group) = owed.group.as_ref().and_then(|group| groups.get(group)) else { continue };
+            if excused.contains(&(owed.tag, group)) || (excused.len() as u64) < *count {
+                excused.insert((owed.tag, group));
+                owed.missing = Missing::Excused(place, reason);
+            }
+        }
+    }
 }
 
 /// The record by which every bridge has connected once, and so has its subscriptions. 0 without bridges.
@@ -175,6 +207,9 @@ fn debt(
     };
     let excuse = || {
         let own = model.reasons(life.client_id, message.tag).next();
+        // The message may also have waited in the queue of its group, of another member, or for another node.
+        let may_hold = |holder: &str| holder == life.client_id || sub.is_shared() || is_node(holder);
+        let own = own.or_else(|| counted_expiry(model, message, may_hold));
         // Another member of the group may have had the message and lost it for a reason of its own.
         own.or_else(|| if sub.is_shared() { any_reason(model, message, sub, may_always_read) } else { None })
     };
@@ -184,6 +219,25 @@ fn debt(
     };
     let group = sub.is_shared().then(|| sub.filter.to_string());
     Some(Owed { tag: message.tag, life: no, sub: place, group, sent, acknowledged, excusable, missing })
+}
+
+/// The first count of expired messages in a queue that `may_hold` accepts, which can include `message`. The
+/// broker drops messages that are on disk without reading them, so it cannot name them.
+fn counted_expiry(
+    model: &Model<'_>,
+    message: &Published<'_>,
+    may_hold: impl Fn(&str) -> bool,
+) -> Option<(RecordIndex, DropReason)> {
+    message.expiry_s?;
+    let mut later = model.history.records.iter().enumerate().skip(message.first().place);
+    later.find_map(|(place, record)| match &record.what {
+        What::Broker {
+            event: Event::BacklogDropped { client_id: whose, reason: DropReason::Expired, .. },
+            ..
+        } => (may_hold(whose) && model.may_have_expired(message, record.at))
+            .then_some((place, DropReason::Expired)),
+        _ => None,
+    })
 }
 
 /// A reason recorded for any client. The end of a session is a reason only for QoS 2, where the

@@ -1,9 +1,9 @@
 //! Acknowledged messages reach idle subscribers in time whenever the shards are available.
 
-use super::{client_delays, if_exact, seconds, served_until, transfer_time};
+use super::{Acknowledged, client_delays, groups, idle_intervals, if_exact, seconds, transfer_time};
 use crate::checkers::{Checker, Violation};
 use crate::model::availability::{Availability, Interval, Scope, before, deadline};
-use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime};
+use crate::model::{Conn, Copy, Model, Published, RecordIndex, SessionLifetime, Sub};
 use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::time::{Duration, Instant};
@@ -15,10 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// - Other engines than the simulator, the federated architectures, and non-durable runs.
 /// - The bound restarts after each outage of any shard, after a fault that delays the client, with each
 ///   message that the client receives, and when it has completed all its exchanges.
+/// - The bound also restarts at the SUBACK for a filter that matches the message, which precedes it.
 /// - A delivery with QoS 0 to a resumed session waits 1 s for the gateway of the previous connection, if
 ///   a node or link has been impaired since the session began.
-/// - Wills that never arrive, other messages without an acknowledgement, and topics that a shared
-///   subscription of the session matches.
+/// - Wills that never arrive, and other messages without an acknowledgement.
+/// - A shared subscription has twice the bound, and is judged from feature level 4 on, unless a member
+///   requested QoS 0. Its message is due at any member, also at one that joined later, if the group has
+///   surely existed since the publish, and no other member can have been connected since then.
 /// - A message that never arrives, if it may have expired before the run ended, has a recorded reason, or
 ///   may be forbidden or too large, or if the session was not surely subscribed with QoS 1 or 2 and without
 ///   No Local.
@@ -36,7 +39,11 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
             let late = model
                 .lives
                 .iter()
-                .filter_map(|session| late_delivery(model, availability, &acknowledged, session));
+                .flat_map(|session| {
+                    [late_delivery, groups::stranded]
+                        .map(|find| find(model, availability, &acknowledged, session))
+                })
+                .flatten();
             late.min_by_key(|violation| violation.at)
         })
     },
@@ -44,9 +51,6 @@ pub(in crate::checkers) const DELIVERED_IN_TIME: Checker = Checker {
 
 /// A leader buffers QoS 0 for a resumed session at most this long.
 const RECONNECT_BUFFER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// A message and the record of its acknowledgement.
-type Acknowledged<'m, 'a> = (RecordIndex, &'m Published<'a>);
 
 /// The messages that the broker has accepted, in that order. A will that arrived counts from the last
 /// report of a will of its client before the first arrival.
@@ -122,6 +126,7 @@ fn late_delivery(
             let from = from.max(model.at(place));
             let mut excused = availability.outages(conn.node, Scope::All, from);
             excused.extend(client_delays(model, conn));
+            excused.extend(pending_subscriptions(model, session, conn, message));
             let due_at = deadline(
                 from,
                 bound
@@ -155,6 +160,19 @@ fn late_delivery(
     None
 }
 
+/// The intervals in which `conn` awaited the SUBACK for a filter that matches `message`.
+fn pending_subscriptions(
+    model: &Model<'_>,
+    session: &SessionLifetime<'_>,
+    conn: &Conn<'_>,
+    message: &Published<'_>,
+) -> Vec<Interval> {
+    let subs = model.subs_of(session.no).iter();
+    let matching = subs.filter(|sub| sub.conn == conn.id && sub.matches(&message.topic));
+    let answered_at = |sub: &Sub<'_>| sub.answered.map_or(conn.kept_until, |(place, _)| model.at(place));
+    matching.map(|sub| (model.at(sub.requested), answered_at(sub))).collect()
+}
+
 /// How long a leader may buffer `message` for `conn`, so that it does not overtake the QoS 0 messages that
 /// the gateway of an earlier connection has yet to return.
 fn wait_for_previous_gateway(
@@ -171,32 +189,6 @@ fn wait_for_previous_gateway(
         && arrival.is_some_and(|delivery| delivery.publish.qos == Qos::AtMostOnce)
         && availability.impaired(began_at, until).next().is_some();
     if may_wait { availability.budget.timeout(RECONNECT_BUFFER_TIMEOUT) } else { Duration::ZERO }
-}
-
-/// The intervals in which the client of `conn` had completed all inbound exchanges, and received no
-/// message.
-fn idle_intervals(model: &Model<'_>, conn: &Conn<'_>) -> Vec<Interval> {
-    let end = served_until(model, conn);
-    let mut open: BTreeSet<u16> = BTreeSet::new();
-    let mut idle_since: Option<Instant> = None;
-    let mut intervals = Vec::new();
-    for record in conn.places.iter().map(|place| model.record(*place)).take_while(|record| record.at <= end) {
-        match &record.what {
-            What::Received { packet: Packet::ConnAck(_), .. } => {}
-            What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => continue,
-            What::Received { packet: Packet::Publish(publish), .. } => {
-                open.extend((publish.qos != Qos::AtMostOnce).then_some(publish.id));
-            }
-            What::Received { packet: Packet::PubRel(release), .. } => _ = open.insert(release.id),
-            What::Sent { packet: Packet::PubAck(ack) | Packet::PubComp(ack), .. } => _ = open.remove(&ack.id),
-            What::Sent { packet: Packet::PubRec(ack), .. } if ack.is_error() => _ = open.remove(&ack.id),
-            _ => continue,
-        }
-        intervals.extend(idle_since.map(|from| (from, record.at)));
-        idle_since = open.is_empty().then_some(record.at);
-    }
-    intervals.extend(idle_since.map(|from| (from, end)));
-    intervals
 }
 
 /// Whether another member of a group may have had the message first.
