@@ -167,6 +167,36 @@ fn version_1_certificates_get_the_full_path_validation() {
 }
 
 #[test]
+fn ca_file_trusts_neither_devices_nor_expired_cas_nor_what_they_issued() {
+    let Some(site) = Site::with_openssl_ca(EC) else { return };
+    site.write("extensions", "basicConstraints = CA:true");
+    let cases = [
+        ("current", "ca", "-extfile extensions", true),
+        ("sensor", "ca", "", false),
+        ("below_sensor", "sensor", "-extfile extensions", false),
+        ("retired", "ca", "-extfile extensions -days -1", false),
+        ("below_retired", "retired", "-extfile extensions", false),
+    ];
+    let read = |name: &str| fs::read_to_string(site.path(&format!("{name}.crt"))).expect("issued");
+    let mut bundle = read("ca");
+    for (name, issuer, options, _) in cases {
+        site.issue(name, EC, &format!("-CA {issuer}.crt -CAkey {issuer}.key {options}"));
+        bundle += &read(name);
+    }
+    site.write("bundle.crt", &bundle);
+    site.write("device", "basicConstraints = CA:false");
+    let (_node, address) = site.serve_tls(&format!("{TLS}client_ca = 'bundle.crt'"));
+    for (issuer, _, _, is_admitted) in cases {
+        for version in ["", "-extfile device"] {
+            site.issue("device", EC, &format!("-CA {issuer}.crt -CAkey {issuer}.key {version}"));
+            assert_eq!(site.logs_in(address, "device", ""), is_admitted, "{issuer} {version}");
+            let openssl = run(&mut site.openssl("verify -CAfile bundle.crt device.crt")).stdout;
+            assert_eq!(openssl.contains("device.crt: OK"), is_admitted, "OpenSSL: {issuer} {version}");
+        }
+    }
+}
+
+#[test]
 fn mac_addresses_and_legacy_strings_are_user_names() {
     const MAC: &str = "a4:cf:12:00:be:ef";
     if !is_installed("openssl") {

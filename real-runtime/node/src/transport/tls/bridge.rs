@@ -1,10 +1,11 @@
 //! The client side of a bridge's TLS connection.
 
+use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
 use super::handshake_errors::describe_certificate_error;
 use super::pem::{certificates, certified_key, private_key};
-use super::{certificate, connect, keys, provider, trust, version_1};
+use super::{certificate, connect, provider, trust, version_1};
 use crate::transport::Stream;
 use quorate_common::address::Address;
 use quorate_common::config::BridgeOptions;
@@ -89,7 +90,7 @@ struct PrivateCaVerifier {
 
 impl PrivateCaVerifier {
     fn new(ca: &Path) -> Result<Self, TlsConfigError> {
-        let roots = keys::trust_anchors(ca, &Revocations::default())?;
+        let roots = TrustAnchors::load(ca, &Revocations::default())?.roots;
         Ok(PrivateCaVerifier {
             roots,
             pinned: certificates(ca)?,

@@ -1,5 +1,6 @@
 //! The node's certificate and private key, and the CAs that it trusts for clients and members.
 
+use super::anchors::TrustAnchors;
 use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
 use super::peer_certificates::{PeerCertificate, Registry};
@@ -24,7 +25,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::task::{JoinError, spawn_blocking, spawn_local};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use x509_parser::certificate::X509Certificate;
 
 /// A warning is logged if the certificate expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
@@ -248,7 +248,7 @@ impl KeyFiles {
         let client_cas = servers.values().filter_map(|(_, tls)| tls.client_ca.as_deref());
         let revocations = Arc::new(revocations(&pairs, &client_cas.chain(member_ca).collect_btree())?);
         let verifier = |path, is_required| {
-            Verifier::new(trust_anchors(path, &revocations)?, revocations.clone(), is_required)
+            Verifier::new(TrustAnchors::load(path, &revocations)?, revocations.clone(), is_required)
         };
         let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
         let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
@@ -267,7 +267,7 @@ impl KeyFiles {
         }
         if let Some((own, path)) = own.zip(member_ca) {
             let verifier = verifier(path, true)?;
-            let roots = verifier.roots.clone();
+            let roots = verifier.anchors.roots.clone();
             files.members = Some((own.server_config(Some(verifier))?, own.client_config(roots)?));
         }
         Ok(files)
@@ -355,42 +355,6 @@ impl<'a> CertifiedKeyFiles<'a> {
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))
     }
-}
-
-/// Loads the CA certificates in the file at `path`, except those that are revoked or were issued,
-/// directly or indirectly, by a revoked CA.
-pub(super) fn trust_anchors(
-    path: &Path,
-    revocations: &Revocations,
-) -> Result<Arc<RootCertStore>, TlsConfigError> {
-    let certificates = certificates(path)?;
-    let mut trusted = Vec::new();
-    for der in &certificates {
-        let unreadable =
-            |error: InvalidCertificate| TlsConfigError::UnusableCa(path.to_owned(), error.into());
-        if !certificate::may_be_ca(der).map_err(unreadable)? {
-            return Err(TlsConfigError::NotCa(path.to_owned()));
-        }
-        trusted.push((der, certificate::parse(der).map_err(unreadable)?));
-    }
-    // rustls trusts each root without checking its issuer, so also remove every CA that a revoked
-    // CA has issued, directly or indirectly.
-    let mut revoked: Vec<_> = trusted.extract_if(.., |(_, ca)| revocations.has(ca)).collect();
-    while let Some((_, above)) = revoked.pop() {
-        let is_below = |ca: &X509Certificate<'_>| {
-            ca.issuer().as_raw() == above.subject().as_raw()
-                && ca.verify_signature(Some(above.public_key())).is_ok()
-        };
-        revoked.extend(trusted.extract_if(.., |(_, ca)| is_below(ca)));
-    }
-    if trusted.is_empty() {
-        return Err(TlsConfigError::AllCasRevoked(path.to_owned()));
-    }
-    let mut roots = RootCertStore::empty();
-    for (der, _) in trusted {
-        roots.add(der.clone()).map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
-    }
-    Ok(Arc::new(roots))
 }
 
 /// Reads the CRLs in all configured PEM files and in the `.crl` files next to the CA files.

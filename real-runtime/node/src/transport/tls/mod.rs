@@ -4,6 +4,7 @@
 //! Either all members of a cluster use TLS between them, or none does.
 
 mod accept;
+mod anchors;
 pub(crate) mod bridge;
 pub mod certificate;
 mod connect;

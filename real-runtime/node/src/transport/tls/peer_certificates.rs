@@ -58,7 +58,7 @@ impl PeerCertificate {
     /// Verifies the chain against reloaded CAs and CRLs. Validity is checked as of the handshake,
     /// because expiry alone does not close an open connection.
     pub(super) fn verify_again(&self, verifier: &Verifier) -> Result<(), Error> {
-        match verifier.roots.roots == self.roots.roots {
+        match verifier.anchors.roots.roots == self.roots.roots {
             true => verifier.check_revocation(&self.chain),
             false => verifier.verify(&self.chain, self.verified_at),
         }
@@ -103,7 +103,7 @@ impl Registry {
             address,
             chain: chain.to_vec(),
             fingerprint,
-            roots: verifier.roots.clone(),
+            roots: verifier.anchors.roots.clone(),
             verified_at: UnixTime::now(),
             is_rejected: AtomicBool::new(false),
             reader: AtomicWaker::new(),

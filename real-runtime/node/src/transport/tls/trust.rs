@@ -1,8 +1,9 @@
 //! TLS client configurations that verify the server and present no client certificate.
 
+use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
-use super::{keys, provider};
+use super::provider;
 use rustls::RootCertStore;
 use rustls::client::{ClientConfig, Resumption};
 use rustls::pki_types::CertificateDer;
@@ -38,7 +39,7 @@ pub fn system_roots() -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
 /// # Errors
 /// If the file is unusable.
 pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
-    let mut config = config(keys::trust_anchors(path, &Revocations::default())?)?;
+    let mut config = config(TrustAnchors::load(path, &Revocations::default())?.roots)?;
     config.resumption = Resumption::disabled();
     Ok(TlsConnector::from(Arc::new(config)))
 }
