@@ -128,6 +128,7 @@ fn every_route_checks_the_credential_and_the_origin_and_records_writes() {
         for origin in ["", FOREIGN[1]] {
             for (token, expected) in [("", anonymous), (MONITOR, 200), (ADMIN, 200)] {
                 let headers = format!("{origin}{token}");
+                let expected = if origin.is_empty() || anonymous == 200 { expected } else { 403 };
                 assert_eq!(status("GET", path, &headers, ""), expected, "{path} {headers}");
                 assert_eq!(status("POST", path, &headers, ""), 405, "{path} {headers}");
             }

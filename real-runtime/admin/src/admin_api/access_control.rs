@@ -146,6 +146,10 @@ impl Guard {
     }
 }
 
+/// The reason for refusing a request that [`is_cross_origin`].
+pub(super) const CROSS_ORIGIN: &str =
+    "requests from pages of another origin are refused; use this node's dashboard";
+
 /// Whether a browser sent the request on behalf of a page from another origin.
 ///
 /// `Sec-Fetch-Site` takes precedence, because it stays correct behind a reverse proxy that rewrites
@@ -163,7 +167,9 @@ pub(super) fn is_cross_origin(headers: &HeaderMap) -> bool {
 
 /// Whether the bearer token in `headers` has the hash `token`.
 fn carries(headers: &HeaderMap, token: Option<&[u8; 32]>) -> bool {
-    let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+    let given = headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
+    // The name of a scheme is case-insensitive (RFC 9110, section 11.1).
+    let given = given.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("Bearer")).map(|(_, token)| token);
     given.zip(token).is_some_and(|(given, token)| hash(given.trim()).ct_eq(token).into())
 }
 
@@ -223,8 +229,10 @@ mod tests {
         let path = dir.path().join("token");
         fs::write(&path, "\u{FEFF}0123456789abcdef\r\n# of the lab\r\n").expect("writable");
         let guard = Guard::new(Some(&path), None).expect("long enough");
-        assert!(guard.role(&with(AUTHORIZATION, "Bearer 0123456789abcdef"), PEER).is_ok());
-        for wrong in ["Bearer 0123456789abcdeg", "0123456789abcdef", "Bearer "] {
+        for right in ["Bearer 0123456789abcdef", "bearer 0123456789abcdef", "BEARER  0123456789abcdef"] {
+            assert!(guard.role(&with(AUTHORIZATION, right), PEER).is_ok(), "{right}");
+        }
+        for wrong in ["Basic 0123456789abcdef", "Bearer 0123456789abcdeg", "0123456789abcdef", "Bearer "] {
             assert!(guard.role(&with(AUTHORIZATION, wrong), PEER).is_err(), "{wrong}");
         }
         assert!(guard.role(&HeaderMap::new(), PEER).is_err());

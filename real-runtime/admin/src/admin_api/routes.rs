@@ -1,6 +1,6 @@
 //! The HTTP routes outside `/api/v1`. `docs/reference/http-api.md` describes their parameters.
 
-use super::access_control::Peer;
+use super::access_control::{CROSS_ORIGIN, Peer, is_cross_origin};
 use super::cluster::QueryError;
 use super::response::{Body, respond, text, with_headers};
 use super::state::Server;
@@ -34,6 +34,9 @@ impl Server {
         }
         if let Some((media_type, content)) = dashboard::asset(path) {
             return respond(StatusCode::OK, media_type, Bytes::from_static(content.as_bytes()));
+        }
+        if is_cross_origin(request.headers()) {
+            return text(StatusCode::FORBIDDEN, CROSS_ORIGIN);
         }
         if let Err(error) = self.guard.borrow().role(request.headers(), peer) {
             let mut refusal = text(StatusCode::UNAUTHORIZED, &error.to_string());

@@ -6,7 +6,7 @@ use super::error::ApiError;
 use super::refusal_limiter::RefusalLimiter;
 use super::route::{PREFIX, Route};
 use super::table;
-use crate::admin_api::access_control::{Peer, is_cross_origin};
+use crate::admin_api::access_control::{CROSS_ORIGIN, Peer, is_cross_origin};
 use crate::admin_api::response::Body;
 use crate::admin_api::state::Server;
 use bytes::{BufMut as _, Bytes, BytesMut};
@@ -104,7 +104,7 @@ impl Router {
     fn authorize(&self, headers: &HeaderMap, peer: Peer, required: Role) -> Result<Role, ApiError> {
         let forbidden = |message| Err(ApiError::new(StatusCode::FORBIDDEN, message));
         if is_cross_origin(headers) {
-            return forbidden("requests from pages of another origin are refused; use this node's dashboard");
+            return forbidden(CROSS_ORIGIN);
         }
         let guard = self.server.guard.borrow();
         match (guard.role(headers, peer), required) {
