@@ -30,6 +30,7 @@ pub mod bridge {
     pub use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
     pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
     pub use crate::broker::bridges::{BridgePort, statuses};
+    pub use crate::message::set_aside::SetAside;
 }
 
 pub mod gateway {

@@ -1,6 +1,7 @@
 //! An application message, independent of the packets that carry it.
 
 pub(crate) mod audience;
+pub(crate) mod set_aside;
 
 use crate::base::ids::NodeId;
 use crate::base::text;
@@ -20,7 +21,7 @@ const NODE_ID_PREFIX: char = '\0';
 pub(crate) const BRIDGE_ID_PREFIX: &str = "$bridge/";
 
 /// The user property with which sites identify themselves to each other in CONNECT and CONNACK. A bridged
-/// message has one for each site that it has left. Only bridges receive it.
+/// message has one for each site that it has left. Only bridges send and receive it.
 pub(crate) const SITE_PROPERTY: &str = "quorate-site";
 
 /// The memory overhead of one user property, in addition to its name and value.
@@ -82,7 +83,7 @@ impl Message {
     pub(crate) fn without_sites(&self) -> Option<Message> {
         sites(&self.properties.user).next()?;
         let mut copy = self.clone();
-        copy.properties.user.retain(|(name, _)| name != SITE_PROPERTY);
+        remove_sites(&mut copy.properties.user);
         Some(copy)
     }
 
@@ -116,6 +117,11 @@ impl Message {
 /// The values of [`SITE_PROPERTY`].
 pub(crate) fn sites(properties: &[(ByteString, ByteString)]) -> impl Iterator<Item = &ByteString> {
     properties.iter().filter(|(name, _)| name == SITE_PROPERTY).map(|(_, site)| site)
+}
+
+/// Removes [`SITE_PROPERTY`].
+pub(crate) fn remove_sites(properties: &mut Vec<(ByteString, ByteString)>) {
+    properties.retain(|(name, _)| name != SITE_PROPERTY);
 }
 
 /// The time at which something with an expiry interval of `seconds`, received at `now`, expires.

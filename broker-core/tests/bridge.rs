@@ -1,15 +1,19 @@
 //! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
 
+mod blocked;
 mod retained;
+mod state;
 
 use crate::testbed::memory_disk::MemoryDisk;
 use crate::testbed::remote::Remote;
 use crate::testbed::{SINGLE, Shape, THREE, Testbed, ack, durable, id, message, payload};
-use broker_core::codec::packet::{Ack, ConnAck, Publish, SubAck};
+use broker_core::codec::packet::{Ack, ConnAck, Connect, Publish, SubAck, Will, WillProperties};
 use broker_core::codec::{Packet, QoS, ReasonCode, dialect};
 use broker_core::ids::ConnId;
 use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol, Rule, SocketEvent};
 use broker_core::time::Duration;
+use broker_core::{TopicFilter, TopicName, auth};
+use bytestring::ByteString;
 use proptest::collection::vec;
 use proptest::prelude::{any, proptest};
 
@@ -269,11 +273,42 @@ fn the_session_follows_the_configuration() {
     assert_eq!(queued(&bed), 1);
 }
 
+fn site(name: &str) -> (ByteString, ByteString) {
+    ("quorate-site".into(), name.into())
+}
+
+fn other_bridge() -> Connect {
+    let mut connect = durable("other bridge");
+    connect.properties.user.push(site("third"));
+    connect
+}
+
+#[test]
+fn only_a_bridge_can_keep_a_message_off_a_bridge() {
+    let (mut bed, client) = start(SINGLE, config());
+    let mut quorate = connack(false);
+    quorate.properties.user.push(site("remote"));
+    let remote = bed.accept(quorate);
+    let mut marked = message("out/a", "published");
+    marked.properties.user.push(site("remote"));
+    bed.publish(client, marked);
+    let properties = WillProperties { user: vec![site("remote")], ..WillProperties::default() };
+    let topic = TopicName::parse("out/a".into()).expect("a valid topic");
+    let will = Will { qos: QoS::AtLeastOnce, retain: false, topic, payload: "will".into(), properties };
+    let (dying, ..) = bed.connect_with(Connect { will: Some(will), ..durable("dying") });
+    bed.hang_up(dying);
+    assert_eq!(payloads(&mut bed, remote), ["published", "will"]);
+
+    let filter = TopicFilter::parse(&"$bridge".into()).expect("a valid filter");
+    bed.permissions.rules.push(auth::Rule { allow: false, action: auth::Action::Publish, filter });
+    assert_eq!(bed.connect_with(other_bridge()).1, ReasonCode::NotAuthorized);
+}
+
 #[test]
 fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
-    let (mut bed, client) = start(SINGLE, config());
+    let (mut bed, _) = start(SINGLE, config());
     bed.add_absent_subscriber("logger", "in/#");
-    let site = |name: &str| ("quorate-site".into(), name.into());
+    let (client, ..) = bed.connect_with(other_bridge());
     let mut quorate = connack(false);
     quorate.properties.user.push(site("remote"));
     let remote = bed.accept(quorate);
@@ -284,6 +319,7 @@ fn a_message_does_not_return_to_a_site_and_clients_see_no_sites() {
     }
     let [sent] = &publishes(&mut bed, remote)[..] else { panic!("expected one message") };
     assert_eq!((&*payload(sent), sent.properties.user.len()), ("third", 2));
+    assert_eq!(bed.bridge_statuses()[0].counters.looped, 1);
 
     bed.remote_send(remote, &Packet::Publish(Publish { topic: "site/in/a".into(), ..sent.clone() }));
     bed.remote_send(remote, &qos2("site/in/a", "new"));

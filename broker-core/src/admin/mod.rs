@@ -12,6 +12,7 @@ pub use error::AdminError;
 
 use crate::base::ids::ConnId;
 use crate::base::time::Instant;
+use crate::message::set_aside::SetAside;
 use bytestring::ByteString;
 
 /// Correlates a [`Command`] with its outcome. Unique since the process started.
@@ -39,6 +40,21 @@ pub enum Command {
     },
     /// A step of a backup or a restore. Results in [`Outcome::Backup`].
     Backup(backup::BackupRequest),
+    /// Appends a set-aside message to the queue of a bridge, and keeps the stored copy. Results in
+    /// [`Outcome::Published`], which is not `matched` if the bridge has no queue.
+    ResendSetAside {
+        /// The name of the bridge.
+        bridge: String,
+        /// The message.
+        message: Box<SetAside>,
+    },
+    /// Deletes a set-aside message. Results in [`Outcome::Published`].
+    DiscardSetAside {
+        /// The name of the bridge.
+        bridge: String,
+        /// The message's ID.
+        id: u64,
+    },
 }
 
 /// The result of a [`Command`] that took effect.

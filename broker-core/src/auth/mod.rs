@@ -137,6 +137,14 @@ impl Permissions {
                 && relevant().find(|rule| rule.filter.as_str() == "#").is_some_and(|rule| rule.allow))
     }
 
+    /// Whether the client may act as another site's bridge, which it may unless a rule denies it the topic
+    /// `$bridge`. `otherwise` does not apply, because the rules for existing bridges do not name that topic.
+    pub(crate) fn allows_bridge(&self) -> bool {
+        let topic = TopicName::of_parsed(ByteString::from_static("$bridge"));
+        let mut relevant = self.rules.iter().filter(|rule| rule.action == Action::Publish);
+        relevant.find(|rule| rule.filter.matches(&topic)).is_none_or(|rule| rule.allow)
+    }
+
     /// Whether a subscription to `filter` is allowed. The first subscribe rule whose filter covers
     /// all topics of `filter` decides, or else `otherwise`. Each message of an accepted
     /// subscription is still checked on delivery.

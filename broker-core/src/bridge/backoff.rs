@@ -37,4 +37,10 @@ impl Backoff {
         self.retry_at = now + self.delay(config) / 100 * percent;
         self.failures += usize::from(!was_stable);
     }
+
+    /// Schedules another attempt at the same address, after the shortest delay.
+    pub(super) fn retry_soon(&mut self, config: &BridgeConfig, now: Instant) {
+        self.failures = self.address(config);
+        self.retry_at = now + config.backoff_min;
+    }
 }

@@ -3,6 +3,8 @@
 use crate::base::time::Duration;
 use crate::codec::packet::{RetainHandling, SubscribeFilter, SubscriptionOptions};
 use crate::codec::{PACKET_BYTES_MAX, QoS, Version};
+use crate::limits::Limits;
+use crate::shard::session::NEVER_S;
 use crate::topic::name::TopicError;
 use crate::topic::{TopicFilter, TopicName};
 use bytestring::ByteString;
@@ -42,6 +44,10 @@ pub struct BridgeConfig {
     pub clean_start: bool,
     /// The remote topic that retains "1" while the bridge is connected, and "0" otherwise.
     pub status_topic: Option<TopicName>,
+    /// The local topic that retains "1" while the bridge forwards messages, and "0" otherwise.
+    pub local_status_topic: Option<TopicName>,
+    /// How long the remote broker should keep the session after a connection, in MQTT 5.0.
+    pub session_expiry_s: u32,
     /// The largest packet that the remote broker accepts, unless its CONNACK names a lower limit.
     pub packet_bytes_max: u32,
 }
@@ -64,7 +70,22 @@ impl BridgeConfig {
             retain: true,
             clean_start: false,
             status_topic: None,
+            local_status_topic: None,
+            session_expiry_s: NEVER_S,
             packet_bytes_max: PACKET_BYTES_MAX,
+        }
+    }
+
+    /// Parses a value for [`BridgeConfig::local_status_topic`].
+    ///
+    /// # Errors
+    /// If a bridge cannot publish to `topic`.
+    pub fn parse_local_status_topic(topic: &str, limits: &Limits) -> Result<TopicName, String> {
+        match TopicName::parse(topic.into()) {
+            Err(error) => Err(error.to_string()),
+            Ok(name) if name.is_reserved() => Err("the topic is reserved for the broker".to_owned()),
+            Ok(_) if !limits.allow_topic(topic) => Err(limits.describe_topic_excess(topic)),
+            Ok(name) => Ok(name),
         }
     }
 }

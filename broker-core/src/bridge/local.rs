@@ -1,17 +1,22 @@
 //! A bridge's internal MQTT connection to its own gateway.
 
-use super::config::Rule;
+use super::config::{BridgeConfig, Rule};
 use super::context::Context;
 use super::election::home_shard;
 use crate::base::collect::CollectBTree as _;
-use crate::codec::packet::{RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
-use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
+use crate::codec::packet::{Publish, RetainHandling, Subscribe, SubscribeProperties, Unsubscribe};
+use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, QoS, ReasonCode, Version};
 use crate::ids::{ConnId, PacketId, Position, ShardId};
+use crate::message::set_aside::resend_topic;
 use crate::shard::{SessionRecord, ShardState};
+use crate::topic::TopicName;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
 use std::ops::Range;
+
+/// The packet identifier of the SUBSCRIBE for resent messages. The bridge also works if it is refused.
+const RESEND_REQUEST: u16 = u16::MAX;
 
 #[derive(Debug)]
 pub(super) struct LocalConnection {
@@ -20,10 +25,13 @@ pub(super) struct LocalConnection {
     setup: Vec<Packet>,
     /// Whether the session is attached and subscribed.
     pub(super) is_ready: bool,
-    /// Why a subscription is missing. The bridge runs anyway, since draining its queue may free the space.
+    /// Why a subscription is missing, or a message cannot be set aside. The bridge runs anyway, since
+    /// draining its queue may free the space.
     pub(super) refusal: Option<String>,
     /// Whether the gateway accepts more packets.
     pub(super) is_writable: bool,
+    /// The value that this connection has last published on the local status topic.
+    published_status: Option<bool>,
     framer: Framer,
     /// The received bytes that still count against the gateway's send buffer.
     uncredited_bytes: usize,
@@ -32,9 +40,9 @@ pub(super) struct LocalConnection {
 
 impl LocalConnection {
     /// Attaches to `session`. The gateway delivers no queued message until its window is opened.
-    pub(super) fn open(session: &ByteString, rules: &[Rule], cx: &mut Context<'_>) -> Self {
+    pub(super) fn open(session: &ByteString, config: &BridgeConfig, cx: &mut Context<'_>) -> Self {
         let setup =
-            setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), rules);
+            setup_requests(home_shard(cx.routing, session).and_then(|home| home.session_of(session)), config);
         let conn = ConnId(cx.shared.next_id());
         cx.dirty_gateway().open_for_bridge(conn, session.clone());
         LocalConnection {
@@ -43,6 +51,7 @@ impl LocalConnection {
             is_ready: false,
             refusal: None,
             is_writable: true,
+            published_status: None,
             framer: Framer::new(PACKET_BYTES_MAX),
             uncredited_bytes: 0,
             outgoing: BytesMut::new(),
@@ -61,7 +70,9 @@ impl LocalConnection {
             let (reasons, text) = match codec::decode(Version::V5, frame).map_err(invalid)? {
                 Packet::ConnAck(ack) => (vec![ack.reason], ack.properties.reason_string),
                 Packet::SubAck(ack) => {
-                    if let Some(reason) = ack.reasons.iter().find(|reason| reason.is_error()) {
+                    if let Some(reason) = ack.reasons.iter().find(|reason| reason.is_error())
+                        && ack.id.get() != RESEND_REQUEST
+                    {
                         self.refusal = Some(format!("this site refuses an `out` filter: {}", reason.name()));
                         self.setup.clear();
                     }
@@ -111,6 +122,18 @@ impl LocalConnection {
         cx.routing.machines().into_iter().filter_map(positions).collect_btree()
     }
 
+    /// Retains the bridge's state on `topic`, if it has changed.
+    pub(super) fn publish_status(&mut self, topic: Option<&TopicName>, is_forwarding: bool) {
+        if let Some(topic) = topic
+            && self.is_ready
+            && self.published_status.replace(is_forwarding) != Some(is_forwarding)
+        {
+            // QoS 0, because the remote broker chooses the packet identifiers of this direction.
+            let status = Publish::new(topic.text().clone(), if is_forwarding { "1" } else { "0" });
+            self.send(&Packet::Publish(Publish { retain: true, ..status }));
+        }
+    }
+
     pub(super) fn send(&mut self, packet: &Packet) {
         codec::encode(Version::V5, packet, &mut self.outgoing);
     }
@@ -132,16 +155,20 @@ impl LocalConnection {
     }
 }
 
-/// The requests that make the subscriptions of `session` match `rules`, the first one last. New filters are
+/// The requests that make the subscriptions of `session` match `config`, the first one last. New filters are
 /// added before old ones are removed, so that a topic that matches both has no gap.
-pub(super) fn setup_requests(session: Option<&SessionRecord>, rules: &[Rule]) -> Vec<Packet> {
+pub(super) fn setup_requests(session: Option<&SessionRecord>, config: &BridgeConfig) -> Vec<Packet> {
     let id = PacketId::new(1).expect("1 is not 0");
+    let resend = Rule::new(resend_topic(&config.name).as_str(), QoS::ExactlyOnce, "", "").ok();
+    let resend = resend.filter(|_| !config.outgoing.is_empty()).zip(PacketId::new(RESEND_REQUEST));
+    let rules =
+        || config.outgoing.iter().map(|rule| (rule, id)).chain(resend.as_ref().map(|(rule, id)| (rule, *id)));
     let stored = session.iter().flat_map(|session| session.subscriptions.keys());
-    let obsolete = stored.filter(|filter| !rules.iter().any(|rule| rule.filter() == *filter));
+    let obsolete = stored.filter(|filter| !rules().any(|(rule, _)| rule.filter() == *filter));
     let unsubscribes = obsolete.map(|filter| {
         Packet::Unsubscribe(Unsubscribe { id, user: Vec::new(), filters: vec![filter.to_string().into()] })
     });
-    let subscribes = rules.iter().rev().filter_map(|rule| {
+    let subscribes = rules().rev().filter_map(|(rule, id)| {
         let (wanted, stored) =
             (rule.subscription(), session.and_then(|session| session.subscriptions.get(rule.filter())));
         let properties = SubscribeProperties::default();

@@ -7,16 +7,22 @@ mod backoff;
 pub(crate) mod config;
 mod context;
 mod election;
+mod in_flight;
+mod incoming;
+mod isolation;
 mod local;
+mod outgoing;
 pub(crate) mod port;
 mod relay;
 mod remote;
 mod retained_buffer;
 mod retained_repair;
 mod runner;
+mod set_aside_writer;
 mod stage;
 pub(crate) mod status;
 mod subscriptions;
+mod warnings;
 
 use crate::admin::AdminError;
 use crate::api::{Output, TimerKind};
@@ -27,7 +33,7 @@ use crate::base::rng::Rng;
 use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::ids::{ConnId, NodeId};
-use crate::message::BRIDGE_ID_PREFIX;
+use crate::message::{BRIDGE_ID_PREFIX, set_aside};
 use config::BridgeConfig;
 use context::{Context, ID_RANGE, Shared};
 use port::{SocketCommand, SocketEvent, SocketId};
@@ -111,7 +117,7 @@ impl Bridges {
     pub(crate) fn are_subscribed(&self, routing: &dyn Architecture) -> bool {
         self.runners.iter().all(|runner| {
             election::home_shard(routing, &runner.session).is_none_or(|home| {
-                local::setup_requests(home.session_of(&runner.session), &runner.config.outgoing).is_empty()
+                local::setup_requests(home.session_of(&runner.session), &runner.config).is_empty()
                     && home.outbox_shards().next().is_none()
             })
         })
@@ -140,6 +146,10 @@ impl Bridges {
                 let status = all.entry(name).or_insert_with_key(unconfigured);
                 status.queued_messages += queue.messages;
                 status.queued_bytes += queue.bytes;
+            }
+            for stored in set_aside::filter("+").iter().flat_map(|all| shard.retained_matching(Some(all))) {
+                let Some(name) = stored.topic.levels().nth(1) else { continue };
+                all.entry(name).or_insert_with_key(unconfigured).set_aside += 1;
             }
         }
         all.into_values().collect()

@@ -9,7 +9,6 @@ use crate::codec::packet::{Ack, Connect, Publish, Will, WillProperties};
 use crate::codec::{self, DecodeError, Frame, Framer, Packet, PacketType, QoS, ReasonCode, Version};
 use crate::ids::PacketId;
 use crate::message::SITE_PROPERTY;
-use crate::shard::session::NEVER_S;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::num::{NonZeroU16, NonZeroU32};
@@ -25,6 +24,12 @@ pub(super) enum Received {
     Packet(Packet),
     /// A PUBLISH with invalid properties. Only its topic, QoS and identifier are meaningful.
     MalformedPublish(Publish),
+    /// A DISCONNECT.
+    Disconnect {
+        reason: String,
+        /// Whether a message can be the cause.
+        may_blame_message: bool,
+    },
 }
 
 #[derive(Debug)]
@@ -38,6 +43,8 @@ pub(super) struct RemoteConnection {
     is_reading: bool,
     received_at: Instant,
     pinged_at: Instant,
+    pub(super) pings_sent: u64,
+    pub(super) pongs_received: u64,
 }
 
 impl RemoteConnection {
@@ -57,6 +64,8 @@ impl RemoteConnection {
             is_reading: true,
             received_at: cx.now,
             pinged_at: cx.now,
+            pings_sent: 0,
+            pongs_received: 0,
         }
     }
 
@@ -83,7 +92,7 @@ impl RemoteConnection {
             will,
             ..Connect::new(self.version, client_id)
         };
-        connect.properties.session_expiry_s = (!config.clean_start).then_some(NEVER_S);
+        connect.properties.session_expiry_s = (!config.clean_start).then_some(config.session_expiry_s);
         connect.properties.receive_max = NonZeroU16::new(limits.receive_max);
         connect.properties.packet_bytes_max = NonZeroU32::new(limits.packet_bytes_max);
         connect.properties.user.push((SITE_PROPERTY.into(), site));
@@ -120,10 +129,13 @@ impl RemoteConnection {
             Err(error) => return salvage(frame).map(Some).ok_or_else(|| describe_invalid(&error)),
         };
         match packet {
-            Packet::Disconnect(end) => Err(format!(
-                "the remote broker closed the connection: {}",
-                describe(end.reason, end.properties.reason_string)
-            )),
+            Packet::Disconnect(end) => Ok(Some(Received::Disconnect {
+                may_blame_message: may_blame_message(end.reason),
+                reason: format!(
+                    "the remote broker closed the connection: {}",
+                    describe(end.reason, end.properties.reason_string)
+                ),
+            })),
             packet => Ok(Some(Received::Packet(packet))),
         }
     }
@@ -152,6 +164,7 @@ impl RemoteConnection {
         }
         if cx.now >= self.ping_at() {
             self.pinged_at = cx.now;
+            self.pings_sent += 1;
             self.send(&Packet::PingReq);
         }
         Ok(())
@@ -199,6 +212,23 @@ fn salvage(frame: Frame) -> Option<Received> {
     let [high, low, code, ..] = *frame.body() else { return None };
     let reason = ReasonCode::new(code).filter(|reason| reason.is_error())?;
     Some(Received::Packet(kind(Ack::new(PacketId::new(u16::from_be_bytes([high, low]))?, reason))))
+}
+
+/// Whether a DISCONNECT with `reason` can be the answer to one particular message.
+fn may_blame_message(reason: ReasonCode) -> bool {
+    matches!(
+        reason,
+        ReasonCode::UnspecifiedError
+            | ReasonCode::MalformedPacket
+            | ReasonCode::ProtocolError
+            | ReasonCode::ImplementationSpecificError
+            | ReasonCode::NotAuthorized
+            | ReasonCode::TopicNameInvalid
+            | ReasonCode::PacketTooLarge
+            | ReasonCode::PayloadFormatInvalid
+            | ReasonCode::RetainNotSupported
+            | ReasonCode::QoSNotSupported
+    ) || !reason.is_error()
 }
 
 /// The flag affects only subscriptions, and some brokers refuse it.

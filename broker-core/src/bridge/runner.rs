@@ -14,14 +14,17 @@ use super::backoff::Backoff;
 use super::config::{BridgeConfig, Protocol};
 use super::context::Context;
 use super::election::{Decision, Election};
+use super::isolation::Isolation;
 use super::local::LocalConnection;
 use super::port::{SocketCommand, SocketEvent, SocketId};
 use super::relay::Endpoints;
-use super::remote::{Received, RemoteConnection, describe, sets_bridge_flag};
+use super::remote::{Received, RemoteConnection, describe, quote, sets_bridge_flag};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
+use super::set_aside_writer::SetAsideWriter;
 use super::stage::{Failure, Relaying, Stage, Verification};
 use super::status::{BridgeCounters, BridgeState, BridgeStatus};
+use super::warnings::Warnings;
 use crate::admin::AdminError;
 use crate::api::Output;
 use crate::architecture::admin::Response;
@@ -30,7 +33,7 @@ use crate::base::time::{Duration, Instant};
 use crate::codec::packet::Publish;
 use crate::codec::{Packet, ReasonCode};
 use crate::event::Event;
-use crate::ids::ConnId;
+use crate::ids::{ConnId, PacketId};
 use crate::message::BRIDGE_ID_PREFIX;
 use bytestring::ByteString;
 
@@ -63,6 +66,13 @@ pub(super) struct Runner {
     subscribed_at: Option<usize>,
     /// Whether a backlog has drained since the retained messages were last queued.
     has_sent_retained: bool,
+    /// The address of the last accepted CONNECT.
+    connected_to: Option<usize>,
+    isolation: Isolation,
+    set_aside: SetAsideWriter,
+    /// The exchange whose acknowledgement the remote broker has withheld. A reconnect does not end the problem.
+    stall: Option<(PacketId, String)>,
+    warnings: Warnings,
     counters: BridgeCounters,
     error: Option<String>,
 }
@@ -82,6 +92,11 @@ impl Runner {
             repair: RetainedRepair::default(),
             subscribed_at: None,
             has_sent_retained: false,
+            connected_to: None,
+            isolation: Isolation::default(),
+            set_aside: SetAsideWriter::default(),
+            stall: None,
+            warnings: Warnings::default(),
             counters: BridgeCounters::default(),
             error: None,
         }
@@ -133,8 +148,8 @@ impl Runner {
                 let remedy = "it may need other settings for `tls`, `protocol` or `try_private`";
                 Err(Failure::Remote(format!("no CONNACK: {reason}; {remedy}")))
             }
-            SocketEvent::Closed(reason) => Err(Failure::Remote(match stage {
-                Stage::Relaying(relaying) => relaying.relay.explain_close(reason, remote.version),
+            SocketEvent::Closed(reason) => Err(Failure::Closed(match stage {
+                Stage::Relaying(relaying) => relaying.explain_close(reason, remote.version),
                 _ => reason,
             })),
         };
@@ -148,6 +163,9 @@ impl Runner {
         response: &Result<Response, AdminError>,
         cx: &mut Context<'_>,
     ) {
+        if let Some(local) = &mut self.local {
+            self.set_aside.on_response(&self.config.name, number, response, local, cx);
+        }
         if let Some((_, Stage::Verifying { verification, .. })) = &mut self.remote {
             verification.on_response(number, response).unwrap_or_else(|failure| self.fail(failure, cx));
         }
@@ -156,17 +174,32 @@ impl Runner {
     /// Handles due timers, and flushes both connections.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
         self.poll_remote(cx).unwrap_or_else(|failure| self.fail(failure, cx));
+        self.warnings.expire(cx.now);
+        let is_forwarding = self.state() == BridgeState::Connected;
         let Some(local) = &mut self.local else { return self.poll_election(cx) };
+        local.publish_status(self.config.local_status_topic.as_ref(), is_forwarding);
+        self.set_aside.submit(&self.config.name, local, cx);
         if local.is_ready && self.remote.is_none() && cx.now >= self.backoff.retry_at {
             let remote =
                 RemoteConnection::dial(&self.config, self.index, self.backoff.address(&self.config), cx);
             let until = cx.now + remote.timeout().min(HANDSHAKE_TIMEOUT);
             self.remote = Some((remote, Stage::Dialling { until }));
         }
+        let mut is_congested = false;
         if let Some((remote, stage)) = &mut self.remote {
             remote.flush(local.is_writable && !matches!(stage, Stage::Verifying { .. }), cx);
+            is_congested = remote.is_congested();
+            if let Stage::Relaying(relaying) = stage {
+                is_congested |= relaying.outgoing.is_congested();
+                if !relaying.is_window_widened
+                    && self.isolation.needs_more_messages(relaying.outgoing.waiting(), cx.now)
+                {
+                    relaying.is_window_widened = true;
+                    cx.dirty_gateway().widen_bridge_window(local.conn);
+                }
+            }
         }
-        local.flush(self.remote.as_ref().is_some_and(|(remote, _)| remote.is_congested()), cx);
+        local.flush(is_congested, cx);
     }
 
     /// The time of the next [`Runner::advance`], unless an event comes first.
@@ -179,6 +212,7 @@ impl Runner {
             (_, Some((remote, Stage::Relaying(relaying)))) => [
                 Some(remote.deadline()),
                 relaying.restart_at,
+                relaying.outgoing.resume_at,
                 relaying.subscriptions.retry_at,
                 self.repair.deadline(),
             ]
@@ -188,26 +222,45 @@ impl Runner {
         }
     }
 
-    /// The status, without the queue.
+    /// The status, without the stored messages.
     pub(super) fn status(&self) -> BridgeStatus {
-        let state = match &self.remote {
+        let is_relaying = matches!(self.remote, Some((_, Stage::Relaying(_))));
+        BridgeStatus {
+            name: self.config.name.clone(),
+            state: self.state(),
+            address: Some(self.address()),
+            error: self.error.clone().or_else(|| self.blockage()),
+            warnings: if is_relaying { self.warnings.to_vec() } else { Vec::new() },
+            counters: self.counters,
+            ..BridgeStatus::default()
+        }
+    }
+
+    fn state(&self) -> BridgeState {
+        match &self.remote {
             Some((_, Stage::Relaying(relaying)))
-                if relaying.restart_at.is_some() || relaying.subscriptions.refusal().is_some() =>
+                if relaying.restart_at.is_some()
+                    || relaying.subscriptions.refusal().is_some()
+                    || self.stall.is_some()
+                    || self.isolation.suspected_topic().is_some() =>
             {
                 BridgeState::Degraded
             }
             Some((_, Stage::Relaying(relaying))) if relaying.is_established => BridgeState::Connected,
             _ if self.local.as_ref().is_some_and(|local| local.is_ready) => BridgeState::Connecting,
             _ => BridgeState::Standby,
-        };
-        BridgeStatus {
-            name: self.config.name.clone(),
-            state,
-            address: Some(self.address()),
-            error: self.error.clone(),
-            counters: self.counters,
-            ..BridgeStatus::default()
         }
+    }
+
+    /// Describes the outgoing message that the remote broker has not taken on earlier connections.
+    fn blockage(&self) -> Option<String> {
+        self.stall.as_ref().map(|(_, problem)| problem.clone()).or_else(|| {
+            Some(format!(
+                "the remote broker closes the connection on a message on {}; the message is set aside once a \
+                 later one is accepted",
+                quote(self.isolation.suspected_topic()?)
+            ))
+        })
     }
 
     fn address(&self) -> String {
@@ -218,10 +271,11 @@ impl Runner {
         match self.election.poll(&self.session, cx) {
             Decision::Wait => {}
             Decision::TakeOver => {
-                self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx));
+                self.local = Some(LocalConnection::open(&self.session, &self.config, cx));
             }
             Decision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
+                (self.isolation, self.stall) = Default::default();
             }
         }
     }
@@ -241,6 +295,7 @@ impl Runner {
                     remote,
                     cx,
                 )?));
+                self.isolation.on_connected();
             }
             Stage::Verifying { until, .. } if cx.now >= *until => {
                 return Err(Failure::from(&AdminError::Undecided));
@@ -260,6 +315,7 @@ impl Runner {
         let connack = match remote.next_packet().map_err(Failure::Remote)? {
             None => return Ok(()),
             Some(Received::Packet(Packet::ConnAck(connack))) => connack,
+            Some(Received::Disconnect { reason, .. }) => return Err(Failure::Remote(reason)),
             Some(_) => {
                 return Err(Failure::Remote("the remote broker did not begin with CONNACK".to_owned()));
             }
@@ -287,8 +343,10 @@ impl Runner {
         {
             local.requeue_retained(&self.config.outgoing);
         }
-        self.subscribed_at
-            .take_if(|address| !connack.session_present || *address != self.backoff.address(&self.config));
+        let address = self.backoff.address(&self.config);
+        let had_session = expects_session && self.connected_to.replace(address) == Some(address);
+        self.warnings = Warnings::new(&self.config, &connack, had_session, cx.now);
+        self.subscribed_at.take_if(|subscribed| !connack.session_present || *subscribed != address);
         let verification =
             Verification::start(&self.config, connack, local, cx).map_err(|error| Failure::from(&error))?;
         *stage = Stage::Verifying { until: cx.now + HANDSHAKE_TIMEOUT, verification };
@@ -308,13 +366,18 @@ impl Runner {
             }
             return Ok(());
         };
-        let (config, counters, mut last_drop) = (&self.config, &mut self.counters, None);
+        let mut last_drop = None;
         let mut ends = Endpoints {
-            config,
+            now: cx.now,
+            config: &self.config,
             limits: cx.gateway.limits(),
             local,
             remote,
-            counters,
+            counters: &mut self.counters,
+            warnings: &mut self.warnings,
+            isolation: &mut self.isolation,
+            set_aside: &mut self.set_aside,
+            stall: &mut self.stall,
             last_drop: &mut last_drop,
         };
         let result = relaying.forward(&mut ends, &mut self.retained, &mut self.repair, cx);
@@ -332,23 +395,24 @@ impl Runner {
     /// Reports a new refusal or an established connection, and restarts the relay if a refusal requires it.
     fn check_refusals(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {
         let Some((_, Stage::Relaying(relaying))) = &mut self.remote else { return Ok(()) };
-        let needs_restart =
-            relaying.relay.refusal().or(self.local.as_ref().and_then(|local| local.refusal.as_ref()));
-        if let Some(refusal) = needs_restart {
+        let local_refusal = self.local.as_ref().and_then(|local| local.refusal.as_ref());
+        let needs_restart = relaying.refusal().or(local_refusal).cloned();
+        if let Some(refusal) = &needs_restart {
             let delay = self.backoff.delay(&self.config).max(REFUSAL_DELAY_MIN);
             if cx.now >= *relaying.restart_at.get_or_insert(cx.now + delay) {
                 return Err(Failure::Remote(refusal.clone()));
             }
         }
-        if let Some(refusal) = needs_restart.or(relaying.subscriptions.refusal()) {
+        if let Some(refusal) = needs_restart.as_ref().or(relaying.subscriptions.refusal()) {
             if self.error.as_ref() != Some(refusal) {
                 let refusal = refusal.clone();
                 self.report(refusal, cx);
             }
-        } else if relaying.subscriptions.are_answered()
-            && !std::mem::replace(&mut relaying.is_established, true)
-        {
+        } else if relaying.subscriptions.are_answered() {
             self.error = None;
+            if std::mem::replace(&mut relaying.is_established, true) {
+                return Ok(());
+            }
             self.counters.connects += 1;
             self.subscribed_at = Some(self.backoff.address(&self.config));
             cx.dirty_gateway()
@@ -361,7 +425,19 @@ impl Runner {
         let is_local = matches!(failure, Failure::Local(_))
             || self.local.as_ref().is_some_and(|local| local.refusal.is_some());
         let mut reelection_at = is_local.then_some(cx.now + REELECTION_DELAY);
-        let (Failure::Local(reason) | Failure::Remote(reason)) = failure;
+        if let Some((_, Stage::Relaying(relaying))) = &self.remote {
+            let sent: Vec<_> = relaying.outgoing.in_flight.publishes().collect();
+            match failure {
+                Failure::Closed(_) => self.isolation.on_closed(&sent, false, cx.now),
+                Failure::Stalled(_) => self.isolation.on_closed(&sent, true, cx.now),
+                Failure::Remote(_) => self.isolation.on_network_failure(),
+                Failure::Local(_) => {}
+            }
+        }
+        let (Failure::Local(reason)
+        | Failure::Remote(reason)
+        | Failure::Closed(reason)
+        | Failure::Stalled(reason)) = failure;
         if cx.gateway.accepts_bridges() {
             self.report(reason, cx);
         }
@@ -371,17 +447,25 @@ impl Runner {
             // An unanswered CONNECT may have created a new session.
             self.subscribed_at.take_if(|_| is_local || matches!(stage, Stage::AwaitingConnAck { .. }));
             let mut was_stable = false;
-            if let Stage::Relaying(relaying) = stage {
+            if let Stage::Relaying(relaying) = &stage {
                 let healthy_until = relaying.restart_at.map_or(cx.now, |_| relaying.since);
                 was_stable = healthy_until >= relaying.since + STABLE_AFTER;
                 // Only a new local connection makes the gateway retransmit.
                 reelection_at.get_or_insert(cx.now);
             }
-            self.backoff.on_failure(&self.config, was_stable, cx.now);
+            if matches!(stage, Stage::Relaying(_)) && self.isolation.is_collecting_strikes() {
+                self.backoff.retry_soon(&self.config, cx.now);
+            } else {
+                self.backoff.on_failure(&self.config, was_stable, cx.now);
+            }
         }
         if let Some(at) = reelection_at {
             self.election = Election::starting_at(at);
-            self.local.take().into_iter().for_each(|local| local.close(cx));
+            self.set_aside.on_local_closed();
+            if let Some(mut local) = self.local.take() {
+                local.publish_status(self.config.local_status_topic.as_ref(), false);
+                local.close(cx);
+            }
         }
     }
 

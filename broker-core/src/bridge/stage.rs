@@ -2,22 +2,29 @@
 
 use super::config::{BridgeConfig, Protocol};
 use super::context::Context;
+use super::incoming::Incoming;
 use super::local::LocalConnection;
-use super::relay::{Endpoints, Relay};
-use super::remote::{Received, RemoteConnection};
+use super::outgoing::Outgoing;
+use super::relay::{Endpoints, Sites};
+use super::remote::{Received, RemoteConnection, quote};
 use super::retained_buffer::RetainedBuffer;
 use super::retained_repair::RetainedRepair;
 use super::subscriptions::{RemoteSession, Subscriptions};
 use crate::admin::AdminError;
 use crate::architecture::admin::{Request, Response};
-use crate::base::time::Instant;
+use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{ConnAck, Publish};
-use crate::codec::{Packet, QoS};
+use crate::codec::{Packet, QoS, Version};
 use crate::ids::{PacketId, Position, ShardId};
+use crate::message::sites;
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
+use bytestring::ByteString;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+
+/// The remote broker may leave a packet unanswered for one keep alive, but at least for this long.
+const ANSWER_TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) enum Stage {
@@ -39,6 +46,10 @@ pub(super) enum Stage {
 pub(super) enum Failure {
     Local(String),
     Remote(String),
+    /// The remote end has closed the connection, possibly because of a message.
+    Closed(String),
+    /// The remote broker withholds an acknowledgement.
+    Stalled(String),
 }
 
 impl From<&AdminError> for Failure {
@@ -106,7 +117,10 @@ impl Verification {
 
 #[derive(Debug)]
 pub(super) struct Relaying {
-    pub(super) relay: Relay,
+    pub(super) outgoing: Outgoing,
+    incoming: Incoming,
+    /// Whether the local session may send more messages than the remote broker's window holds.
+    pub(super) is_window_widened: bool,
     pub(super) subscriptions: Subscriptions,
     pub(super) since: Instant,
     /// The messages that were queued when the connection began, in the shards that still have some of them.
@@ -128,9 +142,10 @@ impl Relaying {
         remote: &mut RemoteConnection,
         cx: &mut Context<'_>,
     ) -> Result<Self, Failure> {
-        let relay =
-            Relay::new(config, &verification.connack, cx.gateway.site(), verification.unreleased.clone());
-        if relay.is_loopback() {
+        let remote_site = sites(&verification.connack.properties.user).next();
+        let sites =
+            Sites { local: cx.gateway.site(), remote: remote_site.map(|site| ByteString::from(&**site)) };
+        if sites.remote.as_ref() == Some(&sites.local) {
             let reason = "the address leads to this site, or to a copy of its data directory; correct the bridge's `address`";
             return Err(Failure::Remote(reason.to_owned()));
         }
@@ -139,16 +154,18 @@ impl Relaying {
             (true, false) => RemoteSession::Present,
             (true, true) => RemoteSession::Subscribed,
         };
-        let subscriptions = Subscriptions::start(config, session, relay.is_remote_quorate(), remote);
+        let subscriptions = Subscriptions::start(config, session, sites.remote.is_some(), remote);
         if let Some(topic) = &config.status_topic {
             remote
                 .send(&Packet::Publish(Publish { retain: true, ..Publish::new(topic.text().clone(), "1") }));
         }
         let shards = cx.routing.admin().map_or(1, |backend| backend.placement().shards());
-        let (window, retransmits_first) = relay.window(config, shards);
-        cx.dirty_gateway().open_bridge_window(local.conn, window, retransmits_first);
+        let outgoing = Outgoing::new(config, &verification.connack, sites.clone(), shards);
+        cx.dirty_gateway().open_bridge_window(local.conn, outgoing.window, outgoing.retransmits_first);
         Ok(Relaying {
-            relay,
+            outgoing,
+            incoming: Incoming::new(sites, verification.unreleased.clone()),
+            is_window_widened: false,
             subscriptions,
             since: cx.now,
             backlog_seen_at: cx.now,
@@ -156,6 +173,28 @@ impl Relaying {
             is_established: false,
             restart_at: None,
         })
+    }
+
+    /// The temporary refusal that requires a new connection.
+    pub(super) fn refusal(&self) -> Option<&String> {
+        self.outgoing.refusal.as_ref().or(self.incoming.refusal.as_ref())
+    }
+
+    /// Adds the likely causes to the reason why the remote broker has closed the connection.
+    pub(super) fn explain_close(&self, reason: String, version: Version) -> String {
+        match self.outgoing.in_flight.publishes().next() {
+            _ if version != Version::V3 => reason,
+            Some((publish, _)) => format!(
+                "{reason}; a message on {} is unacknowledged. If this repeats, check the remote broker's \
+                 limits and access rules, and the bridge's `qos`, `retain` and `packet_bytes_max`",
+                quote(&publish.topic)
+            ),
+            None if self.subscriptions.awaits_suback() => format!(
+                "{reason}; a subscription is unanswered. If this repeats, check that the remote broker allows \
+                 the filters of `in`"
+            ),
+            None => reason,
+        }
     }
 
     pub(super) fn forward(
@@ -166,33 +205,44 @@ impl Relaying {
         cx: &Context<'_>,
     ) -> Result<(), Failure> {
         while let Some(publish) = repair.next_correction(cx) {
-            if self.relay.retain {
+            if self.outgoing.retain {
                 retained.insert(publish, cx.gateway.wall());
             }
         }
         while !ends.remote.is_congested()
+            && !ends.isolation.is_in_trial()
             && let Some(publish) = retained.pop(cx.gateway.wall())
         {
-            self.relay.on_local_packet(Packet::Publish(publish), ends);
+            self.outgoing.on_publish(publish, ends);
         }
         while let Some(packet) = ends.local.next_packet().map_err(Failure::Local)? {
             if let Packet::Publish(publish @ Publish { retain: true, .. }) = &packet {
                 retained.remove(&publish.topic);
                 repair.record(publish, cx.now);
             }
-            self.relay.on_local_packet(packet, ends);
+            match packet {
+                // As during an outage, only the retained QoS 0 messages wait.
+                Packet::Publish(publish) if publish.id.is_none() && ends.isolation.is_in_trial() => {
+                    if publish.retain {
+                        retained.insert(publish, cx.gateway.wall());
+                    }
+                }
+                Packet::Publish(publish) => self.outgoing.on_publish(publish, ends),
+                Packet::PubRel(ack) => self.outgoing.on_pubrel(ack.id, ends),
+                packet => self.incoming.on_acknowledgement(&packet, ends),
+            }
         }
         while let Some(packet) = ends.remote.next_packet().map_err(Failure::Remote)? {
             match packet {
+                Received::Packet(packet) => self.on_remote_packet(packet, ends)?,
                 Received::MalformedPublish(publish) => ends.drop_malformed(publish),
-                Received::Packet(Packet::SubAck(ack)) => {
-                    self.subscriptions.on_suback(ack, &ends.config.incoming, cx.now, ends.config.backoff_max);
+                Received::Disconnect { reason, may_blame_message: true } => {
+                    return Err(Failure::Closed(reason));
                 }
-                Received::Packet(packet) => {
-                    self.relay.on_remote_packet(packet, ends).map_err(Failure::Remote)?;
-                }
+                Received::Disconnect { reason, .. } => return Err(Failure::Remote(reason)),
             }
         }
+        self.outgoing.send_waiting(ends);
         if !self.backlog.is_empty() {
             self.backlog_seen_at = cx.now;
             let queued = ends.local.queued(cx);
@@ -202,8 +252,36 @@ impl Relaying {
         let is_backlog_sent =
             self.backlog.is_empty() && retained.is_empty() && !repair.has_check_from(self.backlog_seen_at);
         // After a refusal, the backlog cannot drain on this connection.
-        if is_backlog_sent || self.relay.refusal().is_some() {
+        if is_backlog_sent || self.refusal().is_some() {
             self.subscriptions.request_deferred(&ends.config.incoming, ends.remote);
+        }
+        Ok(())
+    }
+
+    fn on_remote_packet(&mut self, packet: Packet, ends: &mut Endpoints<'_>) -> Result<(), Failure> {
+        match packet {
+            Packet::Publish(publish) if publish.properties.topic_alias.is_some() => {
+                let reason = "the remote broker used a topic alias, although the bridge allows none";
+                return Err(Failure::Remote(reason.to_owned()));
+            }
+            Packet::Publish(publish) => self.incoming.on_publish(publish, ends),
+            Packet::PubRel(ack) => self.incoming.on_pubrel(ack.id, ends),
+            Packet::PubAck(ack) => self.outgoing.on_acknowledgement(ack, false, ends),
+            Packet::PubRec(ack) => self.outgoing.on_acknowledgement(ack, true, ends),
+            Packet::PubComp(ack) => self.outgoing.on_pubcomp(ack.id, ends),
+            Packet::SubAck(ack) => self.subscriptions.on_suback(ack, ends),
+            Packet::PingResp => {
+                ends.remote.pongs_received += 1;
+                let timeout = ends.remote.keep_alive.max(ANSWER_TIMEOUT_MIN);
+                self.subscriptions.on_pong(&ends.config.incoming, timeout, ends.now);
+                if let Some(problem) = self.outgoing.on_pong(timeout, ends) {
+                    return Err(Failure::Stalled(problem));
+                }
+            }
+            other => {
+                let kind = other.packet_type().name();
+                return Err(Failure::Remote(format!("the remote broker sent an unexpected {kind}")));
+            }
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ pub enum BridgeState {
     Stopped,
     /// This node runs the bridge, and has no connection to the remote broker.
     Connecting,
-    /// The bridge is connected, but a broker refuses a subscription or further messages.
+    /// The bridge is connected, but a broker refuses or ignores a subscription or further messages.
     Degraded,
     /// The bridge forwards messages.
     Connected,
@@ -25,8 +25,11 @@ pub struct BridgeCounters {
     pub sent: u64,
     /// PUBLISH packets from the remote broker, including retransmissions.
     pub received: u64,
-    /// Messages that could never be forwarded.
+    /// Messages that could not be forwarded, including those that were set aside.
     pub dropped: u64,
+    /// Messages that were skipped because they had already visited their target.
+    #[serde(default)]
+    pub looped: u64,
     /// Established connections.
     pub connects: u64,
 }
@@ -48,4 +51,10 @@ pub struct BridgeStatus {
     pub queued_messages: u64,
     /// Their total size.
     pub queued_bytes: u64,
+    /// The set-aside messages in the shards that this node leads.
+    #[serde(default)]
+    pub set_aside: u64,
+    /// The ways in which the remote broker weakens the guarantees. They quote none of its text.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }

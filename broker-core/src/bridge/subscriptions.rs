@@ -1,6 +1,7 @@
 //! The subscriptions of a bridge at the remote broker.
 
 use super::config::{BridgeConfig, Protocol, Rule};
+use super::relay::Endpoints;
 use super::remote::{RemoteConnection, describe};
 use crate::base::time::{Duration, Instant};
 use crate::codec::packet::{RetainHandling, SubAck, Subscribe, SubscribeProperties};
@@ -28,6 +29,8 @@ pub(super) struct Subscriptions {
     unanswered: BTreeSet<u16>,
     refused: BTreeMap<u16, String>,
     pub(super) retry_at: Option<Instant>,
+    /// The first PINGRESP since the last SUBACK that found a request unanswered.
+    unanswered_since: Option<Instant>,
 }
 
 impl Subscriptions {
@@ -86,16 +89,38 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn on_suback(&mut self, ack: SubAck, rules: &[Rule], now: Instant, retry_delay: Duration) {
+    pub(super) fn on_suback(&mut self, ack: SubAck, ends: &mut Endpoints<'_>) {
+        let (rules, now, retry_delay) = (&ends.config.incoming, ends.now, ends.config.backoff_max);
         let Some(number) = self.unanswered.take(&ack.id.get()) else { return };
+        self.unanswered_since = None;
+        let rule = &rules[usize::from(number) - 1];
+        if let Some(granted) = ack.reasons.iter().find(|granted| granted.code() < rule.qos as u8) {
+            ends.warnings.on_lower_grant(rule, granted.code());
+        }
         self.refused.remove(&number);
         if let Some(reason) = ack.reasons.into_iter().find(|reason| reason.is_error()) {
-            let (filter, reason) =
-                (rules[usize::from(number) - 1].filter(), describe(reason, ack.properties.reason_string));
+            let (filter, reason) = (rule.filter(), describe(reason, ack.properties.reason_string));
             self.refused
                 .insert(number, format!("the remote broker refuses the subscription to {filter}: {reason}"));
             self.retry_at.get_or_insert(now + retry_delay);
         }
+    }
+
+    /// Handles a PINGRESP. Requests that have been unanswered for `timeout` count as refused.
+    pub(super) fn on_pong(&mut self, rules: &[Rule], timeout: Duration, now: Instant) {
+        if self.unanswered.is_empty() || now < *self.unanswered_since.get_or_insert(now) + timeout {
+            return;
+        }
+        for number in std::mem::take(&mut self.unanswered) {
+            let filter = rules[usize::from(number) - 1].filter();
+            self.refused
+                .insert(number, format!("the remote broker does not answer the subscription to {filter}"));
+        }
+        (self.unanswered_since, self.retry_at) = (None, Some(now));
+    }
+
+    pub(super) fn awaits_suback(&self) -> bool {
+        !self.unanswered.is_empty()
     }
 
     pub(super) fn are_answered(&self) -> bool {

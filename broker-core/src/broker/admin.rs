@@ -10,7 +10,7 @@ use crate::base::ids::ConnId;
 use crate::base::time::Instant;
 use crate::bridge::Bridges;
 use crate::codec::ReasonCode;
-use crate::message::Message;
+use crate::message::{Message, set_aside};
 use crate::shard::admin::{AdminOp, AdminVerdict};
 use crate::shard::{Op, Verdict};
 use bytestring::ByteString;
@@ -126,12 +126,23 @@ impl Node {
     fn start(&mut self, number: u64, command: Command) -> Result<usize, AdminError> {
         // A joining node learns the shard key with its first directory.
         let is_joining = self.routing.directory().is_some_and(|directory| directory.version() == 0);
-        if is_joining && matches!(command, Command::Publish(_) | Command::Backup(_)) {
+        if is_joining
+            && matches!(
+                command,
+                Command::Publish(_)
+                    | Command::Backup(_)
+                    | Command::ResendSetAside { .. }
+                    | Command::DiscardSetAside { .. }
+            )
+        {
             return Err(AdminError::Unavailable);
         }
         let backend: &mut dyn AdminBackend = self.routing.admin_mut().expect(HAS_BACKEND);
         let placement = backend.placement();
         let to_shard = |shard, op| Request::Shard(shard, Op::Admin(Box::new(op)));
+        let publish = |message: Message| {
+            vec![Request::Shard(placement.topic_shard(&message.topic), Op::Report(Rc::new(message)))]
+        };
         let requests = match command {
             Command::ChangeSettings(change) if change.bytes() > SETTINGS_BYTES_MAX => {
                 return Err(AdminError::SettingsFull);
@@ -139,9 +150,15 @@ impl Node {
             Command::ChangeSettings(change) => vec![Request::Settings(change)],
             Command::Publish(message) => {
                 self.gateway.check_admin_publish(&message).map_err(AdminError::Invalid)?;
-                let message = Rc::new(Message { expires_at: None, ..message });
-                vec![Request::Shard(placement.topic_shard(&message.topic), Op::Report(message))]
+                publish(Message { expires_at: None, ..message })
             }
+            Command::ResendSetAside { bridge, .. } | Command::DiscardSetAside { bridge, .. }
+                if bridge.contains(['/', '+', '#', '\0']) || bridge.len() > 1_000 =>
+            {
+                return Err(AdminError::Invalid("the name of the bridge is invalid".to_owned()));
+            }
+            Command::ResendSetAside { bridge, message } => publish(message.to_resent(&bridge)),
+            Command::DiscardSetAside { bridge, id } => publish(set_aside::deletion(&bridge, id)),
             Command::DeleteSession { client_id } if crate::message::is_node(&client_id) => {
                 return Err(AdminError::Invalid("a client identifier cannot contain U+0000".to_owned()));
             }

@@ -10,6 +10,7 @@ use crate::base::time::{Instant, WallTime};
 use crate::codec::packet::{QoS, SubscriptionOptions};
 use crate::gateway::Gateway;
 use crate::message::Message;
+use crate::message::set_aside::{self, SetAside};
 use crate::shard::ShardState;
 use crate::topic::TopicFilter;
 pub use crate::view::entries::{
@@ -88,7 +89,22 @@ impl<'n> Browser<'n> {
     /// The retained messages that match `filter`, or all of them. Expired messages are omitted.
     pub fn retained(&self, filter: Option<&TopicFilter>) -> impl Iterator<Item = &'n Message> {
         self.shards.iter().flat_map(move |&(state, time)| {
-            state.retained_matching(filter).filter(move |message| !message.is_expired(time))
+            state
+                .retained_matching(filter)
+                .filter(move |message| !message.is_expired(time) && !message.topic.is_set_aside())
+        })
+    }
+
+    /// The messages that `bridge` has set aside, in no particular order. Expired messages are omitted.
+    pub fn set_aside(&self, bridge: &str) -> impl Iterator<Item = SetAside> {
+        let filter = set_aside::filter(bridge);
+        self.shards.iter().flat_map(move |&(state, time)| {
+            let stored = filter.as_ref().map(|filter| state.retained_matching(Some(filter)));
+            stored
+                .into_iter()
+                .flatten()
+                .filter(move |stored| !stored.is_expired(time))
+                .filter_map(SetAside::of)
         })
     }
 

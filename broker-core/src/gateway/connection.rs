@@ -58,7 +58,8 @@ pub(crate) struct Attaching {
 pub(crate) enum BridgeRole {
     /// The internal connection of a bridge that this node runs. Access rules and rate limits do not apply.
     Local,
-    /// A client that identifies itself as another site's bridge. It has no further rights.
+    /// A client that identifies itself as another site's bridge. It may name the sites that its messages
+    /// have visited, and has no further rights.
     Remote,
 }
 

@@ -5,6 +5,9 @@ use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The first level of the topics on which bridges store the messages that they could not forward.
+pub(crate) const SET_ASIDE_LEVEL: &str = "$set-aside";
+
 /// A valid topic name: at least one character, no wildcard, no U+0000.
 /// \[MQTT-4.7.1-1, 4.7.3-1, 4.7.3-2\]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -77,9 +80,13 @@ impl TopicName {
     /// bridge may publish its state under `$SYS/broker/connection/`.
     pub(crate) fn is_reserved(&self) -> bool {
         if !self.is_dollar() || self.levels().next() != Some("$SYS") {
-            return false;
+            return self.is_set_aside();
         }
         !self.as_str().strip_prefix("$SYS/broker/connection/").is_some_and(|rest| rest.ends_with("/state"))
+    }
+
+    pub(crate) fn is_set_aside(&self) -> bool {
+        self.is_dollar() && self.levels().next() == Some(SET_ASIDE_LEVEL)
     }
 }
 

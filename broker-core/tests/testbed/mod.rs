@@ -34,7 +34,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-const TICK: Duration = Duration::from_millis(100);
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 /// The variant of a frame, which follows its version byte.
 const COALESCED_HEARTBEAT: u8 = 42;
 pub(crate) const START: WallTime = WallTime::from_millis(1_800_000_000_000);

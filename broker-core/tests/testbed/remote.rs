@@ -6,8 +6,9 @@ use broker_core::broker::Node;
 use broker_core::codec::packet::ConnAck;
 use broker_core::codec::{Frame, Framer, PACKET_BYTES_MAX, Packet, PacketType, Version, decode, encode};
 use broker_core::ids::NodeId;
+use broker_core::internal::admin::browse::Browser;
 use broker_core::internal::bridge::{
-    self, BridgePort, BridgeStatus, Protocol, SocketCommand, SocketEvent, SocketId,
+    self, BridgePort, BridgeStatus, Protocol, SetAside, SocketCommand, SocketEvent, SocketId,
 };
 use bytes::BytesMut;
 
@@ -51,15 +52,21 @@ impl Testbed {
     /// Waits for the next connection, and returns it with its CONNECT.
     pub(crate) fn await_dial(&mut self) -> (Remote, Frame) {
         for _ in 0..600 {
-            if let Some(socket) = self.sockets.last_mut().filter(|socket| socket.is_new && socket.is_open) {
-                socket.is_new = false;
-                let remote = socket.remote;
-                self.socket_event(remote, SocketEvent::Connected(None));
-                return (remote, self.remote_frame(remote).expect("CONNECT"));
+            if let Some(dialled) = self.poll_dial() {
+                return dialled;
             }
             self.advance(TICK);
         }
         panic!("the bridge did not dial: {:?}", self.bridge_statuses())
+    }
+
+    /// Like [`Testbed::await_dial`], but does not wait.
+    pub(crate) fn poll_dial(&mut self) -> Option<(Remote, Frame)> {
+        let socket = self.sockets.last_mut().filter(|socket| socket.is_new && socket.is_open)?;
+        socket.is_new = false;
+        let remote = socket.remote;
+        self.socket_event(remote, SocketEvent::Connected(None));
+        Some((remote, self.remote_frame(remote).expect("CONNECT")))
     }
 
     pub(crate) fn accept(&mut self, connack: ConnAck) -> Remote {
@@ -85,6 +92,21 @@ impl Testbed {
         let frames = std::iter::from_fn(|| self.remote_frame(remote))
             .filter(|frame| frame.packet_type() != PacketType::PingReq);
         frames.map(|frame| decode(version, frame).expect("the bridge's packets are valid")).collect()
+    }
+
+    /// The next packet that the bridge has already sent.
+    pub(crate) fn remote_next(&mut self, remote: Remote) -> Option<Packet> {
+        let frame = self.remote_frame(remote)?;
+        Some(decode(self.remote_version(), frame).expect("the bridge's packets are valid"))
+    }
+
+    /// The messages that `bridge` has set aside, oldest first.
+    pub(crate) fn set_aside(&self, bridge: &str) -> Vec<SetAside> {
+        let browsers = self.nodes.values().filter_map(|(node, _)| Browser::of(node, self.now));
+        let mut all: Vec<_> =
+            browsers.flat_map(|browser| browser.set_aside(bridge).collect::<Vec<_>>()).collect();
+        all.sort_by_key(|stored| stored.id);
+        all
     }
 
     pub(crate) fn is_open(&self, remote: Remote) -> bool {

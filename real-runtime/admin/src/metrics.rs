@@ -196,6 +196,11 @@ fn encode_bridges(out: &mut MetricWriter<'_, '_>, bridges: &[BridgeStatus]) -> f
         "Outgoing bytes queued in the shards that this node leads",
         each(|bridge| bridge.queued_bytes),
     )?;
+    out.gauges(
+        "quorate_bridge_set_aside_messages",
+        "Set-aside messages in the shards that this node leads",
+        each(|bridge| bridge.set_aside),
+    )?;
     out.counters(
         "quorate_bridge_messages_sent",
         "PUBLISH packets to the remote broker",
@@ -208,7 +213,7 @@ fn encode_bridges(out: &mut MetricWriter<'_, '_>, bridges: &[BridgeStatus]) -> f
     )?;
     out.counters(
         "quorate_bridge_messages_dropped",
-        "Messages that the bridge could never forward",
+        "Messages that the bridge could not forward, including those set aside",
         each(|bridge| bridge.counters.dropped),
     )?;
     out.counters(

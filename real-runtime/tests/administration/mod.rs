@@ -4,3 +4,4 @@ mod commands;
 pub(crate) mod nodes;
 mod probes;
 mod routes;
+mod set_aside;

@@ -2,6 +2,7 @@
 
 use super::{FaultKind, NodeSpec, Scenario};
 use crate::history::{ClientNo, Version};
+use broker_core::TopicName;
 use broker_core::codec::QoS;
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::{BridgeConfig, Protocol, Rule};
@@ -77,6 +78,8 @@ impl Scenario {
                 incoming: if is_outgoing_only { Vec::new() } else { vec![rule.clone()] },
                 outgoing: vec![rule],
                 user: Some("bridge".into()),
+                local_status_topic: TopicName::parse(format!("$SYS/broker/connection/{name}/state").into())
+                    .ok(),
                 keep_alive_s: spec.keep_alive_s.max(2),
                 backoff_min: Duration::from_millis(spec.conduct.backoff.first_ms.max(1)),
                 backoff_max: Duration::from_millis(spec.conduct.backoff.max_ms.max(1)),

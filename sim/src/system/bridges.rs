@@ -73,7 +73,7 @@ impl BrokerSystem<'_> {
         self.push_socket_event(world, owner, event);
     }
 
-    /// Whether exactly one node runs each bridge, which is connected and has no queued message.
+    /// Whether exactly one node runs each bridge, which is connected and has no queued or set-aside message.
     pub(super) fn are_bridges_settled(&self) -> bool {
         let Some(sites) = &self.sites else { return true };
         (0..sites.nodes.len()).all(|site| {
@@ -82,7 +82,7 @@ impl BrokerSystem<'_> {
             let active =
                 statuses.iter().map(|status| status.state).filter(|state| *state != BridgeState::Standby);
             active.eq(sites.bridges_of(site).map(|_| BridgeState::Connected))
-                && statuses.iter().all(|status| status.queued_messages == 0)
+                && statuses.iter().all(|status| status.queued_messages + status.set_aside == 0)
         })
     }
 

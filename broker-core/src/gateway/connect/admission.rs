@@ -11,7 +11,7 @@ use crate::codec::packet::{Connect, PublishProperties, Version, Will as ConnectW
 use crate::codec::{Dialect, ReasonCode};
 use crate::gateway::connection::Attaching;
 use crate::gateway::inbound::publish::{TOPIC_LIMITS, describe_invalid_message, validate_message};
-use crate::message::{BRIDGE_ID_PREFIX, Message, is_node};
+use crate::message::{BRIDGE_ID_PREFIX, Message, is_node, remove_sites};
 use crate::shard::entry::Will;
 use crate::shard::session::NEVER_S;
 use crate::shard::{Claim, Owner};
@@ -300,6 +300,7 @@ fn validate_will(
     let (delay_s, expiry_s) = (will.properties.delay_s.unwrap_or(0), will.properties.message_expiry_s);
     let mut properties = PublishProperties::from(will.properties);
     properties.message_expiry_s = None;
+    remove_sites(&mut properties.user);
     let message = Message {
         topic: will.topic,
         payload: will.payload,

@@ -61,6 +61,14 @@ impl Gateway {
         self.resend_restored_releases(id);
     }
 
+    /// Lets a bridge receive as many messages as any client, so that it can send later ones first.
+    pub(crate) fn widen_bridge_window(&mut self, id: ConnId) {
+        let Some(mut client) = self.client(id) else { return };
+        let Some(connected) = client.conn.connected_mut() else { return };
+        connected.limits.receive_max = client.limits.inflight_max;
+        client.schedule_delivery();
+    }
+
     /// Refuses another site's bridge while this site's identity is unknown, because that bridge could not detect loops.
     pub(crate) fn refuse_bridge_without_site(&mut self, id: ConnId) {
         if self.admission.site.is_none() && self.conns.get(id).is_some_and(|conn| conn.bridge.is_some()) {

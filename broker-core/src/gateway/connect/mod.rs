@@ -333,7 +333,12 @@ impl Gateway {
         connect: Box<Connect>,
         permissions: Arc<Permissions>,
     ) -> Result<(), ConnRefusal> {
-        let (attaching, will) = if self.conns.get(id).is_some_and(Conn::is_local_bridge) {
+        let role = self.conns.get(id).and_then(|conn| conn.bridge);
+        if role == Some(BridgeRole::Remote) && !permissions.allows_bridge() {
+            let why = "the client is not authorized to act as another site's bridge";
+            return Err(ConnRefusal::connect(ReasonCode::NotAuthorized, why));
+        }
+        let (attaching, will) = if role == Some(BridgeRole::Local) {
             (admission::admit_bridge(connect, permissions, &self.limits), None)
         } else {
             self.admission.admit(connect, permissions, self.conns.is_peer(id), &self.limits)?

@@ -9,7 +9,8 @@ impl Gateway {
         let bytes_max = self.limits.packet_bytes_max;
         let deletes_retained = message.retain && message.payload.is_empty();
         if message.topic.is_reserved() || is_node(&message.publisher) {
-            Err("topics below $SYS are reserved for the broker; choose another topic".to_owned())
+            Err("topics below $SYS and $set-aside are reserved for the broker; choose another topic"
+                .to_owned())
         } else if deletes_retained {
             // The message may have been retained under higher limits.
             Ok(())

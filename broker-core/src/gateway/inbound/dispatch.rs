@@ -19,6 +19,7 @@ use crate::gateway::stats::sys_topics::matches_sys_broker;
 use crate::replication::{Receipt, ResponseKind};
 use crate::shard::DeliveryStep;
 use crate::topic::TopicFilter;
+use crate::topic::name::SET_ASIDE_LEVEL;
 use crate::view::Direction;
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -281,6 +282,14 @@ impl Client<'_> {
         filter: &TopicFilter,
         text: &ByteString,
     ) -> Result<TopicFilter, ReasonCode> {
+        // The access rules for a message's own topic could not be applied to its set-aside copy.
+        if filter.levels().next() == Some(SET_ASIDE_LEVEL) {
+            if self.conn.is_local_bridge() {
+                return Ok(filter.clone());
+            }
+            self.log_denied(&format!("not authorized to subscribe to {:?}", &**text));
+            return Err(ReasonCode::NotAuthorized);
+        }
         // Check the full filter text, including any `$share/NAME/` prefix, because the prefix is
         // stored too. A peer has checked its groups already, and spells `$queue/` with a longer prefix.
         let is_peer_group = self.conn.is_peer && filter.share().is_some();

@@ -54,7 +54,7 @@ pub(crate) fn describe_invalid_message(reason: ReasonCode) -> &'static str {
 
 impl Client<'_> {
     /// Handles an inbound PUBLISH. \[MQTT-3.3\]
-    pub(crate) fn on_publish(&mut self, publish: Publish) -> Result<(), ConnRefusal> {
+    pub(crate) fn on_publish(&mut self, mut publish: Publish) -> Result<(), ConnRefusal> {
         self.traffic().publishes_received += 1;
         self.conn.counters.messages_received += 1;
         self.conn.note_qos(publish.qos);
@@ -63,6 +63,10 @@ impl Client<'_> {
             self.connected().cold.rate_limiter.charge_publish(rates, now);
         }
         let topic = self.resolve_topic(&publish)?;
+        // A site in this list would keep the message off the bridges to that site.
+        if !publish.properties.user.is_empty() && self.conn.bridge.is_none() && !self.conn.is_peer {
+            message::remove_sites(&mut publish.properties.user);
+        }
         let (id, wall, limits) = (self.id, self.shared.wall, self.limits);
         // An MQTT 3 broker behind a bridge knows no Receive Maximum. Backpressure limits it instead.
         let receive_max = if self.conn.is_local_bridge() { u32::MAX } else { u32::from(limits.receive_max) };

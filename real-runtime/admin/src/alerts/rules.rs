@@ -177,9 +177,23 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             false,
         );
     }
+    for BridgeStatus { name, set_aside, warnings, .. } in &input.bridges {
+        if *set_aside > 0 {
+            let text = format!(
+                "the bridge {name} has set aside messages that it could not forward; see \
+                 `quorate bridges set-aside {name}`, and resend or discard them"
+            );
+            add("bridge_messages_set_aside", format!("bridge {name}"), text, Duration::ZERO, false);
+        }
+        if !warnings.is_empty() {
+            let text =
+                format!("the bridge {name} forwards with weaker guarantees: {}", warnings.join(". Also, "));
+            add("bridge_guarantees_weakened", format!("bridge {name}"), text, Duration::ZERO, false);
+        }
+    }
     if input.bridge_drops > 0 {
         let text = format!(
-            "bridges dropped {} messages in the last minute; see `bridge_dropped` in the log",
+            "bridges could not forward {} messages in the last minute; see `bridge_dropped` in the log",
             input.bridge_drops
         );
         add("bridge_messages_dropped", here(), text, Duration::ZERO, false);

@@ -6,6 +6,7 @@ pub mod page;
 pub mod payload;
 pub mod search;
 pub mod sessions;
+pub mod set_aside;
 pub mod topics;
 
 /// An invalid query parameter. The message is a sentence for the operator.

@@ -1,5 +1,6 @@
-//! The type of the route for bridges.
+//! The types of the routes for bridges.
 
+use super::messages::MessageDetails;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Bridge {
     pub name: String,
-    /// "connected"; "degraded" if a broker refuses a subscription or further messages; "connecting"; or
-    /// "stopped" if no responding node runs the bridge.
+    /// "connected"; "degraded" if a broker refuses or ignores a subscription or messages, or if there are
+    /// `warnings`; "connecting"; or "stopped" if no responding node runs the bridge.
     pub state: String,
     /// The node that runs the bridge.
     pub node: Option<u32>,
@@ -23,6 +24,54 @@ pub struct Bridge {
     pub sent: u64,
     /// PUBLISH packets from the remote broker.
     pub received: u64,
-    /// Messages that could never be forwarded.
+    /// Messages that could not be forwarded, including those that were set aside.
     pub dropped: u64,
+    /// Messages that were skipped because they had already visited their target.
+    #[serde(default)]
+    pub looped: u64,
+    /// The messages that are now set aside.
+    #[serde(default)]
+    pub set_aside: u64,
+    /// The ways in which the remote broker weakens the guarantees.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+/// An outgoing message that a bridge could not forward.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SetAsideMessage {
+    /// The time at which the message was set aside, in microseconds since 1970.
+    pub id: u64,
+    pub reason: String,
+    /// The message, with its local topic. The publisher is not kept.
+    pub message: MessageDetails,
+}
+
+/// Selects a page of the set-aside messages of a bridge.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetAsideQuery {
+    pub bridge: String,
+    /// The maximum number of items: 1 to 1000, by default 100.
+    pub limit: Option<usize>,
+    /// The `next_cursor` of the previous page.
+    pub cursor: Option<String>,
+}
+
+/// Selects one set-aside message of a bridge, or all of them.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SetAsideSelection {
+    pub bridge: String,
+    pub id: Option<u64>,
+    /// Leaves out the messages with greater IDs, such as those that are set aside again meanwhile.
+    pub id_max: Option<u64>,
+}
+
+/// The result of resending or discarding set-aside messages.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SetAsideRemoved {
+    pub messages: u64,
+    /// The number of further selected messages. Repeat the request for them.
+    pub remaining: u64,
 }

@@ -101,7 +101,16 @@ section! {
         #[serde(skip_serializing_if = "Option::is_none")]
         #[example = "\"north-lab/online\""]
         pub(crate) status_topic: Option<String> = None,
-        /// The remote broker's packet size limit, if it announces none. Larger messages are dropped.
+        /// The same as a topic of this broker, where "1" means that messages flow. The default is
+        /// `$SYS/broker/connection/ID/state`, with `client_id` or else `name` as the ID. "" turns it off.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "\"uplink/online\""]
+        pub(crate) local_status_topic: Option<String> = None,
+        /// How long the remote broker should keep the bridge's session, with MQTT 5.0. The default is for ever.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        #[example = "3600"]
+        pub(crate) session_expiry_s: Option<u32> = None,
+        /// The remote broker's packet size limit, if it announces none. Larger messages are set aside.
         pub(crate) packet_bytes_max: u32 = PACKET_BYTES_MAX,
     }
 }
@@ -273,8 +282,25 @@ impl BridgeOptions {
             clean_start: self.clean_start,
             status_topic: status_topic
                 .map_err(|error| ("status_topic", format!("is invalid: {error}; correct it")))?,
+            local_status_topic: self.local_status_topic(limits)?,
+            session_expiry_s: self.session_expiry_s.unwrap_or(u32::MAX),
             packet_bytes_max: self.packet_bytes_max,
         })
+    }
+
+    fn local_status_topic(&self, limits: &Limits) -> Result<Option<TopicName>, Problem> {
+        let parse = |topic: &str| BridgeConfig::parse_local_status_topic(topic, limits);
+        match self.local_status_topic.as_deref() {
+            None => Ok(self
+                .client_id
+                .iter()
+                .chain([&self.name])
+                .find_map(|id| parse(&format!("$SYS/broker/connection/{id}/state")).ok())),
+            Some("") => Ok(None),
+            Some(topic) => parse(topic)
+                .map(Some)
+                .map_err(|why| ("local_status_topic", format!("is invalid: {why}; correct it"))),
+        }
     }
 
     fn rules(&self, key: &'static str, entries: &[RuleOption]) -> Result<Vec<Rule>, Problem> {

@@ -292,7 +292,7 @@ impl EventLog {
                     warn!(
                         name: "bridge_dropped", target: "clients",
                         bridge, topic = &**topic, suppressed,
-                        "the bridge dropped a message: {reason}"
+                        "the bridge could not forward a message: {reason}"
                     );
                 }
             }

@@ -1,5 +1,6 @@
 //! `quorate bridges`: shows the state and backlog of each bridge.
 
+use super::set_aside;
 use crate::commands::admin::api::{Api, connection_args};
 use crate::commands::admin::render::{json_arg, print_result, table};
 use clap::{ArgMatches, Command};
@@ -12,10 +13,16 @@ pub(in crate::commands) fn command() -> Command {
         .about("Show the state and backlog of each bridge")
         .args(connection_args())
         .arg(json_arg())
+        .subcommands(set_aside::commands())
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("set-aside", matches)) => return set_aside::list(matches),
+        Some((name, matches)) => return set_aside::remove(matches, name == "resend"),
+        None => {}
+    }
     let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let row = |bridge: &Bridge| {
         [
@@ -27,7 +34,12 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
             bridge.sent.to_string(),
             bridge.received.to_string(),
             bridge.dropped.to_string(),
-            optional(bridge.error.clone()),
+            optional(
+                bridge
+                    .error
+                    .clone()
+                    .or_else(|| (bridge.set_aside > 0).then(|| format!("{} set aside", bridge.set_aside))),
+            ),
         ]
     };
     print_result(matches, &Api::connect(matches)?.list::<Bridge>("/bridges", None)?, |list| {

@@ -7,3 +7,4 @@ mod listing;
 pub(in crate::commands) mod publish;
 pub(in crate::commands) mod retained;
 pub(in crate::commands) mod sessions;
+mod set_aside;

@@ -6,4 +6,5 @@ pub(super) mod backup;
 pub(super) mod clients;
 pub(super) mod messages;
 pub(super) mod sessions;
+pub(super) mod set_aside;
 pub(super) mod status;

@@ -37,6 +37,7 @@ pub(in crate::admin_api::v1) fn merge(responses: &Responses<Vec<BridgeStatus>>) 
             BridgeState::Standby | BridgeState::Stopped => ("stopped", None),
             BridgeState::Connecting => ("connecting", Some(node.0)),
             BridgeState::Degraded => ("degraded", Some(node.0)),
+            BridgeState::Connected if !best.warnings.is_empty() => ("degraded", Some(node.0)),
             BridgeState::Connected => ("connected", Some(node.0)),
         };
         let unconfigured = best
@@ -48,12 +49,15 @@ pub(in crate::admin_api::v1) fn merge(responses: &Responses<Vec<BridgeStatus>>) 
             state: state.to_owned(),
             node,
             address: best.address.clone(),
-            error: best.error.clone().or(unconfigured),
+            error: best.error.clone().or(unconfigured).or_else(|| best.warnings.first().cloned()),
             queued_messages: sum(|status| status.queued_messages),
             queued_bytes: sum(|status| status.queued_bytes),
             sent: sum(|status| status.counters.sent),
             received: sum(|status| status.counters.received),
             dropped: sum(|status| status.counters.dropped),
+            looped: sum(|status| status.counters.looped),
+            set_aside: sum(|status| status.set_aside),
+            warnings: best.warnings.clone(),
         })
     };
     by_name.values().filter_map(combine).collect()

@@ -1,0 +1,98 @@
+//! The incoming direction of one connection: translates the remote broker's messages, and returns the local
+//! session's acknowledgements.
+
+use super::config::BridgeConfig;
+use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use crate::auth::Permissions;
+use crate::codec::packet::Publish;
+use crate::codec::{Packet, PublishHead, ReasonCode, Version};
+use crate::gateway::inbound::publish::validate_message;
+use crate::ids::PacketId;
+use crate::limits::Limits;
+use crate::message::BRIDGE_ID_PREFIX;
+use std::collections::BTreeSet;
+
+#[derive(Debug)]
+pub(super) struct Incoming {
+    sites: Sites,
+    /// The temporary refusal that has stopped the messages until the next connection.
+    pub(super) refusal: Option<String>,
+    /// The QoS 2 identifiers from earlier connections that the remote broker has not mentioned yet.
+    unreleased: BTreeSet<PacketId>,
+    /// The identifiers that the bridge itself is releasing. The remote broker expects no PUBCOMP for them.
+    releasing: BTreeSet<PacketId>,
+}
+
+impl Incoming {
+    pub(super) fn new(sites: Sites, unreleased: BTreeSet<PacketId>) -> Self {
+        Incoming { sites, refusal: None, unreleased, releasing: BTreeSet::new() }
+    }
+
+    /// Handles the local session's PUBACK, PUBREC or PUBCOMP.
+    pub(super) fn on_acknowledgement(&mut self, packet: &Packet, ends: &mut Endpoints<'_>) {
+        match packet {
+            // Messages are validated before they are forwarded, so every refusal is temporary.
+            Packet::PubAck(ack) | Packet::PubRec(ack) if ack.reason.is_error() => {
+                self.refusal = Some(format!(
+                    "this site refuses incoming messages ({}); check its disk, memory and limits",
+                    ack.reason.name()
+                ));
+            }
+            Packet::PubComp(ack) if self.releasing.remove(&ack.id) => {}
+            packet => ends.remote.send(packet),
+        }
+    }
+
+    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+        self.unreleased.remove(&id);
+        ends.local.send(&Packet::PubRel(success(id)));
+    }
+
+    pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+        if publish.id.is_some() && self.refusal.is_some() {
+            return;
+        }
+        let topic = publish.topic.clone();
+        ends.counters.received += 1;
+        // A broker that restarts from older data reuses identifiers without releasing them. Only DUP tells such
+        // a new message from a retransmission. [MQTT-3.3.1-1]
+        if let Some(id) = publish.id
+            && self.unreleased.remove(&id)
+            && !publish.dup
+        {
+            self.releasing.insert(id);
+            ends.local.send(&Packet::PubRel(success(id)));
+        }
+        match self.translate(&mut publish, ends.config, ends.limits) {
+            Ok(()) => ends.local.send(&Packet::Publish(publish)),
+            Err(skip) => {
+                ends.record_skip(topic, &skip);
+                if let Some(id) = publish.id {
+                    ends.remote.send(&acknowledgement(id, publish.qos, true));
+                }
+            }
+        }
+    }
+
+    fn translate(&self, publish: &mut Publish, config: &BridgeConfig, limits: &Limits) -> Result<(), Skip> {
+        self.sites.on_incoming(&mut publish.properties.user)?;
+        let (topic, _) = map(&config.incoming, publish).ok_or(Skip::Undeliverable(
+            "no `in` rule maps its topic; to remove an old subscription, connect once with `clean_start`",
+        ))?;
+        let format = publish.properties.payload_format;
+        validate_message(limits, &Permissions::all(), BRIDGE_ID_PREFIX, &topic, format, &publish.payload)
+            .map_err(|reason| {
+                Skip::Undeliverable(match reason {
+                    ReasonCode::NotAuthorized => "its topic is reserved; map it with `local_prefix`",
+                    ReasonCode::PayloadFormatInvalid => "its payload is declared as UTF-8, but is not",
+                    _ => "its topic exceeds `limits.topic_bytes_max` or `limits.topic_levels_max`",
+                })
+            })?;
+        publish.topic = topic.into_text();
+        publish.properties.subscription_ids.clear();
+        if !PublishHead::of(publish).fits(Version::V5, limits.peer_packet_bytes_max()) {
+            return Err(Skip::Undeliverable("it exceeds `limits.packet_bytes_max`"));
+        }
+        Ok(())
+    }
+}

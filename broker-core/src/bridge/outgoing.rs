@@ -1,0 +1,264 @@
+//! The outgoing direction of one connection: translates the local session's messages, sends them within the
+//! remote broker's window, and handles the acknowledgements.
+
+use super::config::BridgeConfig;
+use super::in_flight::InFlight;
+use super::isolation::Next;
+use super::relay::{Endpoints, Sites, Skip, acknowledgement, map, success};
+use super::remote::{describe, quote};
+use super::set_aside_writer::Cause;
+use crate::base::time::{Duration, Instant};
+use crate::codec::packet::{Ack, ConnAck, Publish};
+use crate::codec::{Packet, PublishHead, QoS, ReasonCode, Version};
+use crate::ids::PacketId;
+use crate::message::set_aside::unwrap_resent;
+use std::collections::VecDeque;
+use std::num::{NonZeroU16, NonZeroU32};
+
+/// The assumed Receive Maximum of an MQTT 3 broker: mosquitto's default for `max_inflight_messages`.
+const RECEIVE_MAX_V3: u16 = 20;
+
+/// The size of the waiting and unacknowledged payloads above which the gateway gets no credit.
+const BYTES_MAX: usize = 64 << 20;
+
+#[derive(Debug)]
+pub(super) struct Outgoing {
+    sites: Sites,
+    /// The number of messages that may be in flight.
+    pub(super) window: u16,
+    /// Whether retransmissions must precede the new messages of all shards.
+    pub(super) retransmits_first: bool,
+    qos_max: QoS,
+    packet_bytes_max: u32,
+    /// Whether messages keep their RETAIN flag.
+    pub(super) retain: bool,
+    /// The QoS 1 and 2 messages that are not sent yet. Only an isolation makes them wait.
+    waiting: VecDeque<Publish>,
+    waiting_bytes: usize,
+    pub(super) in_flight: InFlight,
+    /// When the next waiting message is due.
+    pub(super) resume_at: Option<Instant>,
+    /// The temporary refusal that has stopped the messages. Only a new connection makes the gateway retransmit
+    /// them. The other direction continues until then, since that may free the missing space.
+    pub(super) refusal: Option<String>,
+}
+
+impl Outgoing {
+    pub(super) fn new(config: &BridgeConfig, connack: &ConnAck, sites: Sites, shards: u16) -> Self {
+        let offered = &connack.properties;
+        let default_receive_max =
+            if config.protocol.version() == Version::V3 { RECEIVE_MAX_V3 } else { u16::MAX };
+        let receive_max = offered.receive_max.map_or(default_receive_max, NonZeroU16::get);
+        let qos_max = offered.qos_max.unwrap_or(QoS::ExactlyOnce);
+        // Other brokers count the open QoS 2 exchanges of earlier connections against their limit. After a
+        // crash it is unknown which shards hold those exchanges, so each crash during the retransmissions can
+        // add one window. Three windows fit into the limit.
+        let has_qos2 = config.outgoing.iter().any(|rule| rule.qos.min(qos_max) == QoS::ExactlyOnce);
+        let retransmits_first = has_qos2 && shards > 1 && sites.remote.is_none();
+        Outgoing {
+            sites,
+            window: if retransmits_first { (receive_max / 3).max(1) } else { receive_max },
+            retransmits_first,
+            qos_max,
+            packet_bytes_max: offered
+                .packet_bytes_max
+                .map_or(u32::MAX, NonZeroU32::get)
+                .min(config.packet_bytes_max),
+            retain: config.retain && offered.retain_available != Some(false),
+            waiting: VecDeque::new(),
+            waiting_bytes: 0,
+            in_flight: InFlight::default(),
+            resume_at: None,
+            refusal: None,
+        }
+    }
+
+    pub(super) fn is_congested(&self) -> bool {
+        self.waiting_bytes + self.in_flight.bytes() > BYTES_MAX
+    }
+
+    pub(super) fn waiting(&self) -> &VecDeque<Publish> {
+        &self.waiting
+    }
+
+    /// Whether the message or its release is waiting or in flight.
+    pub(super) fn contains(&self, id: PacketId) -> bool {
+        self.in_flight.contains(id) || self.waiting.iter().any(|publish| publish.id == Some(id))
+    }
+
+    /// Handles a message of the local session.
+    pub(super) fn on_publish(&mut self, mut publish: Publish, ends: &mut Endpoints<'_>) {
+        unwrap_resent(&mut publish);
+        let Some(id) = publish.id else { return self.send(publish, ends) };
+        if self.refusal.is_some() {
+            return;
+        }
+        let Some(publish) = ends.set_aside.take_retransmission(id, publish) else { return };
+        if ends.isolation.take_rejection(id, &publish, ends.now) {
+            // A remote broker that held the identifier would have answered the retransmissions.
+            let reason = "the remote broker closes the connection on it, or does not acknowledge it";
+            return set_aside(id, publish, reason.to_owned(), Certainty::Inferred, ends);
+        }
+        self.waiting_bytes += publish.payload.len();
+        self.waiting.push_back(publish);
+        self.send_waiting(ends);
+    }
+
+    /// Handles a PUBREL of the local session.
+    pub(super) fn on_pubrel(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+        if self.qos_max < QoS::ExactlyOnce {
+            // The exchange began with a broker that supported QoS 2.
+            return ends.local.send(&Packet::PubComp(success(id)));
+        }
+        self.in_flight.insert(id, None, ends.remote.pings_sent, ends.now);
+        ends.remote.send(&Packet::PubRel(success(id)));
+    }
+
+    /// Handles the remote broker's PUBACK or PUBREC.
+    pub(super) fn on_acknowledgement(&mut self, ack: Ack, is_pubrec: bool, ends: &mut Endpoints<'_>) {
+        // mosquitto repeats its PUBRECs after a reconnect. The gateway retransmits those exchanges anyway.
+        let Some(publish) = self.in_flight.take_publish(ack.id) else { return };
+        ends.isolation.on_answered(ack.id, &publish, ends.now);
+        ends.stall.take_if(|(id, _)| *id == ack.id);
+        if !ack.reason.is_error() {
+            if is_pubrec && publish.qos == QoS::ExactlyOnce {
+                // The exchange keeps its slot in the window while the local session commits the PUBREC.
+                self.in_flight.reserve(ack.id);
+            }
+            return ends.local.send(&acknowledgement(ack.id, publish.qos, is_pubrec));
+        }
+        let reason = describe(ack.reason, ack.properties.reason_string);
+        if is_permanent(ack.reason) {
+            let reason = format!("the remote broker refused it: {reason}");
+            return set_aside(ack.id, publish, reason, Certainty::Stated { awaits_pubrel: false }, ends);
+        }
+        self.refusal.get_or_insert_with(|| {
+            format!("the remote broker refuses a message on {}: {reason}", quote(&publish.topic))
+        });
+    }
+
+    pub(super) fn on_pubcomp(&mut self, id: PacketId, ends: &mut Endpoints<'_>) {
+        self.in_flight.complete(id);
+        ends.stall.take_if(|(stalled, _)| *stalled == id);
+        ends.local.send(&Packet::PubComp(success(id)));
+    }
+
+    /// Handles a PINGRESP. Returns the problem if the remote broker withholds an acknowledgement.
+    pub(super) fn on_pong(&mut self, timeout: Duration, ends: &mut Endpoints<'_>) -> Option<String> {
+        ends.isolation.retain_suspects(|id| self.contains(id));
+        ends.stall.take_if(|(id, _)| !self.contains(*id));
+        let stall = self.in_flight.find_stall(ends.remote.pongs_received, timeout, ends.now)?;
+        Some(ends.stall.insert(stall).1.clone())
+    }
+
+    /// Sends the waiting messages that the window and the isolation allow.
+    pub(super) fn send_waiting(&mut self, ends: &mut Endpoints<'_>) {
+        self.resume_at = None;
+        while self.refusal.is_none() && self.in_flight.len() < usize::from(self.window) {
+            let index = match (ends.isolation.is_active(), self.waiting.is_empty()) {
+                (false, true) => return,
+                (false, false) => 0,
+                (true, _) if self.in_flight.publishes().next().is_some() => return,
+                (true, true) => return ends.isolation.on_drained(),
+                (true, false) => {
+                    match ends.isolation.next(&self.waiting, ends.config.backoff_max, ends.now) {
+                        Next::Send(index) => index,
+                        Next::IdleUntil(at) | Next::RetryAt(at) => return self.resume_at = Some(at),
+                    }
+                }
+            };
+            let publish = self.waiting.remove(index).expect("the index is that of a waiting message");
+            self.waiting_bytes -= publish.payload.len();
+            self.send(publish, ends);
+        }
+    }
+
+    fn send(&mut self, publish: Publish, ends: &mut Endpoints<'_>) {
+        let mut translated = publish.clone();
+        let result = self.translate(&mut translated, ends.config);
+        if result.is_ok() {
+            if publish.retain && ends.config.retain && !self.retain {
+                ends.warnings.on_retain_cleared();
+            }
+            ends.counters.sent += 1;
+            let forwarded_id = translated.id;
+            ends.remote.send(&Packet::Publish(translated));
+            if let Some(id) = forwarded_id {
+                return self.in_flight.insert(id, Some(publish), ends.remote.pings_sent, ends.now);
+            }
+        }
+        // The remote broker may hold the identifier, if the message was forwarded under earlier settings.
+        let awaits_pubrel = result.is_err() && publish.dup && publish.qos == QoS::ExactlyOnce;
+        match (result, publish.id) {
+            (Err(Skip::Undeliverable(reason)), Some(id)) => {
+                return set_aside(id, publish, reason.to_owned(), Certainty::Stated { awaits_pubrel }, ends);
+            }
+            (Err(skip), _) => ends.record_skip(publish.topic, &skip),
+            (Ok(()), _) => {}
+        }
+        if let Some(id) = publish.id {
+            ends.local.send(&acknowledgement(id, publish.qos, awaits_pubrel));
+        }
+    }
+
+    fn translate(&self, publish: &mut Publish, config: &BridgeConfig) -> Result<(), Skip> {
+        self.sites.on_outgoing(&mut publish.properties.user)?;
+        let (topic, rule) =
+            map(&config.outgoing, publish).ok_or(Skip::Undeliverable("no `out` rule maps its topic"))?;
+        publish.topic = topic.into_text();
+        if self.sites.remote.is_none() && has_disallowed_characters(publish, config.protocol.version()) {
+            return Err(Skip::Undeliverable("its topic or properties contain control characters"));
+        }
+        publish.retain &= self.retain;
+        publish.qos = publish.qos.min(rule.qos).min(self.qos_max);
+        if publish.qos == QoS::AtMostOnce {
+            (publish.id, publish.dup) = (None, false);
+        }
+        if !PublishHead::of(publish).fits(config.protocol.version(), self.packet_bytes_max) {
+            return Err(Skip::Undeliverable("it exceeds the remote broker's maximum packet size"));
+        }
+        Ok(())
+    }
+}
+
+/// How the bridge knows that a message cannot be forwarded.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Certainty {
+    /// From its own settings, or from a reason code.
+    Stated { awaits_pubrel: bool },
+    /// From an isolation.
+    Inferred,
+}
+
+fn set_aside(id: PacketId, publish: Publish, reason: String, certainty: Certainty, ends: &mut Endpoints<'_>) {
+    ends.counters.dropped += 1;
+    ends.stall.take_if(|(stalled, _)| *stalled == id);
+    let awaits_pubrel = certainty == Certainty::Stated { awaits_pubrel: true };
+    let acknowledgement = acknowledgement(id, publish.qos, awaits_pubrel);
+    let cause = Cause { reason, is_inferred: certainty == Certainty::Inferred, acknowledgement };
+    ends.set_aside.push(id, publish, cause);
+}
+
+/// Whether a receiver may treat the packet as malformed, as mosquitto does. \[MQTT-1.5.4\]
+fn has_disallowed_characters(publish: &Publish, version: Version) -> bool {
+    let is_disallowed = |character: char| {
+        character.is_control()
+            || matches!(u32::from(character), 0xFDD0..=0xFDEF)
+            || u32::from(character) & 0xFFFE == 0xFFFE
+    };
+    let properties = &publish.properties;
+    let user = properties.user.iter().flat_map(|(name, value)| [name, value]);
+    let texts = user.chain(properties.response_topic()).chain(properties.content_type());
+    texts.filter(|_| version == Version::V5).chain([&publish.topic]).any(|text| text.contains(is_disallowed))
+}
+
+/// Whether a retransmission would be refused too, and so would block all later messages.
+fn is_permanent(reason: ReasonCode) -> bool {
+    matches!(
+        reason,
+        ReasonCode::NotAuthorized
+            | ReasonCode::TopicNameInvalid
+            | ReasonCode::PayloadFormatInvalid
+            | ReasonCode::PacketTooLarge
+    )
+}

@@ -1,0 +1,168 @@
+//! Moves messages from a bridge's queue to the [set-aside store](crate::message::set_aside).
+//!
+//! A message is acknowledged to the local session only after its copy is committed. A crash between the two
+//! steps can store it twice, but cannot lose it.
+
+use super::context::Context;
+use super::local::LocalConnection;
+use crate::admin::AdminError;
+use crate::architecture::admin::{Request, Response};
+use crate::base::time::{Duration, Instant};
+use crate::codec::Packet;
+use crate::codec::packet::Publish;
+use crate::event::Event;
+use crate::ids::PacketId;
+use crate::message::set_aside::{self, SetAside};
+use crate::shard::{Op, Verdict};
+use bytestring::ByteString;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+/// The capacity of one bridge's store.
+const MESSAGES_MAX: u64 = 10_000;
+const BYTES_MAX: u64 = 64 << 20;
+
+/// How long a count of the stored messages is used.
+const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The reason why a message is not forwarded.
+#[derive(Clone, Debug)]
+pub(super) struct Cause {
+    pub(super) reason: String,
+    /// Whether the reason is inferred from closed connections. Such a message is never dropped.
+    pub(super) is_inferred: bool,
+    /// The packet that removes the message from the local session.
+    pub(super) acknowledgement: Packet,
+}
+
+#[derive(Debug)]
+struct Entry {
+    id: u64,
+    topic: ByteString,
+    bytes: usize,
+    cause: Cause,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SetAsideWriter {
+    /// The latest messages by packet identifier. The local session retransmits a message whose
+    /// acknowledgement was lost, and the same ID then overwrites the first copy.
+    recent: BTreeMap<PacketId, Entry>,
+    /// The messages to store, and whether each is new.
+    unsubmitted: Vec<(PacketId, Publish, bool)>,
+    /// The uncommitted messages, by the numbers of their requests.
+    submitted: BTreeMap<u64, PacketId>,
+    last_id: u64,
+    /// The stored messages, their size, and the time of the count.
+    usage: Option<(u64, u64, Instant)>,
+}
+
+impl SetAsideWriter {
+    pub(super) fn push(&mut self, packet: PacketId, publish: Publish, cause: Cause) {
+        // The copy keeps the payload's buffer from staying allocated.
+        let (topic, bytes) = (ByteString::from(&*publish.topic), publish.payload.len());
+        self.recent.insert(packet, Entry { id: 0, topic, bytes, cause });
+        self.unsubmitted.push((packet, publish, true));
+    }
+
+    /// Takes `publish` if it is the retransmission of a message that was set aside, and returns it otherwise.
+    pub(super) fn take_retransmission(&mut self, packet: PacketId, publish: Publish) -> Option<Publish> {
+        let is_same = |entry: &Entry| entry.topic == publish.topic && entry.bytes == publish.payload.len();
+        if publish.dup && self.recent.get(&packet).is_some_and(is_same) {
+            self.unsubmitted.push((packet, publish, false));
+            return None;
+        }
+        self.recent.remove(&packet);
+        Some(publish)
+    }
+
+    /// Submits the pushed messages to their shards.
+    pub(super) fn submit(&mut self, bridge: &str, local: &mut LocalConnection, cx: &mut Context<'_>) {
+        for (packet, publish, is_new) in std::mem::take(&mut self.unsubmitted) {
+            let has_space = self.reserve(bridge, publish.payload.len() as u64, cx);
+            let Some(entry) = self.recent.get_mut(&packet) else { continue };
+            if is_new {
+                self.last_id = (self.last_id + 1).max(cx.gateway.wall().as_millis() * 1_000);
+                entry.id = self.last_id;
+            }
+            let stored = SetAside::new(entry.id, publish, entry.cause.reason.clone(), cx.gateway.wall());
+            let request = cx.shared.next_id();
+            self.submitted.insert(request, packet);
+            cx.shared.has_local_work = true;
+            let result = match cx.routing.admin_mut() {
+                Some(_) if !has_space => Err(AdminError::RetainedFull),
+                Some(backend) => {
+                    let message = Rc::new(stored.to_stored(bridge));
+                    let shard = backend.placement().topic_shard(&message.topic);
+                    backend.submit(request, Request::Shard(shard, Op::Report(message)), cx.gateway)
+                }
+                None => Err(AdminError::Unavailable),
+            };
+            if let Err(error) = result {
+                self.on_response(bridge, request, &Err(error), local, cx);
+            }
+        }
+    }
+
+    /// Handles a shard's response, unless it belongs to another request.
+    pub(super) fn on_response(
+        &mut self,
+        bridge: &str,
+        request: u64,
+        response: &Result<Response, AdminError>,
+        local: &mut LocalConnection,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(entry) = self.submitted.remove(&request).and_then(|packet| self.recent.get(&packet)) else {
+            return;
+        };
+        let Cause { reason, is_inferred, acknowledgement } = &entry.cause;
+        let is_full = matches!(
+            response,
+            Ok(Response::Shard(Verdict::RetainedFull)) | Err(AdminError::RetainedFull | AdminError::DiskFull)
+        );
+        let outcome = match response {
+            Ok(Response::Shard(Verdict::Accepted { .. })) => "it is set aside",
+            // Keeping the message queued could fill the disk for ever.
+            _ if is_full && !is_inferred => "there is no space to set it aside",
+            _ => {
+                let problem = if is_full { "there is no space" } else { "its shard is unavailable" };
+                local.refusal.get_or_insert_with(|| {
+                    format!("cannot set a message aside, because {problem}; see `quorate bridges set-aside {bridge}`")
+                });
+                return;
+            }
+        };
+        local.send(acknowledgement);
+        let (topic, reason) = (entry.topic.clone(), format!("{reason}; {outcome}"));
+        cx.dirty_gateway().record(Event::BridgeDropped { bridge: bridge.to_owned(), topic, reason });
+    }
+
+    /// Forgets the requests of a closed local connection, whose messages are retransmitted.
+    pub(super) fn on_local_closed(&mut self) {
+        for (packet, _, is_new) in self.unsubmitted.drain(..) {
+            if is_new {
+                self.recent.remove(&packet);
+            }
+        }
+        self.submitted.clear();
+    }
+
+    /// Counts a further message, unless the store is full. Only this node's replicas can be counted; the
+    /// limits on retained messages bound the rest.
+    fn reserve(&mut self, bridge: &str, bytes: u64, cx: &Context<'_>) -> bool {
+        self.usage.take_if(|(_, _, at)| cx.now >= *at + RECOUNT_INTERVAL);
+        let (messages, total, _) = self.usage.get_or_insert_with(|| {
+            let (filter, states) = (set_aside::filter(bridge), cx.routing.machines());
+            let stored = filter.iter().flat_map(|filter| {
+                states.iter().flat_map(move |state| state.retained_matching(Some(filter)))
+            });
+            stored.fold((0, 0, cx.now), |(messages, total, at), one| (messages + 1, total + one.size(), at))
+        });
+        let has_space = *messages < MESSAGES_MAX && *total < BYTES_MAX;
+        if has_space {
+            (*messages, *total) = (*messages + 1, *total + bytes);
+        }
+        has_space
+    }
+}

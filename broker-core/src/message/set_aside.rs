@@ -1,0 +1,140 @@
+//! The stored form of the outgoing messages that a bridge could not forward.
+//!
+//! Each is wrapped in a retained message on `$set-aside/BRIDGE/ID`, so it is replicated and backed up like any
+//! other. To resend it, an administrator publishes the wrapper on `$set-aside/BRIDGE`, to which only the
+//! bridge's session subscribes. Clients can neither publish nor subscribe below `$set-aside`.
+
+use super::{Message, expires_at};
+use crate::base::format;
+use crate::base::time::WallTime;
+use crate::codec::QoS;
+use crate::codec::packet::{Publish, PublishProperties};
+use crate::topic::name::SET_ASIDE_LEVEL;
+use crate::topic::{TopicFilter, TopicName};
+use bytes::Bytes;
+use bytestring::ByteString;
+use serde::{Deserialize, Serialize};
+
+const VERSION: u8 = 1;
+
+/// The payload of a wrapper. The wrapper itself has the message's QoS, properties and expiry.
+#[derive(Debug, Serialize, Deserialize)]
+struct Contents {
+    topic: ByteString,
+    retain: bool,
+    reason: String,
+    payload: Bytes,
+}
+
+/// A message that a bridge has set aside.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SetAside {
+    /// Identifies the message within its bridge: the time of setting it aside, in microseconds since 1970.
+    pub id: u64,
+    /// Why the message was not forwarded. It may quote the remote broker.
+    pub reason: String,
+    /// The message, with its local topic.
+    pub message: Message,
+}
+
+impl SetAside {
+    /// Unwraps a retained message that matches [`filter`].
+    pub(crate) fn of(wrapper: &Message) -> Option<Self> {
+        let id = wrapper.topic.levels().nth(2)?.parse().ok()?;
+        let Contents { topic, retain, reason, payload } = Contents::decode(&wrapper.payload)?;
+        let topic = TopicName::parse(topic).ok()?;
+        Some(SetAside { id, reason, message: Message { topic, retain, payload, ..wrapper.clone() } })
+    }
+
+    pub(crate) fn new(id: u64, publish: Publish, reason: String, now: WallTime) -> Self {
+        let Publish { topic, payload, qos, retain, mut properties, .. } = publish;
+        let expires_at = expires_at(now, properties.message_expiry_s.take());
+        properties.subscription_ids.clear();
+        let (topic, publisher) = (TopicName::of_parsed(topic), ByteString::new());
+        SetAside {
+            id,
+            reason,
+            message: Message { topic, payload, qos, retain, properties, publisher, expires_at },
+        }
+    }
+
+    /// The retained message that stores this one.
+    pub(crate) fn to_stored(&self, bridge: &str) -> Message {
+        self.wrap(stored_topic(bridge, self.id), true)
+    }
+
+    /// The message that puts this one at the end of the queue of `bridge`, and of no other subscriber.
+    pub(crate) fn to_resent(&self, bridge: &str) -> Message {
+        self.wrap(resend_topic(bridge), false)
+    }
+
+    fn wrap(&self, topic: TopicName, retain: bool) -> Message {
+        let contents = Contents {
+            topic: self.message.topic.text().clone(),
+            retain: self.message.retain,
+            reason: self.reason.clone(),
+            payload: self.message.payload.clone(),
+        };
+        Message { topic, retain, payload: contents.encode(), ..self.message.clone() }.owned()
+    }
+}
+
+impl Contents {
+    fn encode(&self) -> Bytes {
+        format::encode_marked(VERSION, self)
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let (version, value) = format::split_marked(bytes).ok()?;
+        format::exactly(value).filter(|_| version == VERSION)
+    }
+}
+
+/// Replaces a resent wrapper by the message in it. Leaves any other message unchanged.
+pub(crate) fn unwrap_resent(publish: &mut Publish) {
+    if publish.topic.strip_prefix(SET_ASIDE_LEVEL).is_some_and(|rest| rest.starts_with('/'))
+        && let Some(contents) = Contents::decode(&publish.payload)
+    {
+        (publish.topic, publish.retain, publish.payload) =
+            (contents.topic, contents.retain, contents.payload);
+    }
+}
+
+/// The message that deletes a stored one.
+pub(crate) fn deletion(bridge: &str, id: u64) -> Message {
+    Message {
+        topic: stored_topic(bridge, id),
+        payload: Bytes::new(),
+        qos: QoS::AtMostOnce,
+        retain: true,
+        properties: PublishProperties::default(),
+        publisher: ByteString::new(),
+        expires_at: None,
+    }
+}
+
+/// Matches the stored messages of `bridge`, or of all bridges for `"+"`. `None` if the name is invalid.
+pub(crate) fn filter(bridge: &str) -> Option<TopicFilter> {
+    TopicFilter::parse(&format!("{SET_ASIDE_LEVEL}/{bridge}/+").into()).ok()
+}
+
+pub(crate) fn resend_topic(bridge: &str) -> TopicName {
+    TopicName::of_parsed(format!("{SET_ASIDE_LEVEL}/{bridge}").into())
+}
+
+fn stored_topic(bridge: &str, id: u64) -> TopicName {
+    TopicName::of_parsed(format!("{SET_ASIDE_LEVEL}/{bridge}/{id}").into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Contents;
+
+    #[test]
+    fn encoding_is_stable() {
+        let contents = Contents { topic: "a".into(), retain: true, reason: "r".into(), payload: "p".into() };
+        let bytes = contents.encode();
+        assert!(bytes.ends_with(b"\x01\x01a\x01\x01r\x01p"), "{bytes:?}");
+        assert_eq!(Contents::decode(&bytes).map(|decoded| decoded.encode()), Some(bytes));
+    }
+}

@@ -1,0 +1,277 @@
+//! A remote broker that closes the connection on a message, or never acknowledges it.
+
+use super::{config, connack, publish_qos2, queued, rule, start};
+use crate::testbed::remote::Remote;
+use crate::testbed::{FIVE, SINGLE, Shape, THREE, TICK, Testbed, ack, message, payload, subscription};
+use broker_core::codec::packet::{Disconnect, Publish};
+use broker_core::codec::{Packet, QoS, ReasonCode};
+use broker_core::ids::ConnId;
+use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::base::rng::Rng;
+use broker_core::internal::bridge::{BridgeConfig, BridgeState, Protocol};
+use broker_core::time::Duration;
+
+#[derive(Clone, Copy)]
+enum Answer {
+    Accept,
+    Ignore,
+    Close,
+    Disconnect(ReasonCode),
+}
+
+/// A remote broker that answers each message as a test decides.
+#[derive(Default)]
+struct Cloud {
+    remote: Option<Remote>,
+    connections: usize,
+    accepted: Vec<Publish>,
+    /// Cuts the connection in a tick with this probability, in percent.
+    cuts: Option<(Rng, u64)>,
+}
+
+impl Cloud {
+    fn serve(&mut self, bed: &mut Testbed, seconds: u32, mut judge: impl FnMut(&Publish) -> Answer) {
+        for _ in 0..seconds * 10 {
+            bed.advance(TICK);
+            if let Some((remote, _)) = bed.poll_dial() {
+                bed.remote_send(remote, &Packet::ConnAck(connack(true)));
+                (self.remote, self.connections) = (Some(remote), self.connections + 1);
+            }
+            if self.cuts.as_mut().is_some_and(|(rng, percent)| rng.chance(*percent, 100)) {
+                self.remote.take().into_iter().for_each(|remote| bed.remote_close(remote));
+            }
+            while let Some(remote) = self.remote
+                && let Some(packet) = bed.remote_next(remote)
+            {
+                let answer = match packet {
+                    Packet::Publish(publish) => match (judge(&publish), publish.id) {
+                        (Answer::Accept, id) => {
+                            let kind =
+                                if publish.qos == QoS::ExactlyOnce { Packet::PubRec } else { Packet::PubAck };
+                            self.accepted.push(publish);
+                            id.map(|id| kind(ack(id)))
+                        }
+                        (Answer::Ignore, _) => None,
+                        (Answer::Close, _) => {
+                            self.remote = None;
+                            bed.remote_close(remote);
+                            None
+                        }
+                        (Answer::Disconnect(reason), _) => {
+                            self.remote = None;
+                            Some(Packet::Disconnect(Disconnect { reason, properties: Default::default() }))
+                        }
+                    },
+                    Packet::PubRel(release) => Some(Packet::PubComp(release)),
+                    Packet::PingReq => Some(Packet::PingResp),
+                    other => panic!("unexpected {other:?}"),
+                };
+                answer.into_iter().for_each(|answer| bed.remote_send(remote, &answer));
+            }
+        }
+    }
+
+    fn payloads(&self) -> Vec<String> {
+        self.accepted.iter().map(payload).collect()
+    }
+}
+
+fn start_outgoing(shape: Shape, protocol: Protocol) -> (Testbed, ConnId, Cloud) {
+    let backoff_max = Duration::from_secs(2);
+    let config = BridgeConfig { protocol, incoming: Vec::new(), keep_alive_s: 10, backoff_max, ..config() };
+    let (bed, client) = start(shape, config);
+    (bed, client, Cloud::default())
+}
+
+fn refuses_bad(answer: Answer) -> impl Fn(&Publish) -> Answer {
+    move |publish| if publish.payload.starts_with(b"bad") { answer } else { Answer::Accept }
+}
+
+fn set_aside_payloads(bed: &Testbed) -> Vec<String> {
+    let stored = bed.set_aside("central").into_iter();
+    stored.map(|stored| String::from_utf8_lossy(&stored.message.payload).into_owned()).collect()
+}
+
+fn state(bed: &Testbed) -> BridgeState {
+    bed.bridge_statuses().iter().map(|status| status.state).max().expect("a node has the bridge")
+}
+
+#[test]
+fn a_message_that_ends_each_connection_is_set_aside_and_can_be_resent() {
+    for (shape, protocol, answer) in [
+        (SINGLE, Protocol::V311, Answer::Close),
+        (SINGLE, Protocol::V5, Answer::Disconnect(ReasonCode::PacketTooLarge)),
+        (FIVE, Protocol::V311, Answer::Close),
+    ] {
+        let (mut bed, client, mut cloud) = start_outgoing(shape, protocol);
+        let large = format!("bad{}", "x".repeat(100));
+        bed.publish(client, Publish { retain: true, ..message("out/a", &large) });
+        ["1", "2"].into_iter().for_each(|text| bed.publish(client, message("out/a", text)));
+        cloud.serve(&mut bed, 16, refuses_bad(answer));
+        assert_eq!(cloud.payloads(), ["1", "2"]);
+        assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![large.clone()], 0));
+        assert_eq!(state(&bed), BridgeState::Connected);
+
+        bed.restart();
+        let [stored] = &bed.set_aside("central")[..] else { panic!("expected one message") };
+        let (bridge, id) = ("central".to_owned(), stored.id);
+        let resend = Command::ResendSetAside { bridge: bridge.clone(), message: Box::new(stored.clone()) };
+        assert_eq!(bed.execute(resend), Ok(Outcome::Published { matched: true }));
+        bed.execute(Command::DiscardSetAside { bridge, id }).expect("the cluster is available");
+        let mut cloud = Cloud::default();
+        cloud.serve(&mut bed, 20, |_| Answer::Accept);
+        let [resent] = &cloud.accepted[..] else { panic!("expected one message: {:?}", cloud.accepted) };
+        assert_eq!((&*resent.topic, payload(resent), resent.retain), ("site/out/a", large, true));
+        assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 0));
+    }
+}
+
+#[test]
+fn a_suspect_that_blocks_nothing_stays_queued_and_qos0_still_flows() {
+    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+    bed.publish(client, message("out/a", "bad"));
+    cloud.serve(&mut bed, 20, refuses_bad(Answer::Close));
+    for _ in 0..10 {
+        bed.send(client, Packet::Publish(message("out/b", "volatile")));
+        cloud.serve(&mut bed, 1, refuses_bad(Answer::Close));
+        assert!(state(&bed) < BridgeState::Connected);
+    }
+    assert!(!cloud.accepted.is_empty());
+    assert_eq!((bed.set_aside("central"), queued(&bed)), (Vec::new(), 1));
+}
+
+#[test]
+fn a_forbidden_topic_does_not_cost_an_experiment_for_each_message() {
+    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+    for number in 0..150 {
+        let (topic, text) = if number % 50 == 49 { ("out/b", "good") } else { ("out/a", "bad") };
+        bed.publish(client, message(topic, text));
+    }
+    cloud.serve(&mut bed, 40, refuses_bad(Answer::Close));
+    assert_eq!((cloud.accepted.len(), bed.set_aside("central").len(), queued(&bed)), (3, 147, 0));
+    assert!(cloud.connections <= 20, "{} connections", cloud.connections);
+}
+
+#[test]
+fn a_withheld_acknowledgement_degrades_the_bridge_until_the_message_is_set_aside() {
+    let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+    publish_qos2(&mut bed, client, "out/a", "bad");
+    cloud.serve(&mut bed, 20, refuses_bad(Answer::Ignore));
+    for _ in 0..60 {
+        assert!(state(&bed) < BridgeState::Connected);
+        cloud.serve(&mut bed, 1, refuses_bad(Answer::Ignore));
+    }
+    assert!(bed.bridge_statuses()[0].error.as_ref().is_some_and(|error| error.contains("not acknowledge")));
+    bed.publish(client, message("out/b", "good"));
+    cloud.serve(&mut bed, 40, refuses_bad(Answer::Ignore));
+    assert_eq!(
+        (cloud.payloads(), set_aside_payloads(&bed)),
+        (vec!["good".to_owned()], vec!["bad".to_owned()])
+    );
+    assert_eq!((state(&bed), queued(&bed)), (BridgeState::Connected, 0));
+}
+
+#[test]
+fn a_broker_that_refuses_all_messages_for_a_while_gets_them_in_order() {
+    for answer in [Answer::Close, Answer::Ignore] {
+        let (mut bed, client, mut cloud) = start_outgoing(SINGLE, Protocol::V311);
+        let texts: Vec<String> = (10..16).map(|number| number.to_string()).collect();
+        for (index, text) in texts.iter().enumerate() {
+            bed.publish(client, Publish { retain: true, ..message(["out/a", "out/b"][index % 2], text) });
+        }
+        cloud.serve(&mut bed, 200, |_| answer);
+        cloud.serve(&mut bed, 30, |_| Answer::Accept);
+        cloud.accepted.sort_by_key(|publish| publish.topic.clone());
+        assert_eq!(cloud.payloads(), ["10", "12", "14", "11", "13", "15"]);
+        assert_eq!((bed.set_aside("central"), state(&bed)), (Vec::new(), BridgeState::Connected));
+    }
+}
+
+/// The network cuts connections at random times and on random messages, and in a cluster the runner is killed.
+#[test]
+fn only_bad_messages_are_set_aside_on_a_flaky_network() {
+    #[expect(clippy::disallowed_methods, reason = "the variable selects only the number of seeds")]
+    let seeds = if std::env::var("QUORATE_CAMPAIGN").as_deref() == Ok("full") { 400 } else { 24 };
+    for seed in 0..seeds {
+        let mut rng = Rng::from_seed(seed);
+        let shape = if seed % 8 == 0 { THREE } else { SINGLE };
+        let (mut bed, client, mut cloud) = start_outgoing(shape, Protocol::V311);
+        let (mut good, mut bad) = (Vec::new(), Vec::new());
+        for number in 0..30 {
+            let is_bad = number < 20 && bad.len() < 2 && rng.chance(1, 20);
+            let text = format!("{}{number:02}", if is_bad { "bad" } else { "ok-" });
+            let topic = if is_bad { format!("out/x{number}") } else { format!("out/{}", rng.below(3)) };
+            bed.publish(client, message(&topic, &text));
+            if is_bad { bad.push(text) } else { good.push(text) }
+        }
+        cloud.cuts = Some((rng.fork("cuts"), *rng.pick(&[0, 2, 10, 30])));
+        let percent = *rng.pick(&[0, 10, 30, 50]);
+        let mut flaky = |publish: &Publish| match rng.chance(percent, 100) {
+            true => Answer::Close,
+            false => refuses_bad(Answer::Close)(publish),
+        };
+        cloud.serve(&mut bed, 60, &mut flaky);
+        if let Some(remote) = cloud.remote.take_if(|_| shape.0 > 0) {
+            let disk = bed.kill(remote.node);
+            cloud.serve(&mut bed, 10, &mut flaky);
+            bed.start(remote.node, disk);
+        }
+        cloud.cuts = None;
+        for _ in 0..40 {
+            if good.iter().all(|text| cloud.payloads().contains(text)) {
+                break;
+            }
+            cloud.serve(&mut bed, 10, refuses_bad(Answer::Close));
+        }
+        cloud.serve(&mut bed, 3, refuses_bad(Answer::Close));
+        let (accepted, stored) = (cloud.payloads(), set_aside_payloads(&bed));
+        assert!(stored.iter().all(|text| bad.contains(text)), "seed {seed}: {stored:?} were set aside");
+        assert!(good.iter().all(|text| accepted.contains(text)), "seed {seed}: only {accepted:?} arrived");
+        assert!(stored.len() as u64 + queued(&bed) >= bad.len() as u64, "seed {seed}: a message is lost");
+    }
+}
+
+#[test]
+fn queued_messages_that_no_rule_maps_are_set_aside_and_hidden_from_clients() {
+    let (mut bed, client, mut cloud) = start_outgoing(THREE, Protocol::V5);
+    bed.publish(client, message("out/a", ""));
+    bed.bridges[0].outgoing = vec![rule("new/#", "", "")];
+    bed.restart();
+    cloud.serve(&mut bed, 20, |_| Answer::Accept);
+    assert_eq!((set_aside_payloads(&bed), queued(&bed)), (vec![String::new()], 0));
+
+    let client = bed.connect("client", true);
+    for filter in ["$set-aside/#", "$share/g/$set-aside/+/+"] {
+        bed.send(client, subscription(filter));
+        assert!(
+            matches!(bed.next(client), Some(Packet::SubAck(ack)) if ack.reasons == [ReasonCode::NotAuthorized])
+        );
+    }
+    bed.send(client, super::qos2("$set-aside/central", "forged"));
+    assert!(matches!(bed.next(client), Some(Packet::PubRec(ack)) if ack.reason == ReasonCode::NotAuthorized));
+
+    let file = bed.backup();
+    let mut restored = Testbed::new(SINGLE);
+    restored.restore(&file).expect("the backup is valid");
+    assert_eq!(restored.set_aside("central"), bed.set_aside("central"));
+}
+
+#[test]
+fn without_space_only_a_message_with_a_stated_refusal_is_dropped() {
+    let mut bed = Testbed::stopped(SINGLE);
+    bed.limits.retained_bytes_max = 10;
+    bed.bridges.push(BridgeConfig { incoming: Vec::new(), ..config() });
+    let (mut bed, mut cloud) = (bed.started(), Cloud::default());
+    let client = bed.connect("client", false);
+    for (topic, text) in [("out/\n", "malformed"), ("out/a", "bad"), ("out/b", "good")] {
+        bed.publish(client, message(topic, text));
+    }
+    cloud.serve(&mut bed, 30, refuses_bad(Answer::Close));
+    assert_eq!((bed.set_aside("central"), state(&bed) < BridgeState::Connected), (Vec::new(), true));
+    assert!(cloud.payloads().iter().all(|text| text == "good") && !cloud.accepted.is_empty());
+    bed.limits.retained_bytes_max = 1_000;
+    bed.restart();
+    let mut cloud = Cloud::default();
+    cloud.serve(&mut bed, 10, |_| Answer::Accept);
+    assert_eq!(cloud.payloads(), ["bad"]);
+}

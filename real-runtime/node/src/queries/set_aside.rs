@@ -1,0 +1,94 @@
+//! Lists, resends and discards the set-aside messages in the shards that one member leads.
+
+use super::page::{Pager, PartialPage};
+use super::payload::Reveal;
+use crate::node::Node;
+use crate::node::member_calls::ShardRead;
+use crate::production::ProductionNode;
+use broker_core::ids::ShardId;
+use broker_core::internal::admin::browse::Browser;
+use broker_core::internal::admin::{Command, Outcome};
+use broker_core::internal::bridge::SetAside;
+use futures_util::future::join_all;
+use quorate_common::admin_types::v1::bridges::{SetAsideMessage, SetAsideRemoved, SetAsideSelection};
+use serde::{Deserialize, Serialize};
+
+/// The number of messages that one call removes. It bounds the duration of the call.
+const REMOVED_MAX: usize = 250;
+
+/// Lists the member's share of a page, oldest first.
+#[derive(Serialize, Deserialize)]
+pub struct ListSetAside {
+    pub bridge: String,
+    pub reveal: Reveal,
+    pub pager: Pager<u64>,
+}
+
+impl ShardRead for ListSetAside {
+    const NAME: &'static str = "set_aside.list";
+    type Output = PartialPage<SetAsideMessage>;
+}
+
+impl ListSetAside {
+    pub fn run(self, browser: &Browser<'_>) -> PartialPage<SetAsideMessage> {
+        self.pager.partial(browser.set_aside(&self.bridge), |stored| stored.id).map(|stored| {
+            SetAsideMessage {
+                id: stored.id,
+                message: self.reveal.apply(&stored.message),
+                reason: stored.reason,
+            }
+        })
+    }
+}
+
+/// Removes the oldest selected messages, after queueing them again if `resends` is set.
+#[derive(Serialize, Deserialize)]
+pub struct RemoveSetAside {
+    pub selection: SetAsideSelection,
+    pub resends: bool,
+}
+
+impl ShardRead for RemoveSetAside {
+    const NAME: &'static str = "set_aside.remove";
+    type Output = Result<SetAsideRemoved, String>;
+}
+
+impl RemoveSetAside {
+    pub async fn run(
+        self,
+        node: ProductionNode,
+    ) -> Result<(Vec<ShardId>, <Self as ShardRead>::Output), String> {
+        let SetAsideSelection { bridge, id, id_max } = &self.selection;
+        let (shards, mut selected): (_, Vec<SetAside>) = {
+            let node = node.borrow();
+            let browser = node.browse().map_err(|error| error.to_string())?;
+            let is_selected = |stored: &SetAside| {
+                id.is_none_or(|id| stored.id == id) && id_max.is_none_or(|id_max| stored.id <= id_max)
+            };
+            (browser.led_shards().collect(), browser.set_aside(bridge).filter(is_selected).collect())
+        };
+        selected.sort_unstable_by_key(|stored| stored.id);
+        let remaining = selected.len().saturating_sub(REMOVED_MAX) as u64;
+        selected.truncate(REMOVED_MAX);
+        let results = join_all(selected.into_iter().map(|stored| self.remove(&node, stored))).await;
+        let messages = results.len() as u64;
+        let result = results.into_iter().collect::<Result<(), String>>();
+        Ok((shards, result.map(|()| SetAsideRemoved { messages, remaining })))
+    }
+
+    /// The copy is deleted last, so a failure can repeat the message but cannot lose it.
+    async fn remove(&self, node: &ProductionNode, stored: SetAside) -> Result<(), String> {
+        let execute =
+            async |command| Node::execute_command(node, command).await.map_err(|error| error.to_string());
+        let (bridge, id) = (self.selection.bridge.clone(), stored.id);
+        if self.resends {
+            let command = Command::ResendSetAside { bridge: bridge.clone(), message: Box::new(stored) };
+            if execute(command).await? != (Outcome::Published { matched: true }) {
+                return Err(
+                    "the bridge has no queue; start it with an `out` filter, and try again".to_owned()
+                );
+            }
+        }
+        execute(Command::DiscardSetAside { bridge, id }).await.map(drop)
+    }
+}
