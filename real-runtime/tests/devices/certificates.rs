@@ -1,7 +1,7 @@
 //! Certificates and TLS clients of OpenSSL, and the certificates of `quorate certs`.
 
 use super::{Site, is_installed, skip, succeed};
-use crate::support::{Running, run};
+use crate::support::{Running, free_address, run};
 use std::fs::{self, File};
 use std::net::SocketAddr;
 use std::process::Command;
@@ -193,6 +193,52 @@ fn ca_file_trusts_neither_devices_nor_expired_cas_nor_what_they_issued() {
             let openssl = run(&mut site.openssl("verify -CAfile bundle.crt device.crt")).stdout;
             assert_eq!(openssl.contains("device.crt: OK"), is_admitted, "OpenSSL: {issuer} {version}");
         }
+    }
+}
+
+#[test]
+fn path_length_of_a_root_binds_devices_bridges_and_members() {
+    const CAUSE: &str = "allows fewer intermediate CAs below it";
+    let Some(site) = is_installed("openssl").then(Site::new) else { return };
+    // This CA allows no intermediate CAs.
+    succeed(&mut site.quorate("certs . broker"));
+    site.write("extensions", "basicConstraints = CA:true");
+    site.issue("branch", EC, &format!("{BY_CA} -extfile extensions"));
+    site.write("extensions", "subjectAltName = IP:127.0.0.1");
+    site.issue("below", EC, "-CA branch.crt -CAkey branch.key -extfile extensions");
+    let read = |name| fs::read_to_string(site.path(name)).expect("issued");
+    site.write("bundle.crt", &(read("ca.crt") + &read("branch.crt")));
+    for (ca, is_admitted) in [("branch.crt", true), ("bundle.crt", false)] {
+        let (mut node, address) = site.serve_tls(&format!("{TLS}client_ca = '{ca}'"));
+        assert_eq!(site.logs_in(address, "below", ""), is_admitted, "{ca}");
+        if !is_admitted {
+            node.log_line(CAUSE);
+        }
+        node.kill();
+
+        let below = TLS.replace("broker", "below");
+        let ((_central, address), file, other) = (site.serve_tls(&below), site.path(ca), Site::new());
+        let (mut node, _) = other.serve(&format!(
+            "[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['#']\nca = {file:?}"
+        ));
+        node.log_line(if is_admitted { "the bridge is connected" } else { CAUSE });
+
+        site.write("secret", "0123456789abcdef0123456789abcdef");
+        let own = free_address();
+        site.write(
+            "member.toml",
+            &format!(
+                "listen = ['127.0.0.1:0']\ndata = 'member'\n{below}[cluster]\nname = 'lab'\nnode = 1\n\
+                 listen = '{own}'\nsecret_file = 'secret'\nca = '{ca}'\n\
+                 members = [{{ node = 1, address = '{own}' }}]"
+            ),
+        );
+        let checked = run(&mut site.quorate("check member.toml"));
+        assert_eq!(
+            (checked.status.success(), checked.stderr.contains(CAUSE)),
+            (is_admitted, !is_admitted),
+            "{checked:?}"
+        );
     }
 }
 

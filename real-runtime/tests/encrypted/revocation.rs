@@ -4,8 +4,8 @@
 use super::{Stream, certify, client_config, encrypt, encrypt_with, lab, serve};
 use crate::support::{Client, Running, free_address, quorate, run};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod,
-    KeyPair, RevokedCertParams, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
+    IsCa, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
 };
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, DEFAULT_VERSIONS, HandshakeKind};
@@ -59,6 +59,19 @@ fn issue(folder: &Path, ca: &str, name: &str, serial: u64, adjust: impl FnOnce(&
     let key = KeyPair::generate().expect("a key");
     write(folder, &format!("{name}.crt"), params.signed_by(&key, &issuer(folder, ca)).expect("signed").pem());
     write(folder, &format!("{name}.key"), key.serialize_pem());
+}
+
+/// Replaces `ca.crt` with an unconstrained certificate for the same name and key. `adjust` can change its
+/// parameters.
+fn renew_ca(folder: &Path, adjust: impl FnOnce(&mut CertificateParams)) {
+    let (_, pem) = x509_parser::pem::parse_x509_pem(read(folder, "ca.crt").as_bytes()).expect("PEM");
+    let old = pem.parse_x509().expect("a certificate");
+    let name = old.subject().iter_common_name().next().expect("a name").as_str().expect("text");
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    adjust(&mut params);
+    write(folder, "ca.crt", params.self_signed(issuer(folder, "ca").key()).expect("signed").pem());
 }
 
 /// A CRL that revokes `serial` and whose `nextUpdate` is in the past.
@@ -172,6 +185,21 @@ fn a_reload_disconnects_clients_of_a_removed_authority() {
 }
 
 #[test]
+fn a_reload_applies_the_limits_of_a_renewed_authority() {
+    let folder = lab("");
+    let folder = folder.path();
+    let mut broker = Running::start(&mut serve(folder));
+    let address = broker.address_of("mqtts");
+    let (mut lamp, _) = Client::over(encrypt(folder, address, Some("lamp")), "lamp", true, None);
+    renew_ca(folder, |_| {});
+    reload(&mut broker);
+    lamp.ping();
+    renew_ca(folder, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    broker.hang_up();
+    broker.log_line("closing a connection whose certificate is no longer accepted");
+}
+
+#[test]
 fn a_revoked_key_gets_no_new_certificate() {
     let folder = lab("");
     let folder = folder.path();
@@ -196,6 +224,8 @@ fn a_revoked_key_gets_no_new_certificate() {
 fn crl_applies_from_every_file_and_invalid_crl_is_reported() {
     let folder = lab("");
     let folder = folder.path();
+    // The CA of `quorate certs` allows no intermediate CAs.
+    renew_ca(folder, |_| {});
     let ca = issuer(folder, "ca");
     let pem = |serial| crl(&ca, serial).pem().expect("PEM");
     let users = ["first", "second", "chain", "key", "beside", "kept"];

@@ -5,15 +5,14 @@ use broker_core::ids::NodeId;
 use quorate_common::address::Host;
 use quorate_common::config::Config;
 use quorate_common::text_file;
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::ring;
+use quorate_node::transport::tls::trust;
+use rustls::client::verify_server_name;
 use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, Error, RootCertStore};
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, Error};
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -50,12 +49,13 @@ impl std::error::Error for MemberCertificateError {}
 pub(super) fn verify(config: &Config) -> Result<(), MemberCertificateError> {
     let Some((tls, cluster)) = config.tls.as_ref().zip(config.cluster.as_ref()) else { return Ok(()) };
     let Some(ca) = &cluster.ca else { return Ok(()) };
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(certificates(ca)?);
+    let chain = certificates(&tls.certificate)?;
+    let verdict = trust::member_verdict(&chain, ca)
+        .map_err(|error| MemberCertificateError::Read { path: ca.clone(), source: error.into() })?;
     // A joining node's configuration does not list its own address. `host` is then `None`, and the
     // certificate's host name is not checked.
     let host = cluster.member_addresses().get(&NodeId(cluster.node)).map(|address| address.host());
-    verify_chain(&certificates(&tls.certificate)?, roots, host.as_ref()).map_err(|source| {
+    verdict.and_then(|()| host.map_or(Ok(()), |host| verify_host(&chain, &host))).map_err(|source| {
         MemberCertificateError::Rejected { certificate: tls.certificate.clone(), ca: ca.clone(), source }
     })
 }
@@ -69,24 +69,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, MemberCerti
         .map_err(|error| cannot_read(error.into()))
 }
 
-fn verify_chain(
-    chain: &[CertificateDer<'_>],
-    roots: RootCertStore,
-    host: Option<&Host>,
-) -> Result<(), Error> {
-    #[expect(deprecated, reason = "members use this provider for their links")]
-    let provider = Arc::new(ring::default_provider());
-    let (own, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
-    let (parsed, now) = (ParsedCertificate::try_from(own)?, UnixTime::now());
-    let algorithms = provider.signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots, intermediates, now, algorithms)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    verifier.map_err(|error| Error::General(error.to_string()))?.verify_client_cert(
-        own,
-        intermediates,
-        now,
-    )?;
-    let Some(host) = host else { return Ok(()) };
+fn verify_host(chain: &[CertificateDer<'_>], host: &Host) -> Result<(), Error> {
+    let parsed = ParsedCertificate::try_from(chain.first().ok_or(Error::NoCertificatesPresented)?)?;
     let name = ServerName::try_from(host.to_string().trim_end_matches('.').to_owned());
     verify_server_name(&parsed, &name.map_err(|error| Error::General(error.to_string()))?)
 }
@@ -108,6 +92,7 @@ fn explain(error: &Error, ca: &Path) -> String {
         CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
             format!("{error}; issue a certificate for this node's address in `cluster.members` with `quorate certs`")
         }
+        CertificateError::Other(_) => trust::describe(error),
         _ => format!("{error}; check this host's clock, or issue a new certificate with `quorate certs`"),
     }
 }

@@ -1,40 +1,42 @@
-//! The CAs that a file makes trusted.
+//! The CAs that a file, or the operating system, makes trusted.
 //!
-//! rustls trusts each root without checking its validity or its issuer, but a CA file may also hold
-//! intermediate CAs and device certificates. This module applies those checks.
+//! A CA file may hold roots, intermediate CAs and, by mistake, device certificates. This module finds out
+//! which of them have issued which, so that the limits of a CA also bind the CAs below it in the file.
 
-use super::certificate;
 use super::crl::Revocations;
 use super::error::{InvalidCertificate, TlsConfigError};
-use super::pem::certificates;
-use rustls::RootCertStore;
-use rustls::pki_types::UnixTime;
-use std::ops::RangeInclusive;
+use super::issuer::{self, CanonicalName};
+use super::{certificate, pem};
+use rustls::pki_types::{CertificateDer, TrustAnchor};
 use std::path::Path;
-use std::sync::Arc;
 use x509_parser::certificate::X509Certificate;
+use x509_parser::error::X509Error;
 use x509_parser::x509::X509Version;
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(super) struct TrustAnchors {
-    pub(super) roots: Arc<RootCertStore>,
-    /// One for each of the `roots`.
-    cas: Vec<Ca>,
+    /// The names and keys of the trusted CAs, without their constraints, which only `path` applies.
+    pub(super) anchors: Vec<TrustAnchor<'static>>,
+    /// One for each of the `anchors`, followed by the file's other certificates.
+    pub(super) cas: Vec<Ca>,
 }
 
-#[derive(Debug)]
-struct Ca {
-    /// In seconds since the Unix epoch.
-    validity: RangeInclusive<i64>,
-    /// The indexes of the CAs that have issued this one. Empty for a root, and if the file lacks the issuer.
-    issuers: Vec<usize>,
+#[derive(Debug, PartialEq)]
+pub(super) struct Ca {
+    pub(super) der: CertificateDer<'static>,
+    pub(super) subject: CanonicalName,
+    /// The indexes of the trusted CAs that have issued this one. `None` if a path ends here: at a root, or
+    /// because no certificate in the file has the issuer's name.
+    pub(super) issuers: Option<Vec<usize>>,
 }
+
+type Parsed<'a> = (&'a CertificateDer<'static>, X509Certificate<'a>);
 
 impl TrustAnchors {
     /// Loads the CA certificates in the file at `path`, except those that are revoked or are no CA, and those
     /// that such a certificate has issued, directly or indirectly.
     pub(super) fn load(path: &Path, revocations: &Revocations) -> Result<Self, TlsConfigError> {
-        let certificates = certificates(path)?;
+        let certificates = pem::certificates(path)?;
         let mut trusted = Vec::new();
         for der in &certificates {
             let unreadable =
@@ -44,9 +46,7 @@ impl TrustAnchors {
             }
             trusted.push((der, certificate::parse(der).map_err(unreadable)?));
         }
-        // Version 1 has no CA flag. As in OpenSSL, only a self-signed one is a CA.
-        let is_device = |ca: &X509Certificate<'_>| ca.version() == X509Version::V1 && !is_self_signed(ca);
-        let mut excluded: Vec<_> = trusted.extract_if(.., |(_, ca)| is_device(ca)).collect();
+        let mut excluded: Vec<_> = trusted.extract_if(.., |(_, ca)| !is_ca(ca)).collect();
         if trusted.is_empty() {
             return Err(TlsConfigError::NotCa(path.to_owned()));
         }
@@ -58,55 +58,66 @@ impl TrustAnchors {
             );
         }
         excluded.extend(trusted.extract_if(.., |(_, ca)| revocations.has(ca)));
-        while let Some((_, issuer)) = excluded.pop() {
-            excluded.extend(trusted.extract_if(.., |(_, ca)| has_issued(&issuer, ca)));
+        let mut next = 0;
+        while let Some((_, above)) = excluded.get(next) {
+            let issued: Vec<_> = trusted.extract_if(.., |(_, ca)| issuer::has_signed(above, ca)).collect();
+            excluded.extend(issued);
+            next += 1;
         }
         if trusted.is_empty() {
             return Err(TlsConfigError::AllCasRevoked(path.to_owned()));
         }
-        let (mut roots, mut cas) = (RootCertStore::empty(), Vec::new());
-        for (der, ca) in &trusted {
-            roots
-                .add((*der).clone())
-                .map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
-            let is_root = is_self_signed(ca);
-            cas.push(Ca {
-                validity: ca.validity().not_before.timestamp()..=ca.validity().not_after.timestamp(),
-                issuers: (0..trusted.len())
-                    .filter(|index| !is_root && has_issued(&trusted[*index].1, ca))
-                    .collect(),
-            });
+        let anchors = Self::link(&trusted, &excluded)
+            .map_err(|error| TlsConfigError::UnusableCa(path.to_owned(), error.into()))?;
+        for ((_, parsed), ca) in trusted.iter().zip(&anchors.cas) {
+            if ca.issuers.as_ref().is_some_and(Vec::is_empty) {
+                tracing::warn!(
+                    name: "ca_not_verified", target: "tls",
+                    file = %path.display(), subject = %parsed.subject().to_string().escape_debug(),
+                    "this CA admits nobody, because its issuer in the file does not verify it"
+                );
+            }
         }
-        Ok(TrustAnchors { roots: Arc::new(roots), cas })
+        Ok(anchors)
     }
 
-    /// The CAs that are valid at `time`, as is a chain of their issuers in the file. `None` if all are.
-    pub(super) fn subset_at(&self, time: UnixTime) -> Option<RootCertStore> {
-        let time = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
-        if self.cas.iter().all(|ca| ca.validity.contains(&time)) {
-            return None;
-        }
-        let mut is_valid = vec![false; self.cas.len()];
-        while let Some(index) = self.cas.iter().enumerate().position(|(index, ca)| {
-            let has_valid_issuer = ca.issuers.is_empty() || ca.issuers.iter().any(|issuer| is_valid[*issuer]);
-            !is_valid[index] && has_valid_issuer && ca.validity.contains(&time)
-        }) {
-            is_valid[index] = true;
-        }
-        let roots = self.roots.roots.iter().zip(is_valid);
-        Some(roots.filter(|(_, is_valid)| *is_valid).map(|(root, _)| root.clone()).collect())
+    /// Trusts the operating system's `certificates`, except those that cannot be parsed.
+    pub(super) fn of_system(certificates: &[CertificateDer<'static>]) -> Result<Self, TlsConfigError> {
+        let usable = certificates.iter().filter(|der| webpki::anchor_from_trusted_cert(der).is_ok());
+        let trusted: Vec<_> = usable.filter_map(|der| Some((der, certificate::parse(der).ok()?))).collect();
+        Self::link(&trusted, &[]).map_err(TlsConfigError::setup)
+    }
+
+    fn link(trusted: &[Parsed<'_>], excluded: &[Parsed<'_>]) -> Result<Self, webpki::Error> {
+        let all = || trusted.iter().chain(excluded);
+        let subjects: Vec<_> = all().map(|(_, ca)| CanonicalName::of(ca.subject())).collect();
+        let cas = all().zip(&subjects).map(|((der, ca), subject)| {
+            let name = CanonicalName::of(ca.issuer());
+            let continues = !issuer::is_root(ca)
+                && all().zip(&subjects).any(|((other, _), subject)| *subject == name && other != der);
+            let has_issued = |index: &usize| {
+                let above = &trusted[*index].1;
+                subjects[*index] == name && issuer::is_named_by(above, ca) && issuer::has_signed(above, ca)
+            };
+            let issuers = continues.then(|| (0..trusted.len()).filter(has_issued).collect());
+            Ca { der: (*der).clone(), subject: subject.clone(), issuers }
+        });
+        let anchor = |(der, _): &Parsed<'_>| {
+            Ok(TrustAnchor { name_constraints: None, ..webpki::anchor_from_trusted_cert(der)?.to_owned() })
+        };
+        Ok(TrustAnchors {
+            anchors: trusted.iter().map(anchor).collect::<Result<_, _>>()?,
+            cas: cas.collect(),
+        })
     }
 }
 
-fn has_issued(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> bool {
-    subject.issuer().as_raw() == issuer.subject().as_raw()
-        && subject.verify_signature(Some(issuer.public_key())).is_ok()
-}
-
-/// Whether `certificate` names itself as its issuer, and no other key has evidently signed it. The signature
-/// of an old root may use an algorithm that cannot be checked.
-fn is_self_signed(certificate: &X509Certificate<'_>) -> bool {
-    certificate.issuer().as_raw() == certificate.subject().as_raw()
-        && certificate.verify_signature(None)
-            != Err(x509_parser::error::X509Error::SignatureVerificationError)
+/// Whether `certificate` is a CA. Version 1 has no CA flag. As in OpenSSL, only a self-signed one is a CA,
+/// whose signature may use an old algorithm that cannot be checked.
+pub(super) fn is_ca(certificate: &X509Certificate<'_>) -> bool {
+    if certificate.version() != X509Version::V1 {
+        return certificate.is_ca();
+    }
+    issuer::is_root(certificate)
+        && certificate.verify_signature(None) != Err(X509Error::SignatureVerificationError)
 }

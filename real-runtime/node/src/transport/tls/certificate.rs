@@ -33,8 +33,8 @@ pub(crate) fn is_user_name(name: &str) -> bool {
     !name.is_empty() && !name.contains(char::is_control)
 }
 
-/// Decodes an attribute. Older CAs use the two legacy string types for names such as `sensor_7`.
-fn text_of(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+/// Decodes an attribute. Older CAs use legacy string types for names such as `sensor_7`.
+pub(super) fn text_of(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let bytes = attribute.as_slice();
     match attribute.attr_value().tag() {
         // Like OpenSSL, read this type as Latin-1.
@@ -42,6 +42,10 @@ fn text_of(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
         Tag::BmpString => {
             let (units, []) = bytes.as_chunks() else { return None };
             char::decode_utf16(units.iter().copied().map(u16::from_be_bytes)).map(Result::ok).collect()
+        }
+        Tag::UniversalString => {
+            let (units, []) = bytes.as_chunks() else { return None };
+            units.iter().copied().map(u32::from_be_bytes).map(char::from_u32).collect()
         }
         _ => attribute.as_str().ok().map(str::to_owned),
     }

@@ -8,7 +8,8 @@
 //! `openssl ca -gencrl`, and consults only the first CRL of each issuer.
 
 use super::certificate;
-use super::error::TlsConfigError;
+use super::error::{Defect, TlsConfigError};
+use super::issuer::{self, CanonicalName};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use sha2::{Digest as _, Sha256};
@@ -16,18 +17,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{ErrorKind, Read as _};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::error::X509Error;
-use x509_parser::oid_registry::OID_X509_EXT_ISSUER;
+use x509_parser::oid_registry::{self as oids, OID_X509_EXT_ISSUER, Oid};
 use x509_parser::prelude::FromDer as _;
 use x509_parser::revocation_list::CertificateRevocationList;
 use x509_parser::time::ASN1Time;
-use x509_parser::x509::ReasonCode;
+use x509_parser::x509::{ReasonCode, SubjectPublicKeyInfo, X509Name};
 
 /// The size limit of a file that may hold CRLs: about 300,000 entries.
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 /// The longest serial number that RFC 5280 allows.
 const SERIAL_BYTES_MAX: usize = 20;
+/// The number of CA keys for which the check of one CRL's signature is cached.
+const CACHED_KEYS_MAX: usize = 64;
+/// The extensions of a CRL that may be critical. They narrow its scope, and its entries apply all the same.
+const SCOPE_EXTENSIONS: &[Oid<'_>] = &[
+    oids::OID_X509_EXT_ISSUER_DISTRIBUTION_POINT,
+    oids::OID_X509_EXT_DELTA_CRL_INDICATOR,
+    oids::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER,
+];
 
 /// An encoded CRL and the file it was read from.
 #[derive(Debug)]
@@ -36,9 +46,33 @@ pub(crate) struct Crl {
     path: PathBuf,
 }
 
-/// The union of all CRLs: revoked serial numbers by the encoded name of their issuer.
+/// The union of all CRLs. Members compare its serialized form.
 #[derive(Debug, Default, serde::Serialize)]
-pub(crate) struct Revocations(BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>);
+pub(crate) struct Revocations {
+    /// Revoked serial numbers by the encoded name of their issuer.
+    serials: BTreeMap<Vec<u8>, BTreeSet<Vec<u8>>>,
+    #[serde(skip)]
+    lists: BTreeMap<CanonicalName, Vec<CrlSummary>>,
+}
+
+/// The properties of a CRL that are checked against a CA on a peer's path.
+#[derive(Debug)]
+struct CrlSummary {
+    /// The key in [`Revocations::serials`].
+    encoded_issuer: Vec<u8>,
+    authority_key_id: Option<Vec<u8>>,
+    this_update: ASN1Time,
+    has_unsupported_extension: bool,
+    signer: Signer,
+}
+
+#[derive(Debug)]
+enum Signer {
+    /// The `SubjectPublicKeyInfo` of the configured CA that has signed the CRL.
+    Configured(Vec<u8>),
+    /// Only a peer can supply the CA. `is_forged` caches the verdict for each key.
+    Unknown { der: CertificateRevocationListDer<'static>, is_forged: Mutex<BTreeMap<Vec<u8>, bool>> },
+}
 
 impl Crl {
     /// The CRLs in `text`, which is the content of the PEM file at `path`.
@@ -101,11 +135,13 @@ impl Crl {
         &self,
         parsed: &CertificateRevocationList<'_>,
         cas: &[X509Certificate<'_>],
-    ) -> Result<(), TlsConfigError> {
+    ) -> Result<Signer, TlsConfigError> {
         let (file, issuer) = (self.path.display(), parsed.issuer().to_string());
-        let named = cas.iter().filter(|ca| ca.subject().as_raw() == parsed.issuer().as_raw());
-        let results: Vec<_> = named.map(|ca| parsed.verify_signature(ca.public_key())).collect();
-        if !results.iter().any(Result::is_ok) {
+        let name = CanonicalName::of(parsed.issuer());
+        let keys = cas.iter().filter(|ca| CanonicalName::of(ca.subject()) == name).map(|ca| ca.public_key());
+        let results: Vec<_> = keys.map(|key| parsed.verify_signature(key).map(|()| key.raw)).collect();
+        let signer = results.iter().flatten().next().map(|key| Signer::Configured(key.to_vec()));
+        if signer.is_none() {
             if results.contains(&Err(X509Error::SignatureVerificationError)) {
                 return Err(TlsConfigError::CrlSignature(self.path.clone(), issuer));
             }
@@ -122,7 +158,48 @@ impl Crl {
                 %file, issuer, "the revocation list (CRL) is past its next update and still applies; get a newer one"
             );
         }
-        Ok(())
+        Ok(signer.unwrap_or_else(|| Signer::Unknown { der: self.der.clone(), is_forged: Mutex::default() }))
+    }
+}
+
+impl CrlSummary {
+    fn new(parsed: &CertificateRevocationList<'_>, signer: Signer) -> Self {
+        let authority_key =
+            issuer::authority_id(parsed.extensions()).and_then(|id| id.key_identifier.as_ref());
+        let mut of_entries = parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions());
+        let mut of_list = parsed.extensions().iter().filter(|known| !SCOPE_EXTENSIONS.contains(&known.oid));
+        CrlSummary {
+            encoded_issuer: parsed.issuer().as_raw().to_vec(),
+            authority_key_id: authority_key.map(|id| id.0.to_vec()),
+            this_update: parsed.last_update(),
+            has_unsupported_extension: of_list.any(|extension| extension.critical)
+                || of_entries.any(|extension| extension.critical),
+            signer,
+        }
+    }
+
+    /// Whether this CRL, which has the name of `ca`, counts as one of its own. As in OpenSSL, only key
+    /// identifiers tell the CRLs of two CAs with one name apart.
+    fn belongs_to(&self, ca: &X509Certificate<'_>) -> bool {
+        matches!(&self.signer, Signer::Configured(key) if key == ca.public_key().raw)
+            || issuer::agree(self.authority_key_id.as_deref(), issuer::key_id(ca))
+    }
+
+    /// Whether the signature is evidently not that of `key`.
+    fn is_forged(&self, key: &SubjectPublicKeyInfo<'_>) -> bool {
+        let (der, is_forged) = match &self.signer {
+            Signer::Configured(signer) => return signer != key.raw,
+            Signer::Unknown { der, is_forged } => (der, is_forged),
+        };
+        let mut cache = is_forged.lock().unwrap_or_else(PoisonError::into_inner);
+        if cache.len() > CACHED_KEYS_MAX {
+            cache.clear();
+        }
+        *cache.entry(key.raw.to_vec()).or_insert_with(|| {
+            let verified =
+                CertificateRevocationList::from_der(der).map(|(_, list)| list.verify_signature(key));
+            matches!(verified, Err(_) | Ok(Err(X509Error::SignatureVerificationError)))
+        })
     }
 }
 
@@ -137,8 +214,9 @@ impl Revocations {
         let mut revocations = Revocations::default();
         for list in lists {
             let (parsed, file) = (list.parse()?, list.path.display());
-            list.verify(&parsed, &cas)?;
-            let serials = revocations.0.entry(parsed.issuer().as_raw().to_vec()).or_default();
+            let summary = CrlSummary::new(&parsed, list.verify(&parsed, &cas)?);
+            revocations.lists.entry(CanonicalName::of(parsed.issuer())).or_default().push(summary);
+            let serials = revocations.serials.entry(parsed.issuer().as_raw().to_vec()).or_default();
             for entry in parsed.iter_revoked_certificates() {
                 if entry.find_extension(&OID_X509_EXT_ISSUER).is_some() {
                     return Err(TlsConfigError::IndirectCrl(list.path.clone()));
@@ -159,20 +237,48 @@ impl Revocations {
     /// Whether a certificate of `chain` is revoked. A certificate that cannot be parsed counts as
     /// revoked, unless there is no CRL.
     pub(crate) fn has_any(&self, chain: &[CertificateDer<'_>]) -> bool {
-        !self.0.is_empty()
+        !self.serials.is_empty()
             && chain.iter().any(|link| certificate::parse(link).map_or(true, |parsed| self.has(&parsed)))
     }
 
     /// Whether the issuer of `certificate` has revoked its serial number or its key.
     pub(crate) fn has(&self, certificate: &X509Certificate<'_>) -> bool {
-        let issuer = certificate.issuer().as_raw();
-        self.0.get(issuer).is_some_and(|serials| serials.contains(&certificate.serial.to_bytes_be()))
-            || self.has_key(issuer, certificate.public_key().raw)
+        let serials = [certificate.serial.to_bytes_be(), key_serial(certificate.public_key().raw)];
+        self.lists_named(certificate.issuer()).iter().any(|list| {
+            let revoked = &self.serials[&list.encoded_issuer];
+            serials.iter().any(|serial| revoked.contains(serial))
+        })
     }
 
     /// Whether `issuer` has revoked the key with this `SubjectPublicKeyInfo`.
     pub(crate) fn has_key(&self, issuer: &[u8], public_key: &[u8]) -> bool {
-        self.0.get(issuer).is_some_and(|serials| serials.contains(&key_serial(public_key)))
+        self.serials.get(issuer).is_some_and(|serials| serials.contains(&key_serial(public_key)))
+    }
+
+    /// Fails if `ca` has CRLs that cannot be relied on, so that the status of its certificates is unknown.
+    /// Their dates are compared with the present, even when a reload verifies an earlier handshake.
+    pub(super) fn check_lists_of(&self, ca: &X509Certificate<'_>) -> Result<(), Defect> {
+        let lists = || self.lists_named(ca.subject()).iter().filter(|list| list.belongs_to(ca));
+        if lists().next().is_none() {
+            Ok(())
+        } else if !ca.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.crl_sign())) {
+            Err(Defect::NoCrlSign)
+        } else if lists().any(|list| list.is_forged(ca.public_key())) {
+            Err(Defect::CrlSignature)
+        } else if lists().any(|list| list.has_unsupported_extension) {
+            Err(Defect::CrlExtension)
+        } else if lists().all(|list| list.this_update > ASN1Time::now()) {
+            Err(Defect::CrlNotYetValid)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn lists_named(&self, issuer: &X509Name<'_>) -> &[CrlSummary] {
+        if self.lists.is_empty() {
+            return &[];
+        }
+        self.lists.get(&CanonicalName::of(issuer)).map_or(&[], Vec::as_slice)
     }
 }
 

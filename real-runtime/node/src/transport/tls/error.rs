@@ -1,8 +1,11 @@
-//! The errors of parsing certificates and of loading the TLS configuration.
+//! The errors of parsing and verifying certificates, and of loading the TLS configuration.
 
 use quorate_common::error::Failure;
-use std::io;
+use rustls::{CertificateError, OtherError};
 use std::path::PathBuf;
+use std::sync::Arc;
+use std::{fmt, io};
+use x509_parser::certificate::X509Certificate;
 
 /// The message for an X.509 version 1 certificate, which openssl creates when given no extensions.
 const VERSION_1: &str = "X.509 version 1 is not supported between members; issue a version 3 \
@@ -33,6 +36,96 @@ pub enum InvalidCertificate {
          or contain control characters"
     )]
     InvalidCommonName(String),
+}
+
+/// The reason why a peer's certification path is invalid.
+#[derive(thiserror::Error)]
+pub(super) enum PathError {
+    #[error("it {0}")]
+    EndEntity(Defect),
+    /// Holds the subject of the CA.
+    #[error("the CA {0:?} in its chain {1}")]
+    Ca(String, Defect),
+}
+
+/// What is wrong with one certificate of a path. Each text continues a sentence about that certificate.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+pub(super) enum Defect {
+    #[error("has expired or is not valid yet; renew it, or correct the clock")]
+    NotCurrent,
+    #[error("has a weak key; use RSA with at least 2048 bits, P-256, P-384 or Ed25519")]
+    WeakKey,
+    #[error("is signed with SHA-1; issue it again with SHA-256")]
+    WeakSignature,
+    #[error("has an unsupported extension that cannot be ignored; issue it again without that extension")]
+    UnsupportedExtension,
+    #[error("has a malformed or duplicate extension; issue it again")]
+    InvalidExtension,
+    #[error("is not for TLS clients; issue it again with the extended key usage clientAuth")]
+    NotForClients,
+    #[error("is not for TLS servers; issue it again with the extended key usage serverAuth")]
+    NotForServers,
+    #[error("lacks the key usage digitalSignature; issue it again with that usage")]
+    NoDigitalSignature,
+    #[error("lacks the key usage keyCertSign; issue it again with that usage")]
+    NoCertSign,
+    #[error("is not a CA certificate; use a certificate that a CA has issued")]
+    NotCa,
+    #[error("allows fewer intermediate CAs below it (pathlen); issue the certificate from a higher CA")]
+    PathTooLong,
+    #[error("has name constraints that a certificate below it violates; use a permitted name")]
+    NameNotPermitted,
+    #[error("has the same subject as its issuer; issue it again with another common name")]
+    SubjectOfIssuer,
+    #[error(
+        "names another certificate of its CA in its authority key identifier; configure that certificate, or \
+         issue this one again"
+    )]
+    OtherAuthority,
+    #[error(
+        "does not match its issuer in the CA file, or is signed with an unsupported algorithm; correct or \
+         remove that issuer"
+    )]
+    Unverified,
+    #[error(
+        "is superseded by a certificate with the same subject in the CA file or earlier in the chain; remove \
+         the obsolete one"
+    )]
+    Superseded,
+    #[error("has a revocation list (CRL) but lacks the key usage cRLSign; issue it again with that usage")]
+    NoCrlSign,
+    #[error(
+        "has not signed a revocation list (CRL) with its name; download the list from that CA again, or, if \
+         another CA has the same name, use lists with an authority key identifier"
+    )]
+    CrlSignature,
+    #[error("has a revocation list (CRL) with an unsupported critical extension; get a list without it")]
+    CrlExtension,
+    #[error("has a revocation list (CRL) that is not valid yet; correct the clock of this host or of the CA")]
+    CrlNotYetValid,
+}
+
+impl PathError {
+    /// `depth` is the position of `certificate` in its path: 0 for the peer's own.
+    pub(super) fn new(certificate: &X509Certificate<'_>, depth: usize, defect: Defect) -> Self {
+        match depth {
+            0 => PathError::EndEntity(defect),
+            _ => PathError::Ca(certificate.subject().to_string(), defect),
+        }
+    }
+}
+
+impl fmt::Debug for PathError {
+    /// rustls displays a foreign error in this format.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl From<PathError> for rustls::Error {
+    fn from(error: PathError) -> Self {
+        CertificateError::Other(OtherError(Arc::new(error))).into()
+    }
 }
 
 /// The reason why certificates, keys or certificate revocation lists (CRLs) cannot be loaded. A

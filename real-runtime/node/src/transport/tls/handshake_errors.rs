@@ -1,6 +1,7 @@
 //! Translates TLS handshake errors into actionable log messages.
 
 use super::PeerKind;
+use super::error::PathError;
 use rustls::crypto::CryptoProvider;
 use rustls::{
     AlertDescription, CertificateError, CipherSuite, Error, InvalidMessage, PeerIncompatible,
@@ -173,6 +174,11 @@ pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
             "its key or its CA's key is unsupported, or does not fit the signature algorithm; use RSA, P-256 \
              or P-384 with SHA-256 or SHA-384"
         }
+        CertificateError::InvalidPurpose => {
+            "it, or an intermediate CA, lacks an extended key usage: a client needs clientAuth, and a server \
+             serverAuth"
+        }
+        CertificateError::Other(other) if other.0.is::<PathError>() => return other.0.to_string(),
         CertificateError::Other(other) => match format!("{other:?}") {
             other if other.contains("UnsupportedCertVersion") => {
                 "its chain has an X.509 version 1 certificate, which only a client or a configured CA can \
@@ -182,6 +188,13 @@ pub(super) fn describe_certificate_error(error: &CertificateError) -> String {
                 "it is a CA certificate; issue an end-entity certificate for this name"
             }
             other if other.contains("EndEntityUsedAsCa") => "its issuer is not a CA",
+            other if other.contains("PathLenConstraintViolated") => {
+                "its chain has more intermediate CAs than one of them allows"
+            }
+            other if other.contains("NameConstraintViolation") => {
+                "an intermediate CA has name constraints that it violates, or that apply only if that CA is \
+                 in the CA file"
+            }
             other => return other,
         },
         other => return other.to_string(),

@@ -5,6 +5,7 @@ use super::crl::{Crl, Revocations};
 use super::error::{InvalidCertificate, TlsConfigError};
 use super::peer_certificates::{PeerCertificate, Registry};
 use super::pem::{certificates, certified_key, pem, private_key};
+use super::server_verifier::ServerVerifier;
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, provider};
 use broker_core::internal::base::collect::CollectBTree as _;
@@ -13,7 +14,7 @@ use rustls::client::{ClientConfig, ClientConnection, Resumption};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::{ServerConfig, ServerConnection};
-use rustls::{CertificateError, Error, HandshakeKind, RootCertStore};
+use rustls::{CertificateError, Error, HandshakeKind};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -206,10 +207,12 @@ impl Keys {
         self.peer_certificates.borrow_mut().on_rejection(certificate, disconnect);
     }
 
-    /// Fails if the member that this node has dialled has a revoked certificate.
+    /// Fails if the member that this node has dialled has a revoked key, or if a reload during the handshake
+    /// has revoked its certificate.
     pub(super) fn check_dialled(&self, connection: &ClientConnection) -> io::Result<()> {
         let (files, chain) = (self.files.borrow(), connection.peer_certificates().unwrap_or_default());
-        let checked = files.verifier(PeerKind::Members).and_then(|verifier| verifier.check_revocation(chain));
+        let checked =
+            files.verifier(PeerKind::Members).and_then(|verifier| verifier.paths.check_revocation(chain));
         let checked = checked.and_then(|()| self.check_key(certificate::leaf_fingerprint(chain).as_deref()));
         checked.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
@@ -248,7 +251,8 @@ impl KeyFiles {
         let client_cas = servers.values().filter_map(|(_, tls)| tls.client_ca.as_deref());
         let revocations = Arc::new(revocations(&pairs, &client_cas.chain(member_ca).collect_btree())?);
         let verifier = |path, is_required| {
-            Verifier::new(TrustAnchors::load(path, &revocations)?, revocations.clone(), is_required)
+            TrustAnchors::load(path, &revocations)
+                .map(|cas| Verifier::new(cas, revocations.clone(), is_required))
         };
         let fingerprint = own.and_then(|own| certificate::leaf_fingerprint(&own.chain));
         let mut files = KeyFiles { fingerprint, ..KeyFiles::default() };
@@ -260,15 +264,15 @@ impl KeyFiles {
             let verifier = tls
                 .client_ca
                 .as_deref()
-                .map(|path| verifier(path, login.requires_certificate)?.accepting_version_1());
+                .map(|path| verifier(path, login.requires_certificate).map(Verifier::accepting_version_1));
             let server = pair_of(tls).server_config(verifier.transpose()?)?;
             let uses_common_name = login.authentication.uses_common_name();
             files.clients.insert(*source, Server { uses_common_name, ..server });
         }
         if let Some((own, path)) = own.zip(member_ca) {
             let verifier = verifier(path, true)?;
-            let roots = verifier.anchors.roots.clone();
-            files.members = Some((own.server_config(Some(verifier))?, own.client_config(roots)?));
+            let dialling = verifier.for_dialling();
+            files.members = Some((own.server_config(Some(verifier))?, own.client_config(dialling)?));
         }
         Ok(files)
     }
@@ -323,7 +327,8 @@ impl<'a> CertifiedKeyFiles<'a> {
 
     /// Builds the server configuration. With a verifier, peers can authenticate with a client
     /// certificate.
-    fn server_config(&self, verifier: Option<Arc<Verifier>>) -> Result<Server, TlsConfigError> {
+    fn server_config(&self, verifier: Option<Verifier>) -> Result<Server, TlsConfigError> {
+        let verifier = verifier.map(Arc::new);
         let builder = ServerConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(TlsConfigError::setup)?;
@@ -339,18 +344,17 @@ impl<'a> CertifiedKeyFiles<'a> {
         Ok(Server { config: Arc::new(config), verifier, uses_common_name: false })
     }
 
-    /// Builds the client configuration for dialling members whose certificates chain to
-    /// `trust_anchors`.
-    fn client_config(&self, trust_anchors: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsConfigError> {
+    /// Builds the client configuration for dialling members.
+    fn client_config(&self, verifier: ServerVerifier) -> Result<Arc<ClientConfig>, TlsConfigError> {
         let unusable = |error| TlsConfigError::Certificate(self.paths.0.to_owned(), error);
         if certificate::is_version_1(&self.chain[0]).map_err(unusable)? {
             return Err(unusable(InvalidCertificate::Version1));
         }
-        let mut config = ClientConfig::builder_with_provider(provider())
-            .with_safe_default_protocol_versions()
-            .map_err(TlsConfigError::setup)?
-            .with_root_certificates(trust_anchors)
-            .with_client_cert_resolver(certified_key(&self.chain, self.key.clone_key(), self.paths)?);
+        let mut config = verifier.into_config()?.with_client_cert_resolver(certified_key(
+            &self.chain,
+            self.key.clone_key(),
+            self.paths,
+        )?);
         // A resumed session would skip the verification of the member's certificate.
         config.resumption = Resumption::disabled();
         Ok(Arc::new(config))

@@ -5,11 +5,12 @@
 //! other connection all further reads and writes fail. A link between members needs a connection in
 //! each direction, so ending the accepted connection ends the link.
 
+use super::anchors::TrustAnchors;
 use super::verifier::Verifier;
 use super::{PeerKind, certificate, handshake_errors};
 use futures_util::task::AtomicWaker;
+use rustls::Error;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::{Error, RootCertStore};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -28,8 +29,8 @@ pub(crate) struct PeerCertificate {
     chain: Vec<CertificateDer<'static>>,
     /// The fingerprint of the peer's key.
     pub(super) fingerprint: Option<String>,
-    /// The root certificates against which the chain was verified, at the time `verified_at`.
-    roots: Arc<RootCertStore>,
+    /// The CAs against which the chain was verified, at the time `verified_at`.
+    anchors: Arc<TrustAnchors>,
     verified_at: UnixTime,
     is_rejected: AtomicBool,
     reader: AtomicWaker,
@@ -58,8 +59,8 @@ impl PeerCertificate {
     /// Verifies the chain against reloaded CAs and CRLs. Validity is checked as of the handshake,
     /// because expiry alone does not close an open connection.
     pub(super) fn verify_again(&self, verifier: &Verifier) -> Result<(), Error> {
-        match verifier.anchors.roots.roots == self.roots.roots {
-            true => verifier.check_revocation(&self.chain),
+        match verifier.paths.anchors == self.anchors {
+            true => verifier.paths.check_revocation(&self.chain),
             false => verifier.verify(&self.chain, self.verified_at),
         }
     }
@@ -103,7 +104,7 @@ impl Registry {
             address,
             chain: chain.to_vec(),
             fingerprint,
-            roots: verifier.anchors.roots.clone(),
+            anchors: verifier.paths.anchors.clone(),
             verified_at: UnixTime::now(),
             is_rejected: AtomicBool::new(false),
             reader: AtomicWaker::new(),

@@ -3,10 +3,12 @@
 use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
-use super::provider;
-use rustls::RootCertStore;
-use rustls::client::{ClientConfig, Resumption};
-use rustls::pki_types::CertificateDer;
+use super::handshake_errors;
+use super::path::{PathValidator, Purpose};
+use super::server_verifier::ServerVerifier;
+use rustls::client::Resumption;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::{CertificateError, Error, RootCertStore};
 use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
@@ -16,9 +18,12 @@ use tokio_rustls::TlsConnector;
 /// # Errors
 /// If the system has no usable root certificates.
 pub fn with_system_roots() -> Result<TlsConnector, TlsConfigError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(system_roots()?);
-    config(Arc::new(roots)).map(|config| TlsConnector::from(Arc::new(config)))
+    Ok(TlsConnector::from(Arc::new(system_verifier()?.into_config()?.with_no_client_auth())))
+}
+
+/// A verifier that trusts the system's root certificates.
+pub(super) fn system_verifier() -> Result<ServerVerifier, TlsConfigError> {
+    Ok(ServerVerifier::new(PathValidator::new(TrustAnchors::of_system(&system_roots()?)?, Arc::default())))
 }
 
 /// Loads the system's root certificates.
@@ -39,15 +44,30 @@ pub fn system_roots() -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
 /// # Errors
 /// If the file is unusable.
 pub fn with_ca_file(path: &Path) -> Result<TlsConnector, TlsConfigError> {
-    let mut config = config(TrustAnchors::load(path, &Revocations::default())?.roots)?;
+    let mut config = ServerVerifier::new(paths_to(path)?).into_config()?.with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(TlsConnector::from(Arc::new(config)))
 }
 
-fn config(roots: Arc<RootCertStore>) -> Result<ClientConfig, TlsConfigError> {
-    Ok(ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(TlsConfigError::setup)?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+/// The verdict of a member with the CA file `ca` on `chain`, in both directions of a link. Neither the host
+/// name nor revocation is checked.
+///
+/// # Errors
+/// If the file is unusable.
+#[doc(hidden)]
+pub fn member_verdict(chain: &[CertificateDer<'_>], ca: &Path) -> Result<Result<(), Error>, TlsConfigError> {
+    let paths = paths_to(ca)?;
+    let Some((own, sent)) = chain.split_first() else { return Ok(Err(Error::NoCertificatesPresented)) };
+    let verify = |purpose| paths.verify(own, sent, purpose, UnixTime::now());
+    Ok(verify(Purpose::Server).and_then(|()| verify(Purpose::Client)))
+}
+
+/// Describes why a certificate was rejected.
+#[doc(hidden)]
+pub fn describe(error: &CertificateError) -> String {
+    handshake_errors::describe_certificate_error(error)
+}
+
+fn paths_to(ca: &Path) -> Result<PathValidator, TlsConfigError> {
+    Ok(PathValidator::new(TrustAnchors::load(ca, &Revocations::default())?, Arc::default()))
 }

@@ -3,14 +3,16 @@
 //!
 //! A version 1 certificate equals a version 3 certificate without extensions, except that it has no
 //! version field. rustls accepts the latter. So [`as_version_3`] inserts the field, and the algorithms
-//! of [`provider`] remove it again to check the issuer's signature. All of path validation stays with
-//! rustls. Without extensions, such a certificate can never act as an intermediate CA.
+//! of [`provider`] remove it again to check the issuer's signature. Path validation is the same as for
+//! version 3. Without extensions, such a certificate can never act as an intermediate CA.
 
 use super::certificate;
-use rustls::crypto::CryptoProvider;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{self, CryptoProvider};
 use rustls::pki_types::{
     AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm,
 };
+use rustls::{DigitallySignedStruct, Error};
 use std::sync::{Arc, LazyLock};
 use x509_parser::asn1_rs::{FromDer as _, Sequence, ToDer as _};
 
@@ -38,6 +40,38 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
     let mut provider = Arc::unwrap_or_clone(super::provider());
     provider.signature_verification_algorithms.all = &REFERENCES;
     Arc::new(provider)
+}
+
+/// Verifies a TLS 1.2 handshake signature, for a certificate of version 1 or 3.
+pub(super) fn verify_tls12_signature(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let (relabelled, algorithms) =
+        (as_version_3(certificate), super::provider().signature_verification_algorithms);
+    crypto::verify_tls12_signature(
+        message,
+        relabelled.as_ref().unwrap_or(certificate),
+        signature,
+        &algorithms,
+    )
+}
+
+/// Verifies a TLS 1.3 handshake signature, for a certificate of version 1 or 3.
+pub(super) fn verify_tls13_signature(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let (relabelled, algorithms) =
+        (as_version_3(certificate), super::provider().signature_verification_algorithms);
+    crypto::verify_tls13_signature(
+        message,
+        relabelled.as_ref().unwrap_or(certificate),
+        signature,
+        &algorithms,
+    )
 }
 
 /// Accepts a signature over a `TBSCertificate` with or without its version field.
