@@ -9,6 +9,8 @@ pub(crate) mod bridge;
 pub mod certificate;
 mod connect;
 pub(crate) mod crl;
+#[cfg(test)]
+mod differential;
 mod error;
 mod handshake_errors;
 mod issuer;
