@@ -196,9 +196,9 @@ impl CrlSummary {
             cache.clear();
         }
         *cache.entry(key.raw.to_vec()).or_insert_with(|| {
-            let verified =
-                CertificateRevocationList::from_der(der).map(|(_, list)| list.verify_signature(key));
-            matches!(verified, Err(_) | Ok(Err(X509Error::SignatureVerificationError)))
+            let Ok((_, list)) = CertificateRevocationList::from_der(der) else { return true };
+            !issuer::fits(key, &list.signature_algorithm)
+                || list.verify_signature(key) == Err(X509Error::SignatureVerificationError)
         })
     }
 }

@@ -3,7 +3,9 @@
 use super::certificate;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{AuthorityKeyIdentifier, GeneralName, ParsedExtension, X509Extension};
-use x509_parser::x509::{AlgorithmIdentifier, AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
+use x509_parser::x509::{
+    AlgorithmIdentifier, AttributeTypeAndValue, RelativeDistinguishedName, SubjectPublicKeyInfo, X509Name,
+};
 
 /// A distinguished name without regard to string types, ASCII case and redundant spaces (RFC 5280
 /// section 7.1). Each of its components is a sorted list of attribute types and values.
@@ -51,7 +53,7 @@ pub(super) fn is_root(certificate: &X509Certificate<'_>) -> bool {
 /// Whether `subject` names `issuer` as its issuer: by name, key type and authority key identifier.
 pub(super) fn is_named_by(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> bool {
     is_same_name(issuer.subject(), subject.issuer())
-        && agree(key_type(&issuer.public_key().algorithm), key_type(&subject.signature_algorithm))
+        && fits(issuer.public_key(), &subject.signature_algorithm)
         && authority_id(subject.extensions()).is_none_or(|id| {
             let name = id.authority_cert_issuer.iter().flatten().find_map(|name| match name {
                 GeneralName::DirectoryName(name) => Some(name),
@@ -90,6 +92,11 @@ pub(super) fn authority_id<'a, 'b>(
         ParsedExtension::AuthorityKeyIdentifier(id) => Some(id),
         _ => None,
     })
+}
+
+/// Whether `key` may be of the type that makes signatures of `algorithm`.
+pub(super) fn fits(key: &SubjectPublicKeyInfo<'_>, algorithm: &AlgorithmIdentifier<'_>) -> bool {
+    agree(key_type(&key.algorithm), key_type(algorithm))
 }
 
 /// The arc that the identifiers of a key type and its signature algorithms share.
