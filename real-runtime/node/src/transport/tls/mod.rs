@@ -9,11 +9,16 @@ pub(crate) mod bridge;
 pub mod certificate;
 mod connect;
 pub(crate) mod crl;
+#[cfg(test)]
+mod differential;
 mod error;
 mod handshake_errors;
+mod issuer;
 mod keys;
+mod path;
 mod peer_certificates;
 mod pem;
+mod server_verifier;
 pub mod trust;
 mod verifier;
 mod version_1;
