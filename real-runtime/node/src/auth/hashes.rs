@@ -1,12 +1,12 @@
 //! The hash formats supported in a password file: Argon2id and SCRAM-SHA-256, written by `quorate
-//! passwd`, and the two formats written by `mosquitto_passwd`.
+//! passwd`, and the formats written by `mosquitto_passwd`.
 
 use super::argon2_memory::hash_into;
 use super::scram::{METHOD, Verifier};
 use argon2::password_hash::phc::{Output, ParamsString, PasswordHash, Salt};
 use argon2::{Algorithm, Argon2, Params, Version};
 use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use pbkdf2::pbkdf2_hmac;
 use sha2::{Digest as _, Sha512};
 use std::error::Error;
@@ -19,20 +19,17 @@ const DEFAULT_ARGON2_VERSION: u32 = 0x10;
 /// `mosquitto_passwd` uses 101.
 const ROUNDS_MAX: u32 = 10_000_000;
 
+/// The length of the longest [`Salt`] in base64.
+const SALT_CHARS_MAX: usize = Salt::MAX_LENGTH / 3 * 4;
+
 /// The hash of a password.
 pub(super) enum StoredHash {
-    Argon2(Box<PasswordHash>),
+    /// A PHC string. Its salt is separate, because [`Salt`] cannot hold the 64 bytes of mosquitto 2.1.
+    Argon2 { hash: Box<PasswordHash>, salt: Vec<u8> },
     /// `$6$SALT$HASH`: SHA-512 of the password and the salt.
-    Sha512 {
-        salt: Vec<u8>,
-        hash: Vec<u8>,
-    },
+    Sha512 { salt: Vec<u8>, hash: Vec<u8> },
     /// `$7$ROUNDS$SALT$HASH`: PBKDF2 with HMAC-SHA-512.
-    Pbkdf2 {
-        rounds: u32,
-        salt: Vec<u8>,
-        hash: Vec<u8>,
-    },
+    Pbkdf2 { rounds: u32, salt: Vec<u8>, hash: Vec<u8> },
     /// A SCRAM-SHA-256 verifier, written by `quorate passwd --scram`.
     Scram(Verifier),
 }
@@ -63,7 +60,16 @@ impl StoredHash {
     }
 
     fn argon2(text: &str) -> Result<Self, &'static str> {
-        let mut parsed = PasswordHash::new(text).map_err(|_| "the text after ':' is not a password hash")?;
+        const NO_HASH: &str = "the text after ':' is not a password hash";
+        let mut fields: Vec<&str> = text.split('$').collect();
+        let mut long_salt = None;
+        if let [.., salt, _] = &mut fields[..]
+            && salt.len() > SALT_CHARS_MAX
+        {
+            long_salt = Some(STANDARD_NO_PAD.decode(*salt).map_err(|_| NO_HASH)?);
+            *salt = &salt[..SALT_CHARS_MAX];
+        }
+        let mut parsed = PasswordHash::new(&fields.join("$")).map_err(|_| NO_HASH)?;
         if parsed.algorithm.as_str() != "argon2id" || parsed.hash.is_none() {
             return Err("the password hash is neither Argon2id nor a format of mosquitto_passwd");
         }
@@ -71,13 +77,14 @@ impl StoredHash {
         if Version::try_from(version).is_err() {
             return Err("the password hash uses an unknown Argon2 version");
         }
-        Ok(StoredHash::Argon2(Box::new(parsed)))
+        let salt = long_salt.or_else(|| parsed.salt.map(|salt| salt.to_vec())).ok_or(NO_HASH)?;
+        Ok(StoredHash::Argon2 { hash: Box::new(parsed), salt })
     }
 
     /// Whether `password` matches this hash.
     pub(super) fn matches(&self, password: &[u8]) -> bool {
         match self {
-            StoredHash::Argon2(hash) => verify_argon2(hash, password).unwrap_or(false),
+            StoredHash::Argon2 { hash, salt } => verify_argon2(hash, salt, password).unwrap_or(false),
             StoredHash::Sha512 { salt, hash } => {
                 let computed = Sha512::new().chain_update(password).chain_update(salt).finalize();
                 computed.as_slice().ct_eq(hash).into()
@@ -109,8 +116,8 @@ pub(super) fn new_argon2(password: &[u8]) -> Result<PasswordHash, Box<dyn Error>
 
 /// Whether `password` matches `hash`. `None` if the hash is incomplete or its parameters are
 /// invalid or cannot be satisfied.
-fn verify_argon2(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
-    let (salt, expected) = (hash.salt.as_ref()?, hash.hash.as_ref()?.as_bytes());
+fn verify_argon2(hash: &PasswordHash, salt: &[u8], password: &[u8]) -> Option<bool> {
+    let expected = hash.hash.as_ref()?.as_bytes();
     let version = Version::try_from(hash.version?).ok()?;
     let params = Params::try_from(hash).ok()?;
     let argon2 = Argon2::new(Algorithm::Argon2id, version, params);
@@ -121,8 +128,9 @@ fn verify_argon2(hash: &PasswordHash, password: &[u8]) -> Option<bool> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Argon2, StoredHash, new_argon2};
+    use super::{Argon2, STANDARD_NO_PAD, StoredHash, new_argon2};
     use argon2::password_hash::PasswordHasher as _;
+    use base64::Engine as _;
 
     /// Written by `mosquitto_passwd` of mosquitto 2.0 for the password `secret`.
     const BY_MOSQUITTO: [&str; 2] = [
@@ -142,6 +150,19 @@ mod tests {
         for text in BY_MOSQUITTO {
             let hash = StoredHash::parse(text).expect("a hash");
             assert!(hash.matches(b"secret") && !hash.matches(b"Secret") && !hash.matches(b""), "{text}");
+        }
+    }
+
+    #[test]
+    fn argon2_salts_of_any_length_are_used_whole() {
+        let argon2 = Argon2::from(argon2::Params::new(8, 1, 1, Some(64)).expect("valid"));
+        for length in [8, 48, 49, 64] {
+            let (salt, mut hash) = ((0..length).collect::<Vec<u8>>(), [0; 64]);
+            argon2.hash_password_into(b"secret", &salt, &mut hash).expect("a hash");
+            let [salt, hash] = [&salt[..], &hash].map(|bytes| STANDARD_NO_PAD.encode(bytes));
+            let stored =
+                StoredHash::parse(&format!("$argon2id$v=19$m=8,t=1,p=1${salt}${hash}")).expect("valid");
+            assert!(stored.matches(b"secret") && !stored.matches(b"Secret"), "{length}");
         }
     }
 
