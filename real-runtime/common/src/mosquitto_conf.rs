@@ -13,64 +13,94 @@ pub enum Scope {
     Security,
     Listener,
     Bridge,
+    /// Loads, configures or applies a plugin.
+    Plugin,
 }
 
-/// The options of mosquitto 1.4 to 2.x, without their aliases.
-const OPTIONS: [(Scope, &str); 4] = [
+/// The options of mosquitto 1.4 to 2.0, without their aliases.
+const OPTIONS: [(Scope, &str); 5] = [
     (
         Scope::Global,
         "allow_duplicate_messages autosave_interval autosave_on_changes check_retain_source \
-         clientid_prefixes connection_messages enable_control_api global_max_clients \
-         global_max_connections include_dir log_dest log_facility log_timestamp log_timestamp_format \
-         log_type max_inflight_bytes max_inflight_messages max_keepalive max_packet_size \
-         max_queued_bytes max_queued_messages memory_limit message_size_limit per_listener_settings \
-         persistence persistence_file persistence_location persistent_client_expiration pid_file \
-         queue_qos0_messages retain_available retry_interval set_tcp_nodelay store_clean_interval \
-         sys_interval upgrade_outgoing_qos user websockets_headers_size websockets_log_level",
+         clientid_prefixes connection_messages ffdc_output include_dir log_dest log_facility \
+         log_timestamp log_timestamp_format log_type max_inflight_bytes max_inflight_messages \
+         max_keepalive max_log_entries max_packet_size max_queued_bytes max_queued_messages \
+         memory_limit message_size_limit per_listener_settings persistence persistence_file \
+         persistence_location persistent_client_expiration pid_file queue_qos0_messages \
+         retain_available retry_interval set_tcp_nodelay store_clean_interval sys_interval \
+         trace_level trace_output upgrade_outgoing_qos user websockets_headers_size websockets_log_level",
     ),
     (
         Scope::Security,
         "acl_file allow_anonymous allow_zero_length_clientid auth_plugin_deny_special_chars \
-         auto_id_prefix password_file plugin psk_file",
+         auto_id_prefix password_file psk_file",
     ),
     (
         Scope::Listener,
-        "accept_protocol_versions bind_address bind_interface cafile capath certfile ciphers \
-         ciphers_tls1.3 crlfile dhparamfile disable_client_cert_date_checks enable_proxy_protocol \
-         http_dir keyfile listener max_connections max_qos max_topic_alias max_topic_alias_broker \
-         mount_point port protocol proxy_protocol_v2_require_tls psk_hint require_certificate \
-         socket_domain tls_engine tls_engine_kpass_sha1 tls_keyform tls_version \
-         use_identity_as_username use_subject_as_username use_username_as_clientid websockets_origin",
+        "bind_address bind_interface cafile capath certfile ciphers ciphers_tls1.3 crlfile dhparamfile \
+         http_dir keyfile listener max_connections max_qos max_topic_alias mount_point port protocol \
+         psk_hint require_certificate socket_domain tls_engine tls_engine_kpass_sha1 tls_keyform \
+         tls_version use_identity_as_username use_subject_as_username use_username_as_clientid",
     ),
     (
         Scope::Bridge,
         "address bridge_alpn bridge_attempt_unsubscribe bridge_bind_address bridge_cafile \
-         bridge_capath bridge_certfile bridge_ciphers bridge_ciphers_tls1.3 bridge_identity \
-         bridge_insecure bridge_keyfile bridge_max_packet_size bridge_max_topic_alias \
-         bridge_outgoing_retain bridge_protocol_version bridge_psk bridge_receive_maximum \
-         bridge_reload_type bridge_require_ocsp bridge_session_expiry_interval bridge_tcp_keepalive \
-         bridge_tcp_user_timeout bridge_tls_use_os_certs bridge_tls_version cleansession connection \
-         idle_timeout keepalive_interval local_cleansession local_clientid local_password \
-         local_username notification_topic notifications notifications_local_only remote_clientid \
-         remote_password remote_username restart_timeout round_robin start_type threshold topic \
-         try_private",
+         bridge_capath bridge_certfile bridge_identity bridge_insecure bridge_keyfile \
+         bridge_max_packet_size bridge_outgoing_retain bridge_protocol_version bridge_psk \
+         bridge_require_ocsp bridge_tls_version cleansession connection idle_timeout keepalive_interval \
+         local_cleansession local_clientid local_password local_username notification_topic \
+         notifications notifications_local_only remote_clientid remote_password remote_username \
+         restart_timeout round_robin start_type threshold topic try_private",
     ),
+    (Scope::Plugin, "plugin plugin_opt_"),
 ];
 
-/// The current name and the scope of the option `word`, if mosquitto has it.
+/// The options that mosquitto 2.1 has added.
+const OPTIONS_OF_2_1: [(Scope, &str); 4] = [
+    (
+        Scope::Global,
+        "enable_control_api global_max_clients global_max_connections packet_buffer_size \
+         retain_expiry_interval",
+    ),
+    (
+        Scope::Listener,
+        "accept_protocol_versions disable_client_cert_date_checks enable_proxy_protocol \
+         listener_allow_anonymous listener_auto_id_prefix max_topic_alias_broker \
+         proxy_protocol_v2_require_tls websockets_origin",
+    ),
+    (
+        Scope::Bridge,
+        "bridge_ciphers bridge_ciphers_tls1.3 bridge_max_topic_alias bridge_receive_maximum \
+         bridge_reload_type bridge_session_expiry_interval bridge_tcp_keepalive bridge_tcp_user_timeout \
+         bridge_tls_use_os_certs",
+    ),
+    (Scope::Plugin, "global_plugin plugin_load plugin_use"),
+];
+
+/// The current name and the scope of the option `word`, if mosquitto has it. All options of plugins
+/// have the name `plugin_opt_`.
 pub fn option(word: &str) -> Option<(&'static str, Scope)> {
     let word = match word {
         "addresses" => "address",
+        "auth_plugin" => "plugin",
         "clientid" => "remote_clientid",
         "maximum_qos" => "max_qos",
         "password" => "remote_password",
         "retained_persistence" => "persistence",
         "username" => "remote_username",
-        "auth_plugin" | "global_plugin" => "plugin",
-        _ if word.starts_with("auth_opt_") || word.starts_with("plugin_") => "plugin",
+        _ if word.starts_with("auth_opt_") || word.starts_with("plugin_opt_") => "plugin_opt_",
         _ => word,
     };
-    OPTIONS.iter().find_map(|(scope, names)| Some((names.split(' ').find(|name| *name == word)?, *scope)))
+    find(&OPTIONS, word).or_else(|| find(&OPTIONS_OF_2_1, word))
+}
+
+/// Whether mosquitto has the option `name` only since 2.1.
+pub fn needs_2_1(name: &str) -> bool {
+    find(&OPTIONS_OF_2_1, name).is_some()
+}
+
+fn find(options: &[(Scope, &'static str)], word: &str) -> Option<(&'static str, Scope)> {
+    options.iter().find_map(|(scope, names)| Some((names.split(' ').find(|name| *name == word)?, *scope)))
 }
 
 /// The number, first word and remainder of each line that is neither empty nor a comment.

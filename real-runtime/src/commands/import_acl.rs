@@ -29,6 +29,10 @@ const INEFFECTIVE: &str =
 const LITERAL_PLACEHOLDER: &str =
     "mosquitto does not substitute `%c` or `%u` in a `topic` line; spell out the name, or use `pattern`";
 
+/// The difference between mosquitto's versions in a pattern such as `dev-%c/#`.
+pub(super) const PARTIAL_PLACEHOLDER: &str =
+    "has `%c` or `%u` inside a topic level, which mosquitto 2.0 substitutes and 2.1 does not";
+
 /// Defines the subcommand.
 pub(super) fn command() -> Command {
     Command::new("import-acl").about("Convert a mosquitto `acl_file` and print it as [[acl]] rules").arg(
@@ -52,7 +56,11 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the file cannot be read, or has a line that is invalid or cannot be converted.
 pub fn run(path: &Path) -> Result<(), Failure> {
     let text = text_file::read_ignoring_comments(path, FILE_BYTES_MAX).map_err(|error| {
-        Failure::run(format!("cannot read {}: {error}; pass mosquitto's `acl_file`", path.display()))
+        let limit = match error.kind() {
+            std::io::ErrorKind::FileTooLarge => format!(", the limit is {} MiB", FILE_BYTES_MAX >> 20),
+            _ => String::new(),
+        };
+        Failure::run(format!("cannot read {}: {error}{limit}; pass mosquitto's `acl_file`", path.display()))
     })?;
     if mosquitto_conf::is_recognized(&text) {
         return Err(Failure::run(format!("{}: {}", path.display(), mosquitto_conf::ADVICE)));
@@ -144,6 +152,8 @@ pub(super) struct AclFile<'a> {
     rules: Vec<(usize, AclRule)>,
     /// The number of each skipped line, with the reason.
     pub(super) skipped_lines: Vec<(usize, &'static str)>,
+    /// The number and the rule of each `pattern` line with a placeholder inside a level.
+    pub(super) partial_patterns: Vec<(usize, AclRule)>,
 }
 
 impl<'a> AclFile<'a> {
@@ -168,6 +178,12 @@ impl<'a> AclFile<'a> {
         rules.into_iter().map(|(_, rule)| rule).collect()
     }
 
+    /// Removes the grants among `partial_patterns`, in which mosquitto 2.1 substitutes nothing.
+    pub(super) fn remove_partial_grants(&mut self) {
+        self.rules
+            .retain(|(_, rule)| rule.access == AclAccess::Deny || !has_partial_placeholder(&rule.filter));
+    }
+
     fn add(&mut self, line: &'a str, number: usize) -> Result<(), LineError> {
         if line.contains('\r') {
             return Err(LineError::CarriageReturn);
@@ -188,7 +204,13 @@ impl<'a> AclFile<'a> {
             ("topic" | "pattern", value) if split_access(value)?.2.starts_with("$share") => {
                 self.skipped_lines.push((number, INEFFECTIVE));
             }
-            ("pattern", value) if !value.is_empty() => self.rules.push((usize::MAX, rule(None, value)?)),
+            ("pattern", value) if !value.is_empty() => {
+                let rule = rule(None, value)?;
+                if has_partial_placeholder(&rule.filter) {
+                    self.partial_patterns.push((number, rule.clone()));
+                }
+                self.rules.push((usize::MAX, rule));
+            }
             ("topic", value) if !value.is_empty() => self.add_topic(value, number)?,
             _ => return Err(LineError::UnknownKeyword(line.to_owned())),
         }
@@ -199,7 +221,7 @@ impl<'a> AclFile<'a> {
         if let Some(name) = self.user.filter(|name| name.contains(['*', '\0'])) {
             return Err(LineError::WildcardInUser(name.to_owned()));
         }
-        if value.contains("%c") || value.contains("%u") {
+        if has_placeholder(value) {
             if rule(None, value)?.access == AclAccess::Deny {
                 return Err(LineError::PlaceholderInTopic(value.to_owned()));
             }
@@ -232,6 +254,10 @@ impl<'a> AclFile<'a> {
         for (line, reason) in &self.skipped_lines {
             writeln!(out, "\n# Line {line} is left out: {reason}.").expect("writing to a String cannot fail");
         }
+        for (line, _) in &self.partial_patterns {
+            writeln!(out, "\n# Line {line} {PARTIAL_PLACEHOLDER}.\n# Its rule follows 2.0.")
+                .expect("writing to a String cannot fail");
+        }
         if self.rules.is_empty() {
             out.push_str("\n# The file has no rules, so mosquitto refuses everything.\n");
         }
@@ -241,6 +267,15 @@ impl<'a> AclFile<'a> {
         }
         out
     }
+}
+
+pub(super) fn has_placeholder(text: &str) -> bool {
+    text.contains("%c") || text.contains("%u")
+}
+
+/// Whether a level of `filter` has `%c` or `%u` and further text.
+pub(super) fn has_partial_placeholder(filter: &str) -> bool {
+    filter.split('/').any(|level| level.len() > 2 && has_placeholder(level))
 }
 
 /// Parses `[read|write|readwrite|deny] TOPIC`.
@@ -317,6 +352,12 @@ mod tests {
             let file = ["  # ours", " topic #", "topic deny $share/g/a", "topic deny b ", ""].join(end);
             assert_eq!([rights(&file, None, "a"), rights(&file, None, "b")], ["rw", ""], "{end:?}");
         }
+    }
+
+    #[test]
+    fn a_placeholder_inside_a_level_gets_a_comment() {
+        let text = convert("pattern a/%c\npattern dev-%c/#\n").expect("a valid ACL file");
+        assert!(text.contains("# Line 2 has `%c` or `%u` inside") && !text.contains("# Line 1"), "{text}");
     }
 
     #[test]

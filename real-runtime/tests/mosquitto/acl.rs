@@ -133,7 +133,7 @@ fn rules_for_unverified_names_fail_unless_they_equal_the_anonymous_rules() {
 fn remaining_differences_are_reported() {
     let lab = Lab::new("acl_file acl");
     lab.write("acl", "# rules\rpattern d/%c\r");
-    assert_has(&lab.import(), &["acl has CR line endings", "its will topic", "identifier contains `/`"]);
+    assert_has(&lab.assert_widens("acl has CR line endings"), &["its will topic", "identifier contains `/`"]);
 }
 
 #[derive(Debug, PartialEq)]

@@ -32,6 +32,13 @@ fn other_commands_name_a_mosquitto_configuration() {
 fn unsafe_and_invalid_lines_fail_with_their_place() {
     for (conf, expected) in [
         ("LISTENER;auth_plugin a.so", "2: auth_plugin: Quorate cannot run plugins"),
+        ("plugin_opt_file a", "1: plugin_opt_file: it is a plugin's option"),
+        ("LISTENER;plugin_use a", "2: plugin_use: no earlier `plugin_load`"),
+        ("plugin_load a mosquitto_acl_file.so;plugin_use a", "2: plugin_use: it protects no listener"),
+        ("plugin mosquitto_acl_file.so", "1: plugin: the plugin has no file"),
+        ("password_file a;plugin mosquitto_password_file.so;plugin_opt_password_file b", "3: plugin_opt_"),
+        ("plugin mosquitto_dynamic_security.so;plugin_opt_config_file a;acl_file b", "3: acl_file: the same"),
+        ("clientid_prefixes a", "1: clientid_prefixes: mosquitto refuses a client that sends no"),
         ("LISTENER;psk_hint lab", "2: psk_hint: "),
         ("LISTENER;mount_point a/", "2: mount_point: "),
         ("LISTENER;bind_interface eth1", "2: bind_interface: "),
@@ -187,7 +194,7 @@ fn a_bridge_keeps_the_defaults_of_mosquitto() {
         backoff_min_ms = 2000
         backoff_max_ms = 9000
         status_topic = "$SYS/broker/connection/edge/state"
-        out = [{ filter = "#", qos = 0 }, { filter = "x/+", qos = 1, remote_prefix = "site/" }]
+        out = [{ filter = "x/+", qos = 1, remote_prefix = "site/" }, { filter = "#", qos = 0 }]
         in = [
             { filter = "x/+", qos = 2, remote_prefix = "site/" },
             { filter = "", qos = 1, local_prefix = "here", remote_prefix = "there" },
@@ -213,4 +220,26 @@ fn a_missing_database_ends_the_output_with_a_warning() {
         assert_has(text.rsplit("\n\n").next().expect("a paragraph"), &["WARNING: ", "--database FILE"]);
     }
     assert!(!lab.succeed("import-mosquitto mosquitto.conf --no-database --output b").contains("WARNING"));
+}
+
+#[test]
+fn oversized_files_are_refused_with_the_limit() {
+    let plugin = "plugin mosquitto_dynamic_security.so\nplugin_opt_config_file big.conf";
+    for (conf, limit) in [
+        ("include_dir .", "16 MiB"),
+        ("password_file big.conf", "16 MiB"),
+        ("acl_file big.conf", "16 MiB"),
+        ("certfile big.conf\nkeyfile big.conf", "16 MiB"),
+        (plugin, "16 MiB"),
+        ("persistence true\npersistence_file big.conf", "4096 MiB"),
+    ] {
+        let lab = Lab::new(conf);
+        fs::File::create(lab.path("big.conf")).and_then(|file| file.set_len(5 << 30)).expect("a sparse file");
+        assert_has(&lab.refusal(), &["big.conf", limit]);
+        if conf == plugin {
+            for command in ["import-mosquitto big.conf", "import-acl big.conf"] {
+                assert_has(lab.quorate(command).sentence(1), &[limit]);
+            }
+        }
+    }
 }

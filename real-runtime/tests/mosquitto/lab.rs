@@ -76,6 +76,23 @@ impl Lab {
         self.succeed("import-mosquitto mosquitto.conf")
     }
 
+    /// Imports with further `options` into a new directory. Returns the report and the configuration.
+    pub(super) fn import_with(&self, options: &str) -> (String, String) {
+        if self.path("imported").exists() {
+            fs::remove_dir_all(self.path("imported")).expect("writable");
+        }
+        let report = self.succeed(format!("import-mosquitto mosquitto.conf {options}").trim_end());
+        (report, self.read("imported/quorate.toml"))
+    }
+
+    /// Asserts that the import fails with `cause`, unless the user accepts wider access.
+    pub(super) fn assert_widens(&self, cause: &str) -> String {
+        assert_has(&self.refusal(), &[cause, "--accept-wider-access"]);
+        let (report, _) = self.import_with("--accept-wider-access");
+        assert_has(report.split_once("Wider access than before:").expect(&report).1, &[cause]);
+        report
+    }
+
     /// The error of an import that must fail without writing anything.
     pub(super) fn refusal(&self) -> String {
         let sentence = self.quorate("import-mosquitto mosquitto.conf").sentence(1).to_owned();

@@ -1,6 +1,7 @@
 //! Converts the sessions and messages of a parsed `mosquitto.db` to the records of a backup.
 
 use super::database::{Database, MessageId, QueueEntry, Session, Stage, StoredMessage};
+use super::warnings::Warnings;
 use crate::backup::file::Writer;
 use crate::backup::summary::{Header, Summary};
 use crate::base::collect::CollectBTree as _;
@@ -98,19 +99,20 @@ struct Conversion<'a, 'o> {
     sessions: Vec<ImportedSession>,
     queued: BTreeMap<QueueOrder, (Rc<Message>, Vec<Delivery>)>,
     retained: BTreeMap<TopicName, Rc<Message>>,
-    /// The number of cases of each warning, and the first affected client or topic.
-    warnings: BTreeMap<&'static str, (u64, String)>,
+    warnings: Warnings,
 }
 
 impl<'a, 'o> Conversion<'a, 'o> {
     fn new(database: &'a Database, options: Options<'o>) -> Self {
-        let (queued, retained, warnings) = Default::default();
+        let ((queued, retained), warnings) = (Default::default(), database.warnings.clone());
         Conversion { database, options, sessions: Vec::new(), queued, retained, warnings }
     }
 
     fn run(&mut self) {
         let database = self.database;
-        database.sessions.iter().for_each(|(client_id, session)| self.add_session(client_id, session));
+        for (client_id, session) in database.sessions.iter().filter(|(_, session)| !session.is_skipped) {
+            self.add_session(client_id, session);
+        }
         database.retained.iter().for_each(|id| self.add_retained(*id));
         self.route_inbound();
         let entries = database.sessions.values().flat_map(|session| &session.entries);
@@ -125,13 +127,15 @@ impl<'a, 'o> Conversion<'a, 'o> {
     }
 
     fn warn(&mut self, warning: &'static str, subject: &str) {
-        self.warnings.entry(warning).or_insert_with(|| (0, subject.to_owned())).0 += 1;
+        self.warnings.add(warning, subject);
     }
 
     /// Looks up a message that `holder` refers to. `None` if it is missing or has expired.
     fn message(&mut self, id: MessageId, holder: &str) -> Option<Rc<Message>> {
         let Some(StoredMessage { message, .. }) = self.database.messages.get(&id) else {
-            self.warn("References to messages that are missing from the file", holder);
+            if !self.database.skipped.contains(&id) {
+                self.warn("References to messages that are missing from the file", holder);
+            }
             return None;
         };
         if message.expires_at.is_some_and(|at| at <= self.options.now) {
@@ -283,10 +287,7 @@ impl<'a, 'o> Conversion<'a, 'o> {
     fn warnings(&self) -> Vec<String> {
         let stale = "Mosquitto was still running when it saved the database, so later messages are missing. \
                      Stop it with SIGTERM, and import again.";
-        let counted = self
-            .warnings
-            .iter()
-            .map(|(warning, (count, first))| format!("{warning}: {count}, first {first:?}."));
+        let counted = self.warnings.sentences();
         (!self.database.is_final).then(|| stale.to_owned()).into_iter().chain(counted).collect()
     }
 

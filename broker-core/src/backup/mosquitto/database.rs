@@ -7,9 +7,11 @@
 //! | 5 | 1.6 | a fixed-size struct precedes the strings of a chunk; MQTT 5.0 |
 //! | 6 | late 1.6 releases | sessions name their user |
 //!
-//! The format has no checksums and no end marker, so only damage to its structure is detected.
+//! The format has no checksums and no end marker, so only damage to its structure is detected. An
+//! invalid value in an intact chunk costs only that value or chunk, with a warning.
 
-use super::fields::{DatabaseError, Fields, Parsed};
+use super::fields::{DatabaseError, Fields, Parsed, Text};
+use super::warnings::Warnings;
 use crate::base::ids::PacketId;
 use crate::base::time::WallTime;
 use crate::codec::packet::{PublishProperties, QoS, SubscriptionOptions};
@@ -19,7 +21,7 @@ use crate::shard::session::Subscription;
 use crate::topic::{TopicFilter, TopicName};
 use bytes::Bytes;
 use bytestring::ByteString;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The first bytes of a `mosquitto.db`.
@@ -44,6 +46,43 @@ pub struct Database {
     pub(super) messages: BTreeMap<MessageId, StoredMessage>,
     pub(super) sessions: BTreeMap<ByteString, Session>,
     pub(super) retained: Vec<MessageId>,
+    /// The messages that were left out, and that other chunks may refer to.
+    pub(super) skipped: BTreeSet<MessageId>,
+    pub(super) warnings: Warnings,
+}
+
+/// The lowest limits that admit the contents of a database.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Requirements {
+    /// The size of the largest message, in bytes.
+    pub message_bytes: u64,
+    /// The largest number of subscriptions of one session.
+    pub subscriptions: u64,
+    /// The number of sessions.
+    pub sessions: u64,
+    /// The length of the longest client identifier, in bytes.
+    pub client_id_bytes: u64,
+    /// The length of the longest topic or filter, in bytes.
+    pub topic_bytes: u64,
+    /// The largest number of levels of a topic or filter.
+    pub topic_levels: u64,
+    /// The number of retained messages.
+    pub retained_messages: u64,
+    /// The total size of the retained messages, in bytes.
+    pub retained_bytes: u64,
+}
+
+/// The outcome of a session under the new broker's users and rules, with the warning for the report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionVerdict {
+    /// The session is imported as it is.
+    Keep,
+    /// The session is imported as it is, with a warning.
+    Warn(&'static str),
+    /// The session belongs to the first client that resumes it.
+    Disown(&'static str),
+    /// The session is left out.
+    Skip(&'static str),
 }
 
 /// Increases in the order in which mosquitto received the messages.
@@ -65,6 +104,7 @@ pub(super) struct Session {
     pub(super) expires_at: Option<WallTime>,
     pub(super) subscriptions: BTreeMap<TopicFilter, Subscription>,
     pub(super) entries: Vec<QueueEntry>,
+    pub(super) is_skipped: bool,
 }
 
 #[derive(Debug)]
@@ -122,14 +162,47 @@ impl Database {
         self.sessions.keys().map(|id| &**id)
     }
 
-    /// The size of the largest message, in bytes.
-    pub fn message_bytes_max(&self) -> u64 {
-        self.messages.values().map(|stored| stored.message.size()).max().unwrap_or(0)
+    /// The lowest limits that admit the contents.
+    pub fn requirements(&self) -> Requirements {
+        let mut needs = Requirements { sessions: self.sessions.len() as u64, ..Requirements::default() };
+        let raise = |limit: &mut u64, value: usize| *limit = (*limit).max(value as u64);
+        let mut add_topic = |topic: &str| {
+            raise(&mut needs.topic_bytes, topic.len());
+            raise(&mut needs.topic_levels, topic.split('/').count());
+        };
+        for (client_id, session) in &self.sessions {
+            raise(&mut needs.client_id_bytes, client_id.len());
+            raise(&mut needs.subscriptions, session.subscriptions.len());
+            session.subscriptions.keys().for_each(|filter| add_topic(&filter.to_string()));
+        }
+        for StoredMessage { message, .. } in self.messages.values() {
+            needs.message_bytes = needs.message_bytes.max(message.size());
+            add_topic(message.topic.as_str());
+        }
+        for stored in self.retained.iter().filter_map(|id| self.messages.get(id)) {
+            needs.retained_messages += 1;
+            needs.retained_bytes += stored.message.size();
+        }
+        needs
     }
 
-    /// The largest number of subscriptions of one session.
-    pub fn subscriptions_max(&self) -> usize {
-        self.sessions.values().map(|session| session.subscriptions.len()).max().unwrap_or(0)
+    /// Applies `verdict` to each durable session, given its client identifier and saved user name.
+    pub fn review_sessions(&mut self, verdict: &dyn Fn(&str, Option<&str>) -> SessionVerdict) {
+        for (client_id, session) in self.sessions.iter_mut().filter(|(_, session)| session.expiry_s != 0) {
+            let warning = match verdict(client_id, Some(&*session.user).filter(|user| !user.is_empty())) {
+                SessionVerdict::Keep => continue,
+                SessionVerdict::Warn(warning) => warning,
+                SessionVerdict::Disown(warning) => {
+                    session.user = ByteString::new();
+                    warning
+                }
+                SessionVerdict::Skip(warning) => {
+                    session.is_skipped = true;
+                    warning
+                }
+            };
+            self.warnings.add(warning, client_id);
+        }
     }
 
     fn has_structs(&self) -> bool {
@@ -160,10 +233,6 @@ impl Database {
         body.u64_le().map(|id| MessageId(if self.is_big_endian { id.swap_bytes() } else { id }))
     }
 
-    fn session(&mut self, client_id: &ByteString) -> Parsed<&mut Session> {
-        self.sessions.get_mut(client_id).ok_or("a chunk refers to a session that does not exist")
-    }
-
     fn add_config(&mut self, body: &mut Fields) -> Parsed<()> {
         let (last_id, shutdown, id_bytes);
         if self.has_structs() {
@@ -179,14 +248,14 @@ impl Database {
 
     fn add_message(&mut self, body: &mut Fields) -> Parsed<()> {
         let id = self.message_id(body)?;
-        let (mut expires_at, mut user) = (None, ByteString::new());
+        let (mut expires_at, mut user) = (None, Text::default());
         let (publisher, topic, qos, retain, payload_bytes);
         if self.has_structs() {
             (expires_at, payload_bytes) = (body.time()?, body.u32()?);
             let _packet_id = body.u16()?;
             let lengths = [body.u16()?, body.u16()?, body.u16()?];
             let _port = body.u16()?;
-            (qos, retain) = (body.qos()?, body.u8()? != 0);
+            (qos, retain) = (body.u8()?, body.u8()? != 0);
             (publisher, user, topic) =
                 (body.text(lengths[0])?, body.text(lengths[1])?, body.text(lengths[2])?);
         } else {
@@ -196,41 +265,59 @@ impl Database {
                 let _port = body.u16()?;
             }
             let _packet_ids = body.u32()?;
-            (topic, qos, retain) = (body.prefixed_text()?, body.qos()?, body.u8()? != 0);
+            (topic, qos, retain) = (body.prefixed_text()?, body.u8()?, body.u8()? != 0);
             payload_bytes = body.u32()?;
         }
         let payload = body.bytes(payload_bytes as usize)?;
+        let properties = body.properties()?;
+        let subject = topic.lossy();
+        // A denied QoS 2 publish is stored without a topic until its PUBREL.
+        if subject.is_empty() {
+            return Ok(());
+        }
+        let topic = topic.valid().and_then(|topic| TopicName::parse(topic).ok());
+        let (Some(topic), Ok(qos), false) = (topic, QoS::try_from(qos), self.messages.contains_key(&id))
+        else {
+            self.warnings
+                .add("Messages left out because their topic, QoS or identifier is invalid", &subject);
+            self.skipped.insert(id);
+            return Ok(());
+        };
+        if properties.has_invalid {
+            self.warnings.add("Messages kept without their invalid or excess MQTT 5.0 properties", &subject);
+        }
         let properties = PublishProperties {
             message_expiry_s: None,
             topic_alias: None,
             subscription_ids: Vec::new(),
-            ..body.properties()?
+            ..properties.valid
         };
-        // A denied QoS 2 publish is stored without a topic until its PUBREL.
-        if topic.is_empty() {
-            return Ok(());
-        }
-        let topic = TopicName::parse(topic).map_err(|_| "a message has an invalid topic")?;
+        let publisher = publisher.lossy();
         let message = Rc::new(Message { topic, payload, qos, retain, properties, publisher, expires_at });
-        match self.messages.insert(id, StoredMessage { message, user }) {
-            None => Ok(()),
-            Some(_) => Err("two messages have the same identifier"),
-        }
+        self.messages.insert(id, StoredMessage { message, user: user.lossy() });
+        Ok(())
     }
 
     fn add_session(&mut self, body: &mut Fields) -> Parsed<()> {
         let mut session = Session { expiry_s: NEVER_S, ..Session::default() };
-        let client_id;
+        let (client_id, user);
         if self.has_structs() {
             (session.expires_at, session.expiry_s) = (body.time()?, body.u32()?);
             let (_last_packet_id, id_bytes) = (body.u16()?, body.u16()?);
             let (_port, user_bytes) = if self.version >= 6 { (body.u16()?, body.u16()?) } else { (0, 0) };
-            (client_id, session.user) = body.padded_texts(id_bytes, user_bytes)?;
+            (client_id, user) = body.padded_texts(id_bytes, user_bytes)?;
+            session.user = user.valid().unwrap_or_default();
         } else {
             client_id = body.prefixed_text()?;
             let _last_packet_id = body.u16()?;
         }
-        self.sessions.entry(client_id).or_insert(session);
+        match client_id.valid() {
+            Some(client_id) => drop(self.sessions.entry(client_id).or_insert(session)),
+            None => {
+                let cause = "Sessions left out because their identifier is invalid";
+                self.warnings.add(cause, &client_id.lossy());
+            }
+        }
         Ok(())
     }
 
@@ -239,24 +326,30 @@ impl Database {
         if self.has_structs() {
             (message, packet) = (self.message_id(body)?, body.u16()?);
             let id_bytes = body.u16()?;
-            (qos, state, retain, direction) = (body.qos()?, body.u8()?, body.u8()? >> 4 != 0, body.u8()?);
+            (qos, state, retain, direction) = (body.u8()?, body.u8()?, body.u8()? >> 4 != 0, body.u8()?);
             client_id = body.text(id_bytes)?;
         } else {
             (client_id, message, packet) = (body.prefixed_text()?, self.message_id(body)?, body.u16()?);
-            (qos, retain, direction, state) = (body.qos()?, body.u8()? != 0, body.u8()?, body.u8()?);
+            (qos, retain, direction, state) = (body.u8()?, body.u8()? != 0, body.u8()?, body.u8()?);
             let _dup = body.u8()?;
         }
+        let (packet, subscription_ids) = (PacketId::new(packet), body.properties()?.valid.subscription_ids);
         // The values of `mosquitto_msg_direction` and `mosquitto_msg_state`.
         let stage = match (direction, state) {
-            (0, 0..=11) => Stage::Inbound,
-            (1, 0 | 11) => Stage::Queued,
-            (1, 1..=5) => Stage::InFlight,
-            (1, 6 | 9) => Stage::Received,
-            _ => return Err("a queued message has an unknown state"),
+            (0, 0..=11) => Some(Stage::Inbound),
+            (1, 0 | 11) => Some(Stage::Queued),
+            (1, 6 | 9) => Some(Stage::Received),
+            (1, _) => Some(Stage::InFlight),
+            _ => None,
         };
-        let (packet, subscription_ids) = (PacketId::new(packet), body.properties()?.subscription_ids);
-        let entry = QueueEntry { message, packet, stage, qos, retain, subscription_ids };
-        self.session(&client_id)?.entries.push(entry);
+        let session = client_id.valid().and_then(|client_id| self.sessions.get_mut(&client_id));
+        if let (Some(session), Some(stage), Ok(qos)) = (session, stage, QoS::try_from(qos)) {
+            session.entries.push(QueueEntry { message, packet, stage, qos, retain, subscription_ids });
+        } else {
+            let cause =
+                "Queued messages left out because their session is missing, or their state is invalid";
+            self.warnings.add(cause, &client_id.lossy());
+        }
         Ok(())
     }
 
@@ -266,15 +359,21 @@ impl Database {
         if self.has_structs() {
             id = body.u32()?;
             let (id_bytes, filter_bytes) = (body.u16()?, body.u16()?);
-            (qos, flags) = (body.qos()?, body.u8()?);
+            (qos, flags) = (body.u8()?, body.u8()?);
             (client_id, filter) = body.padded_texts(id_bytes, filter_bytes)?;
         } else {
-            (client_id, filter, qos) = (body.prefixed_text()?, body.prefixed_text()?, body.qos()?);
+            (client_id, filter, qos) = (body.prefixed_text()?, body.prefixed_text()?, body.u8()?);
         }
+        let filter = filter.valid().and_then(|filter| TopicFilter::parse(&filter).ok());
+        let (Some(client_id), Some(filter), Ok(qos)) = (client_id.valid(), filter, QoS::try_from(qos)) else {
+            let cause = "Subscriptions left out because their client identifier, filter or QoS is invalid";
+            self.warnings.add(cause, &client_id.lossy());
+            return Ok(());
+        };
         if id > SUBSCRIPTION_ID_MAX {
-            return Err("a subscription identifier is too large");
+            self.warnings.add("Subscriptions kept without their invalid identifier", &client_id);
+            id = 0;
         }
-        let filter = TopicFilter::parse(&filter).map_err(|_| "a subscription has an invalid topic filter")?;
         let (no_local, retain_as_published) = (flags & 0b0100 != 0, flags & 0b1000 != 0);
         let options = SubscriptionOptions { qos, no_local, retain_as_published, ..Default::default() };
         // With `local_cleansession`, mosquitto saves a bridge's subscriptions but not its session.

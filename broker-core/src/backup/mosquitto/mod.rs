@@ -5,7 +5,8 @@
 mod convert;
 mod database;
 mod fields;
+mod warnings;
 
 pub use convert::{BridgeSession, Options, write_backup};
-pub use database::{Database, MAGIC};
+pub use database::{Database, MAGIC, Requirements, SessionVerdict};
 pub use fields::DatabaseError;

@@ -1,13 +1,18 @@
-//! Merges the listeners' password and ACL files into a node's one set of users and rules.
+//! Merges the listeners' password files, ACL files and dynamic security into a node's one set of
+//! users and rules.
 //!
 //! A rule cannot name a listener, but it can tell anonymous clients from users. Each of these two
 //! groups must therefore have the same rules on all listeners that admit it.
 
+use super::conf::{Conf, Version};
 use super::directive::{Directive, Section};
+use super::dynamic_security::{self, DynamicSecurity};
 use super::files::Files;
 use super::listeners::{Authentication, Listener};
 use super::locator::Locator;
-use crate::commands::import_acl::AclFile;
+use super::plugins::DYNAMIC_SECURITY;
+use super::unsupported::WILL_DIFFERENCE;
+use crate::commands::import_acl::{AclFile, PARTIAL_PLACEHOLDER};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
 use quorate_common::error::Failure;
@@ -21,46 +26,98 @@ use toml_edit::{Array, Table, value};
 type Users = BTreeMap<String, String>;
 
 pub(super) struct Access {
-    pub(super) users: usize,
+    pub(super) users: Users,
     /// Empty if everything is allowed.
     pub(super) rules: Vec<AclRule>,
+    /// The prefix that every client identifier must have.
+    pub(super) client_id_prefix: String,
+    pub(super) uses_name_as_client_id: bool,
+}
+
+/// The inputs for reading the listeners' files.
+struct Sources<'a> {
+    locator: &'a Locator,
+    version: Option<Version>,
+    dynamic: Option<DynamicSecurity>,
 }
 
 /// Converts the users and rules, and sets the related top-level `options`.
 pub(super) fn convert(
-    global: &Section,
+    conf: &Conf,
     listeners: &[Listener<'_>],
     locator: &Locator,
     options: &mut Table,
     files: &mut Files,
 ) -> Result<Access, Failure> {
+    let dynamic = dynamic_security_file(listeners)?;
+    let dynamic = dynamic.map(|line| dynamic_security::convert(line, locator, conf.version)).transpose()?;
+    let version = conf.version.or(dynamic.as_ref().and_then(|dynamic| dynamic.version));
+    let sources = Sources { locator, version, dynamic };
     let with_passwords =
         listeners.iter().filter(|listener| listener.authentication == Authentication::Password);
-    let mut password_files = BTreeMap::new();
-    let users =
-        common_file(with_passwords, "password_file", &mut password_files, |line| read_users(line, locator))?;
-    convert_client_ids(global, listeners, options)?;
-    let needs_file = users.is_some() || options.contains_key("user_name_as_client_id");
+    let users = common_file(with_passwords, "password_file", &mut BTreeMap::new(), |line| {
+        sources.dynamic(line).map_or_else(|| read_users(line, locator), |dynamic| Ok(dynamic.users.clone()))
+    })?;
+    let client_id_prefix = convert_client_ids(&conf.global, listeners, options)?;
+    let uses_name_as_client_id = options.contains_key("user_name_as_client_id");
+    let needs_file = users.is_some() || uses_name_as_client_id;
     let users = users.unwrap_or_default();
     if needs_file {
         let text = users.iter().flat_map(|(name, hash)| [name, ":", hash, "\n"]).collect();
         options["password_file"] = files.add("passwords".to_owned(), text);
     }
-    let rules = convert_rules(listeners, &users, locator)?;
-    if !rules.is_empty() {
+    let rules = convert_rules(listeners, &users, &sources)?;
+    // Only dynamic security refuses subscriptions.
+    let checks_subscriptions = sources.dynamic.is_some_and(|dynamic| !dynamic.needs_wide_subscriptions)
+        && listeners.iter().all(|listener| listener.security.peek(DYNAMIC_SECURITY).is_some());
+    if !rules.is_empty() && !checks_subscriptions {
         options["wide_subscriptions"] = value(true);
+        if let Some(line) = dynamic_security_file(listeners)? {
+            line.note(
+                "some clients may subscribe to more than they may receive, so Quorate grants every SUBSCRIBE \
+                 (`wide_subscriptions`), and withholds the forbidden messages",
+            );
+        }
     }
-    Ok(Access { users: users.len(), rules })
+    Ok(Access { users, rules, client_id_prefix, uses_name_as_client_id })
 }
 
-/// The contents of the file `option`, which all `listeners` must share. `None` if none has the option.
+impl Sources<'_> {
+    /// The converted file of dynamic security, if `line` names that file.
+    fn dynamic(&self, line: &Directive) -> Option<&DynamicSecurity> {
+        self.dynamic.as_ref().filter(|dynamic| dynamic.path == line.value)
+    }
+}
+
+/// The line that names the file of dynamic security, if a listener uses that plugin.
+fn dynamic_security_file<'a>(listeners: &'a [Listener<'_>]) -> Result<Option<&'a Directive>, Failure> {
+    let mut first: Option<&Directive> = None;
+    for Listener { security, .. } in listeners {
+        let Some(line) = security.single(DYNAMIC_SECURITY)? else { continue };
+        if let Some(other) = security.peek("password_file").or(security.peek("acl_file")) {
+            return Err(other.error(
+                "the same listener uses dynamic security, and the import cannot combine the two; move \
+                 this file's contents to dynamic security, and remove the line",
+            ));
+        }
+        if first.get_or_insert(line).value != line.value {
+            return Err(line.error("mosquitto loads dynamic security only once; use one file"));
+        }
+    }
+    Ok(first)
+}
+
+/// The contents of the file `option`, or of dynamic security in its place, which all `listeners` must
+/// share. `None` if none has such a file.
 fn common_file<'a, T: Clone + PartialEq>(
     listeners: impl Iterator<Item = &'a Listener<'a>>,
     option: &str,
     cache: &mut BTreeMap<&'a str, T>,
     read: impl Fn(&Directive) -> Result<T, Failure>,
 ) -> Result<Option<T>, Failure> {
-    let lines = listeners.map(|listener| listener.security.single(option)).collect::<Result<Vec<_>, _>>()?;
+    let lines = listeners
+        .map(|Listener { security, .. }| Ok(security.single(option)?.or(security.peek(DYNAMIC_SECURITY))));
+    let lines = lines.collect::<Result<Vec<_>, Failure>>()?;
     for line in lines.iter().flatten() {
         if !cache.contains_key(&*line.value) {
             cache.insert(&line.value, read(line)?);
@@ -81,11 +138,11 @@ fn common_file<'a, T: Clone + PartialEq>(
 fn read_file(directive: &Directive, locator: &Locator) -> Result<(PathBuf, String), Failure> {
     let (path, text) = locator.read(directive)?;
     if text_file::has_cr_endings(&text) {
-        directive.note(format!(
-            "{} has CR line endings, so mosquitto reads it as one line; every line is imported, which \
-             can grant more access, so review the file",
+        directive.widens_access(format!(
+            "{} has CR line endings, so mosquitto reads it as one line, and importing every line can grant \
+             more access; review the file, and save it with LF",
             path.display()
-        ));
+        ))?;
     }
     Ok((path, text))
 }
@@ -96,7 +153,12 @@ fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure
     let mut users = Users::new();
     for (line, number) in text_file::lines(&text).zip(1_usize..) {
         let note = |text: String| directive.note(format!("{}:{number}: {text}", path.display()));
-        match password_line::parse(line) {
+        // Mosquitto trims the name and ignores further fields, also for Argon2id.
+        let trimmed = match line.split(':').map(str::trim_ascii).take(2).collect::<Vec<_>>()[..] {
+            [name, hash] if hash.starts_with("$argon2id$") => format!("{name}:{hash}"),
+            _ => line.to_owned(),
+        };
+        match password_line::parse(&trimmed) {
             Ok(Some((name, hash))) => {
                 if users.insert(name.to_owned(), hash.to_owned()).is_some() {
                     note(format!("this password of {name:?} replaces an earlier one"));
@@ -114,11 +176,15 @@ fn read_users(directive: &Directive, locator: &Locator) -> Result<Users, Failure
 fn convert_rules(
     listeners: &[Listener<'_>],
     users: &Users,
-    locator: &Locator,
+    sources: &Sources<'_>,
 ) -> Result<Vec<AclRule>, Failure> {
     let anonymous = || listeners.iter().filter(|listener| listener.admits_anonymous);
     let named = || listeners.iter().filter(|listener| listener.authentication != Authentication::None);
-    let (mut cache, read) = (BTreeMap::new(), |line: &Directive| read_rules(line, users, locator));
+    let mut cache = BTreeMap::new();
+    let read = |line: &Directive| match sources.dynamic(line) {
+        Some(dynamic) => Ok(dynamic.rules.clone()),
+        None => read_rules(line, users, sources),
+    };
     let of_anonymous = common_file(anonymous(), "acl_file", &mut cache, read)?;
     let of_users = common_file(named(), "acl_file", &mut cache, read)?;
     let unverified = anonymous().find(|listener| listener.authentication == Authentication::None);
@@ -130,7 +196,9 @@ fn convert_rules(
         return Ok(of_users.or(of_anonymous).unwrap_or_default());
     }
     if (of_anonymous.is_none() || of_users.is_none())
-        && let Some(line) = listeners.iter().find_map(|listener| listener.security.peek("acl_file"))
+        && let Some(line) = listeners.iter().find_map(|Listener { security, .. }| {
+            security.peek("acl_file").or(security.peek(DYNAMIC_SECURITY))
+        })
     {
         line.note(
             "listeners without this file get rules for `#` and `$SYS/#`, but none for other `$` topics",
@@ -210,16 +278,34 @@ fn allow_all() -> Vec<AclRule> {
         .into()
 }
 
-fn read_rules(directive: &Directive, users: &Users, locator: &Locator) -> Result<Vec<AclRule>, Failure> {
-    let (path, text) = read_file(directive, locator)?;
-    let file = AclFile::parse(&text).map_err(|why| directive.error(format!("{}:{why}", path.display())))?;
+fn read_rules(directive: &Directive, users: &Users, sources: &Sources<'_>) -> Result<Vec<AclRule>, Failure> {
+    let (path, text) = read_file(directive, sources.locator)?;
+    let mut file =
+        AclFile::parse(&text).map_err(|why| directive.error(format!("{}:{why}", path.display())))?;
     for (line, reason) in &file.skipped_lines {
         directive.note(format!("{}:{line}: the line is left out: {reason}", path.display()));
     }
-    directive.note(
-        "Quorate refuses a client that may not publish its will topic, whereas mosquitto accepts it and \
-         drops the will; allow the will topics of your clients",
-    );
+    for (line, rule) in &file.partial_patterns {
+        let pattern =
+            format!("{}:{line}: the pattern {:?} {PARTIAL_PLACEHOLDER}", path.display(), rule.filter);
+        match (sources.version, rule.access) {
+            (Some(Version::V2_0), _) => {}
+            (None, _) => directive.note(format!(
+                "{pattern}; it is imported as in 2.0, so pass --mosquitto-version 2.1 if you ran that version"
+            )),
+            (Some(Version::V2_1), AclAccess::Allow) => {
+                directive.note(format!("{pattern}; the line is left out"));
+            }
+            (Some(Version::V2_1), AclAccess::Deny) => directive.widens_access(format!(
+                "{pattern}; Quorate would deny the substituted topics in place of the literal ones, so \
+                 correct the line"
+            ))?,
+        }
+    }
+    if sources.version == Some(Version::V2_1) {
+        file.remove_partial_grants();
+    }
+    directive.note(WILL_DIFFERENCE);
     let rules = file.ordered_rules();
     let uses = |placeholder: &str| rules.iter().any(|rule| rule.filter.contains(placeholder));
     for (placeholder, name) in [("%c", "identifier"), ("%u", "user name")] {
@@ -239,21 +325,30 @@ fn read_rules(directive: &Directive, users: &Users, locator: &Locator) -> Result
     }
 }
 
+/// Returns the prefix of all client identifiers.
 fn convert_client_ids(
     global: &Section,
     listeners: &[Listener<'_>],
     options: &mut Table,
-) -> Result<(), Failure> {
+) -> Result<String, Failure> {
     let prefix = global.single("clientid_prefixes")?;
     if let Some(line) = prefix {
         if line.value.contains("%u") {
             return Err(line.error("Quorate would replace `%u` with the user name; choose another prefix"));
         }
+        let assigned = "mosquitto refuses a client that sends no identifier, but Quorate assigns it one with \
+                        the prefix";
+        match listeners.iter().any(|listener| listener.admits_anonymous) {
+            true => line.widens_access(format!("{assigned}; require a password from all clients"))?,
+            false => line.note(assigned),
+        }
         options["client_id_prefixes"] = value(Array::from_iter([&line.value]));
     }
     let lines = listeners.iter().map(|listener| listener.section.enabled("use_username_as_clientid"));
     let lines = lines.collect::<Result<Vec<_>, _>>()?;
-    let Some(line) = lines.iter().flatten().next() else { return Ok(()) };
+    let Some(line) = lines.iter().flatten().next() else {
+        return Ok(prefix.map(|line| line.value.clone()).unwrap_or_default());
+    };
     if lines.iter().any(Option::is_none)
         || listeners.iter().any(|listener| listener.admits_anonymous)
         || prefix.is_some()
@@ -265,5 +360,5 @@ fn convert_client_ids(
         ));
     }
     options["user_name_as_client_id"] = value(true);
-    Ok(())
+    Ok(String::new())
 }

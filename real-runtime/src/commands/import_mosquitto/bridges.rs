@@ -1,18 +1,18 @@
 //! Converts `connection` sections to `[[bridge]]` tables, with the defaults of mosquitto.
 
+use super::bridge_topics;
 use super::directive::{Directive, Section};
 use super::files::Files;
 use super::locator::Locator;
 use super::tls::{Authorities, Identity};
-use broker_core::TopicFilter;
-use broker_core::codec::{PACKET_BYTES_MAX, QoS};
+use broker_core::codec::PACKET_BYTES_MAX;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
 use quorate_common::address::Host;
 use quorate_common::config::host_name;
 use quorate_common::error::Failure;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU16;
-use toml_edit::{Array, ArrayOfTables, InlineTable, Table, Value, value};
+use toml_edit::{Array, ArrayOfTables, Table, value};
 
 const NAME_BYTES_MAX: usize = 64;
 /// The places of the operating system's CAs. A copy of those would become outdated.
@@ -53,8 +53,8 @@ pub(super) fn convert(
             }
         }
         bridge.convert_tls(&name, locator, files)?;
-        let session =
-            BridgeSession { client_id: format!("$bridge/{name}"), filters: bridge.convert_topics()? };
+        let filters = bridge_topics::convert(section, origin, &mut bridge.table)?;
+        let session = BridgeSession { client_id: format!("$bridge/{name}"), filters };
         let local_id = section.single("local_clientid")?;
         let local_id = local_id.map_or_else(|| format!("local.{remote_id}"), |line| line.value.clone());
         if !names.insert(name) || bridges.sessions.insert(local_id, session).is_some() {
@@ -145,6 +145,15 @@ impl Bridge<'_> {
                 table[to] = value(line.boolean()?);
             }
         }
+        if let Some(line) = section.last("local_cleansession").or(section.last("cleansession"))
+            && line.boolean()?
+        {
+            line.note(
+                "mosquitto discards outgoing messages while this bridge is down, but Quorate queues those \
+                 with QoS 1 or 2, and delivers them late; to prevent that, set `qos = 0` in `out`, or \
+                 publish with a message expiry",
+            );
+        }
         let keep_alive_s = section.last("keepalive_interval").map_or(Ok(60), Directive::integer)?;
         table["keep_alive_s"] = value(keep_alive_s.clamp(5, u16::MAX.into()));
         if let Some((_, limit)) = section.limit("bridge_max_packet_size")? {
@@ -156,6 +165,11 @@ impl Bridge<'_> {
             let base = ms(line.word())?;
             table["backoff_min_ms"] = value(base);
             table["backoff_max_ms"] = value(line.words().nth(1).map_or(Ok(base), ms)?.max(base));
+            if line.words().nth(2).is_some() {
+                line.note(
+                    "the third value, the period after which a connection counts as stable, is left out",
+                );
+            }
         }
         let is_local_only = section.boolean("notifications_local_only", false)?;
         if section.boolean("notifications", true)? {
@@ -200,79 +214,5 @@ impl Bridge<'_> {
             table["alpn"] = value(&line.value);
         }
         Ok(())
-    }
-
-    /// Converts the lines `topic PATTERN [DIRECTION [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]`, and
-    /// returns the local filters of the outgoing ones.
-    fn convert_topics(&mut self) -> Result<BTreeMap<TopicFilter, QoS>, Failure> {
-        let (mut outgoing, mut incoming) = (Rules::default(), Rules::default());
-        for line in self.section.all("topic") {
-            let mut words = line.words().map(|word| if word == "\"\"" { "" } else { word });
-            let [pattern, direction, qos, local, remote] =
-                ["", "out", "0", "", ""].map(|default| words.next().unwrap_or(default));
-            let qos =
-                QoS::try_from(line.parse::<u8>(qos, "a QoS")?).map_err(|_| line.unexpected(qos, "a QoS"))?;
-            let mut rule = InlineTable::new();
-            rule.insert("filter", pattern.into());
-            let mut add_prefix = |key: &str, prefix: &str| {
-                if prefix.contains(['+', '#']) {
-                    return Err(line.unexpected(prefix, "a prefix without wildcards"));
-                }
-                rule.extend((!prefix.is_empty()).then_some((key, prefix)));
-                let filter = format!("{prefix}{pattern}");
-                TopicFilter::parse(&filter.as_str().into())
-                    .map_err(|_| line.unexpected(&filter, "a topic filter"))
-            };
-            let local_filter = add_prefix("local_prefix", local)?;
-            let remote_filter = add_prefix("remote_prefix", remote)?;
-            let (is_out, is_in) = match &*direction.to_ascii_lowercase() {
-                "out" => (true, false),
-                "in" => (false, true),
-                "both" => (true, true),
-                _ => return Err(line.unexpected(direction, "`out`, `in` or `both`")),
-            };
-            if is_out {
-                outgoing.add(line, local_filter, qos, rule.clone());
-            }
-            if is_in {
-                incoming.add(line, remote_filter, qos, rule);
-            }
-        }
-        if outgoing.list.is_empty() && incoming.list.is_empty() {
-            return Err(self.origin.error("the bridge has no `topic`; add one"));
-        }
-        for (key, rules) in [("out", &outgoing), ("in", &incoming)] {
-            if !rules.list.is_empty() {
-                self.table[key] = value(rules.to_array());
-            }
-        }
-        Ok(outgoing.qos)
-    }
-}
-
-/// The rules of one direction, each with the filter that the bridge subscribes to.
-#[derive(Default)]
-struct Rules {
-    list: Vec<(TopicFilter, InlineTable)>,
-    qos: BTreeMap<TopicFilter, QoS>,
-}
-
-impl Rules {
-    fn add(&mut self, line: &Directive, filter: TopicFilter, qos: QoS, rule: InlineTable) {
-        match self.qos.insert(filter.clone(), qos) {
-            None => self.list.push((filter, rule)),
-            Some(_) => line.note("an earlier line has the same filter; its prefixes apply, with this QoS"),
-        }
-    }
-
-    fn to_array(&self) -> Array {
-        let mut array = Array::new();
-        for (filter, mut rule) in self.list.iter().cloned() {
-            rule.insert("qos", (self.qos[&filter] as i64).into());
-            array.push_formatted(Value::from(rule).decorated("\n    ", ""));
-        }
-        array.set_trailing_comma(true);
-        array.set_trailing("\n");
-        array
     }
 }

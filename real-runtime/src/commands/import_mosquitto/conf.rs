@@ -2,16 +2,28 @@
 
 use super::directive::{Directive, Section};
 use super::locator::{self, Locator};
+use super::plugins::{DYNAMIC_SECURITY, Plugin};
 use super::unsupported;
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use quorate_common::mosquitto_conf::{self, Scope};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::rc::Rc;
 
 const DIRECTIVES_MAX: usize = 100_000;
-/// Maximum number of listeners, bridges and included directories together.
+/// Maximum number of listeners, bridges, plugins and included directories together.
 const SECTIONS_MAX: usize = 1_000;
+/// Maximum size of all options together, in bytes.
+const OPTION_BYTES_MAX: usize = 16 << 20;
+
+/// The versions of mosquitto that read the same files differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Version {
+    /// 2.0 or older.
+    V2_0,
+    V2_1,
+}
 
 #[derive(Default)]
 pub(super) struct Conf {
@@ -20,15 +32,48 @@ pub(super) struct Conf {
     pub(super) default_listener: Section,
     pub(super) listeners: Vec<Section>,
     pub(super) bridges: Vec<Section>,
+    /// `None` if neither the command line nor an option shows the version.
+    pub(super) version: Option<Version>,
+    accepts_wider_access: bool,
     is_per_listener: bool,
     has_security_options: bool,
     sections: usize,
+    option_bytes: usize,
+    plugins: Vec<Plugin>,
+    /// Each use of a plugin, by its index.
+    plugin_uses: Vec<(usize, Target)>,
     /// All lines, in the order in which they were read.
     directives: Vec<Rc<Directive>>,
 }
 
+/// The section that a line belongs to.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Target {
+    Global,
+    #[default]
+    DefaultListener,
+    Listener(usize),
+    Bridge(usize),
+}
+
+/// The current listener, bridge and plugin. They do not continue into an included file, or out of it.
+#[derive(Default)]
+struct Cursor {
+    listener: Target,
+    bridge: Option<usize>,
+    plugin: Option<usize>,
+}
+
+/// A line, with the number of its file in the order of reading.
+type Line = (usize, Rc<Directive>, Scope);
+
 impl Conf {
-    pub(super) fn read(path: &Path, locator: &Locator) -> Result<Self, Failure> {
+    pub(super) fn read(
+        path: &Path,
+        locator: &Locator,
+        version: Option<Version>,
+        accepts_wider_access: bool,
+    ) -> Result<Self, Failure> {
         if path.is_dir() {
             return Err(Failure::run(format!(
                 "{} is a directory; name the configuration file, such as {}",
@@ -36,14 +81,32 @@ impl Conf {
                 path.join("mosquitto.conf").display()
             )));
         }
-        let mut conf = Conf::default();
-        conf.add_file(path, &locator::read(path).map_err(Failure::run)?, Some(locator))?;
+        let (mut conf, mut lines) = (Conf { accepts_wider_access, ..Conf::default() }, Vec::new());
+        conf.add_file(path, &locator::read(path).map_err(Failure::run)?, Some(locator), &mut lines)?;
+        let newest = conf.directives.iter().find(|directive| needs_2_1(directive));
+        if let Some(line) = newest.filter(|_| version == Some(Version::V2_0)) {
+            return Err(line.error("this line needs mosquitto 2.1; correct --mosquitto-version"));
+        }
+        conf.version = version.or(newest.map(|_| Version::V2_1));
+        let mut cursors = BTreeMap::new();
+        for (file, directive, scope) in lines {
+            conf.group(directive, scope, cursors.entry(file).or_default())?;
+        }
+        let plugins = std::mem::take(&mut conf.plugins);
+        for (plugin, target) in std::mem::take(&mut conf.plugin_uses) {
+            plugins[plugin].apply(conf.section(target))?;
+        }
         Ok(conf)
     }
 
-    /// The section with the password file, ACL file and `allow_anonymous` of `listener`.
-    pub(super) fn security_of<'a>(&'a self, listener: &'a Section) -> &'a Section {
-        if self.is_per_listener { listener } else { &self.global }
+    /// The password file, ACL file, dynamic security and `allow_anonymous` that apply to `listener`.
+    pub(super) fn security_of(&self, listener: &Section) -> Section {
+        self.global.merged(listener, &["acl_file", "allow_anonymous", "password_file", DYNAMIC_SECURITY])
+    }
+
+    /// The differences that give clients more access, and that the user has accepted.
+    pub(super) fn widenings(&self) -> Vec<String> {
+        self.directives.iter().flat_map(|directive| directive.take_widenings()).collect()
     }
 
     /// The differences that the conversion has noted, and the lines that it has not used.
@@ -57,51 +120,117 @@ impl Conf {
     }
 
     /// Only the main file has a `locator`, because mosquitto does not follow nested includes.
-    fn add_file(&mut self, path: &Path, text: &str, locator: Option<&Locator>) -> Result<(), Failure> {
-        // A listener or bridge does not continue into an included file, or out of it.
-        let (mut listener, mut bridge) = (None, None);
+    fn add_file(
+        &mut self,
+        path: &Path,
+        text: &str,
+        locator: Option<&Locator>,
+        lines: &mut Vec<Line>,
+    ) -> Result<(), Failure> {
+        let file = lines.len();
         for line in mosquitto_conf::lines(text) {
             let (directive, scope) = self.add_line(path, line)?;
-            match directive.name {
-                "include_dir" => self.include(directive.mark_used(), locator)?,
-                "listener" => {
-                    listener = Some(self.listeners.len());
-                    self.listeners.push(Section::default());
-                }
-                "connection" => {
-                    bridge = Some(self.bridges.len());
-                    self.bridges.push(Section::default());
-                }
-                "per_listener_settings" => {
-                    let value = directive.mark_used().boolean()?;
-                    if self.has_security_options && value != self.is_per_listener {
-                        return Err(
-                            directive.error("it must precede all security options; move it to the top")
-                        );
-                    }
-                    self.is_per_listener = value;
-                }
-                _ => {}
+            lines.push((file, directive.clone(), scope));
+            if directive.name == "include_dir" {
+                self.include(directive.mark_used(), locator, lines)?;
             }
-            self.has_security_options |= scope == Scope::Security;
-            let section = match scope {
-                Scope::Global => &mut self.global,
-                Scope::Security if !self.is_per_listener => &mut self.global,
-                Scope::Security | Scope::Listener => match listener {
-                    Some(index) if !matches!(directive.name, "port" | "bind_address") => {
-                        &mut self.listeners[index]
-                    }
-                    _ => &mut self.default_listener,
-                },
-                Scope::Bridge => {
-                    let misplaced =
-                        "it is a bridge option; put it after a `connection` line of the same file";
-                    &mut self.bridges[bridge.ok_or_else(|| directive.error(misplaced))?]
-                }
-            };
-            section.push(directive);
         }
         Ok(())
+    }
+
+    /// Adds a line to its section.
+    fn group(&mut self, directive: Rc<Directive>, scope: Scope, cursor: &mut Cursor) -> Result<(), Failure> {
+        let opens_default_listener = matches!(directive.name, "port" | "bind_address");
+        match directive.name {
+            "listener" => {
+                cursor.listener = Target::Listener(self.listeners.len());
+                self.listeners.push(Section::default());
+            }
+            _ if opens_default_listener && cursor.listener != Target::DefaultListener => match self.version {
+                Some(Version::V2_1) => cursor.listener = Target::DefaultListener,
+                Some(Version::V2_0) => {}
+                None => directive.note(
+                    "later options stay with the preceding `listener`, as in mosquitto 2.0; for 2.1, which \
+                     applies them to this listener, pass --mosquitto-version 2.1",
+                ),
+            },
+            "connection" => {
+                cursor.bridge = Some(self.bridges.len());
+                self.bridges.push(Section::default());
+            }
+            "per_listener_settings" => {
+                let value = directive.mark_used().boolean()?;
+                if self.has_security_options && value != self.is_per_listener {
+                    return Err(directive.error("it must precede all security options; move it to the top"));
+                }
+                // Mosquitto 2.1 never turns the option off again.
+                self.is_per_listener = value || (self.is_per_listener && self.version == Some(Version::V2_1));
+            }
+            _ => {}
+        }
+        self.has_security_options |= scope == Scope::Security || directive.name == "plugin";
+        let security = if self.is_per_listener { cursor.listener } else { Target::Global };
+        let target = match scope {
+            Scope::Global => Target::Global,
+            Scope::Security => security,
+            Scope::Listener if opens_default_listener => Target::DefaultListener,
+            Scope::Listener => cursor.listener,
+            Scope::Bridge => {
+                let misplaced = "it is a bridge option; put it after a `connection` line of the same file";
+                Target::Bridge(cursor.bridge.ok_or_else(|| directive.error(misplaced))?)
+            }
+            Scope::Plugin => return self.group_plugin_line(directive, security, cursor),
+        };
+        match directive.name {
+            "listener_allow_anonymous" => self.section(target).push_as("allow_anonymous", directive),
+            _ => self.section(target).push(directive),
+        }
+        Ok(())
+    }
+
+    /// `security` is the section that a `plugin` line applies to.
+    fn group_plugin_line(
+        &mut self,
+        directive: Rc<Directive>,
+        security: Target,
+        cursor: &mut Cursor,
+    ) -> Result<(), Failure> {
+        let (plugin, target) = match directive.name {
+            "plugin_opt_" => {
+                let misplaced = "it is a plugin's option; put it after a `plugin` line of the same file";
+                let plugin = cursor.plugin.ok_or_else(|| directive.error(misplaced))?;
+                self.plugins[plugin].options.push(directive);
+                return Ok(());
+            }
+            "plugin_use" => {
+                let plugin = self.plugins.iter().position(|plugin| plugin.is_named(&directive.value));
+                let unknown = "no earlier `plugin_load` line has this name; correct it";
+                if cursor.listener == Target::DefaultListener {
+                    return Err(directive.error("it protects no listener; put it after a `listener` line"));
+                }
+                (plugin.ok_or_else(|| directive.error(unknown))?, Some(cursor.listener))
+            }
+            name => {
+                self.plugins.push(Plugin::new(directive.clone()));
+                let target = if name == "plugin" { security } else { Target::Global };
+                (self.plugins.len() - 1, (name != "plugin_load").then_some(target))
+            }
+        };
+        if directive.name == "plugin_use" {
+            directive.mark_used();
+        }
+        cursor.plugin = Some(plugin);
+        self.plugin_uses.extend(target.map(|target| (plugin, target)));
+        Ok(())
+    }
+
+    fn section(&mut self, target: Target) -> &mut Section {
+        match target {
+            Target::Global => &mut self.global,
+            Target::DefaultListener => &mut self.default_listener,
+            Target::Listener(index) => &mut self.listeners[index],
+            Target::Bridge(index) => &mut self.bridges[index],
+        }
     }
 
     fn add_line(
@@ -119,7 +248,7 @@ impl Conf {
                 path.display()
             ))));
         };
-        let directive = Rc::new(Directive::new(name, line, path));
+        let directive = Rc::new(Directive::new(name, line, path, self.accepts_wider_access));
         if let Some(reason) = unsupported::refusal(name) {
             return Err(directive.error(reason));
         }
@@ -130,26 +259,51 @@ impl Conf {
             return Err(directive.error("the value has a control character; check the file's line endings"));
         }
         self.sections += usize::from(matches!(name, "listener" | "connection" | "include_dir"));
+        self.sections += usize::from(scope == Scope::Plugin && name != "plugin_opt_");
+        self.option_bytes += word.len() + value.len();
         self.directives.push(directive.clone());
-        if self.directives.len() > DIRECTIVES_MAX || self.sections > SECTIONS_MAX {
+        if self.directives.len() > DIRECTIVES_MAX
+            || self.sections > SECTIONS_MAX
+            || self.option_bytes > OPTION_BYTES_MAX
+        {
             return Err(directive.error(format!(
-                "the import is limited to {DIRECTIVES_MAX} options, and {SECTIONS_MAX} listeners, \
-                 bridges and included directories; shorten the configuration"
+                "the import is limited to {DIRECTIVES_MAX} options of {} MiB in all, and {SECTIONS_MAX} \
+                 listeners, bridges, plugins and included directories; shorten the configuration",
+                OPTION_BYTES_MAX >> 20
             )));
         }
         Ok((directive, scope))
     }
 
-    fn include(&mut self, directive: &Directive, locator: Option<&Locator>) -> Result<(), Failure> {
+    fn include(
+        &mut self,
+        directive: &Directive,
+        locator: Option<&Locator>,
+        lines: &mut Vec<Line>,
+    ) -> Result<(), Failure> {
         let Some(locator) = locator else {
             directive.note("mosquitto ignores it in an included file, and so does the import");
             return Ok(());
         };
         for path in locator.list(directive)? {
             if path.extension().is_some_and(|extension| extension == "conf") {
-                self.add_file(&path, &locator::read(&path).map_err(|why| directive.error(why))?, None)?;
+                self.add_file(
+                    &path,
+                    &locator::read(&path).map_err(|why| directive.error(why))?,
+                    None,
+                    lines,
+                )?;
             }
         }
         Ok(())
+    }
+}
+
+fn needs_2_1(directive: &Rc<Directive>) -> bool {
+    match directive.name {
+        "plugin" => Plugin::new(directive.clone()).needs_2_1(),
+        "protocol" => directive.word() == "http_api",
+        "persistent_client_expiration" => directive.word().ends_with('s'),
+        name => mosquitto_conf::needs_2_1(name),
     }
 }

@@ -9,25 +9,43 @@ use std::path::Path;
 use std::rc::Rc;
 use std::str::FromStr;
 
+/// Maximum number of notes on one line, such as those on the lines of its password file.
+const NOTES_MAX: usize = 1_000;
+
 /// An option with its value. It records its own outcome, so the report cannot miss a line.
 pub(super) struct Directive {
     pub(super) name: &'static str,
     pub(super) value: String,
+    /// The option as written.
+    pub(super) spelling: String,
     /// The file, the line number and the option as written. The value may be a secret.
     origin: String,
+    accepts_wider_access: bool,
     is_used: Cell<bool>,
     notes: RefCell<Vec<String>>,
+    /// The number of notes beyond [`NOTES_MAX`].
+    suppressed_notes: Cell<u64>,
+    /// The accepted differences that give clients more access.
+    widenings: RefCell<Vec<String>>,
 }
 
 impl Directive {
-    pub(super) fn new(name: &'static str, (line, word, value): (usize, &str, &str), file: &Path) -> Self {
-        let origin = format!("{}:{line}: {word}", file.display());
+    pub(super) fn new(
+        name: &'static str,
+        (line, word, value): (usize, &str, &str),
+        file: &Path,
+        accepts_wider_access: bool,
+    ) -> Self {
         Directive {
             name,
             value: value.to_owned(),
-            origin,
+            spelling: word.to_owned(),
+            origin: format!("{}:{line}: {word}", file.display()),
+            accepts_wider_access,
             is_used: Cell::new(false),
             notes: RefCell::default(),
+            suppressed_notes: Cell::new(0),
+            widenings: RefCell::default(),
         }
     }
 
@@ -37,14 +55,33 @@ impl Directive {
 
     /// Reports a difference from mosquitto.
     pub(super) fn note(&self, difference: impl Display) {
-        let (note, mut notes) = (format!("{}: {difference}", self.origin), self.notes.borrow_mut());
-        if notes.last() != Some(&note) {
+        let mut notes = self.notes.borrow_mut();
+        if notes.len() == NOTES_MAX {
+            return self.suppressed_notes.set(self.suppressed_notes.get() + 1);
+        }
+        let note = format!("{}: {difference}", self.origin);
+        if !notes.contains(&note) {
             notes.push(note);
         }
     }
 
+    /// Reports a difference that gives clients more access. Fails unless the user has accepted those.
+    pub(super) fn widens_access(&self, difference: impl Display) -> Result<(), Failure> {
+        if !self.accepts_wider_access {
+            return Err(self.error(format!("{difference}; or import anyway with --accept-wider-access")));
+        }
+        self.mark_used().widenings.borrow_mut().push(format!("{}: {difference}", self.origin));
+        Ok(())
+    }
+
     pub(super) fn take_notes(&self) -> Vec<String> {
-        self.notes.take()
+        let (mut notes, suppressed) = (self.notes.take(), self.suppressed_notes.take());
+        notes.extend((suppressed > 0).then(|| format!("{}: {suppressed} more differences", self.origin)));
+        notes
+    }
+
+    pub(super) fn take_widenings(&self) -> Vec<String> {
+        self.widenings.take()
     }
 
     pub(super) fn mark_used(&self) -> &Self {
@@ -94,7 +131,21 @@ pub(super) struct Section(BTreeMap<&'static str, Vec<Rc<Directive>>>);
 
 impl Section {
     pub(super) fn push(&mut self, directive: Rc<Directive>) {
-        self.0.entry(directive.name).or_default().push(directive);
+        self.push_as(directive.name, directive);
+    }
+
+    /// Adds a directive that has the effect of the option `name`.
+    pub(super) fn push_as(&mut self, name: &'static str, directive: Rc<Directive>) {
+        self.0.entry(name).or_default().push(directive);
+    }
+
+    /// The directives of `self` and then of `other` that have one of these `names`.
+    pub(super) fn merged(&self, other: &Section, names: &[&str]) -> Section {
+        let mut merged = Section::default();
+        for (name, directives) in self.0.iter().chain(&other.0).filter(|(name, _)| names.contains(name)) {
+            merged.0.entry(name).or_default().extend_from_slice(directives);
+        }
+        merged
     }
 
     /// The last directive of this name, without marking it as used.

@@ -3,7 +3,7 @@
 use super::directive::{Directive, Section};
 use super::listeners::Listener;
 use broker_core::codec::PACKET_BYTES_MAX;
-use broker_core::internal::backup::mosquitto::Database;
+use broker_core::internal::backup::mosquitto::Requirements;
 use broker_core::internal::gateway::outbound::delivery_cursor::INFLIGHT_CEILING;
 use quorate_common::config::Config;
 use quorate_common::error::Failure;
@@ -14,13 +14,14 @@ use toml_edit::{Table, value};
 const HEADER_BYTES: i64 = 1_024;
 const PACKET_BYTES_MIN: i64 = 128;
 
-/// Returns the `[limits]` table. Defaults are raised where the `database` shows a need.
+/// Returns the `[limits]` table. Defaults are raised where the database `needs` more.
 pub(super) fn convert(
     global: &Section,
     listeners: &[Listener<'_>],
-    database: Option<&Database>,
+    needs: Requirements,
 ) -> Result<Table, Failure> {
-    let mut table = convert_sizes(global, database)?;
+    let mut table = convert_sizes(global, needs.message_bytes)?;
+    raise_defaults(needs, &mut table);
     for (from, to, max) in [
         ("max_inflight_messages", "inflight_max", INFLIGHT_CEILING.into()),
         ("global_max_connections", "connections_max", i64::MAX),
@@ -44,23 +45,46 @@ pub(super) fn convert(
     if let Some(line) = global.last("persistent_client_expiration") {
         table["session_expiry_max_s"] = value(seconds(line)?.min(u32::MAX.into()));
     }
-    let aliases = listeners.iter().filter_map(|listener| listener.section.last("max_topic_alias"));
-    let aliases = aliases.map(|line| line.parse::<u16>(line.word(), "a number up to 65535"));
-    if let Some(limit) = aliases.collect::<Result<Vec<_>, _>>()?.into_iter().max() {
-        table["topic_alias_max"] = value(i64::from(limit));
-    }
-    let subscriptions = 2 * database.map_or(0, Database::subscriptions_max) as i64;
-    if subscriptions > Config::default().limits.subscriptions_max.into() {
-        table["subscriptions_max"] = value(subscriptions);
+    for (from, to) in
+        [("max_topic_alias", "topic_alias_max"), ("max_topic_alias_broker", "topic_alias_out_max")]
+    {
+        let lines: Vec<_> = listeners.iter().filter_map(|listener| listener.section.last(from)).collect();
+        let limits = lines.iter().map(|line| line.parse::<u16>(line.word(), "a number up to 65535"));
+        let limits = limits.collect::<Result<Vec<_>, _>>()?;
+        let Some(&limit) = limits.iter().max() else { continue };
+        table[to] = value(i64::from(limit));
+        if limits.len() < listeners.len() || limits.iter().any(|other| *other != limit) {
+            lines[0].note(format!("Quorate has one limit for all listeners, which becomes {limit}"));
+        }
     }
     Ok(table)
 }
 
-fn convert_sizes(global: &Section, database: Option<&Database>) -> Result<Table, Failure> {
+/// Mosquitto lacks these limits, so its clients may exceed their defaults. Leaves room for growth.
+fn raise_defaults(needs: Requirements, table: &mut Table) {
+    let defaults = Config::default().limits;
+    let [short, long] = [u16::MAX.into(), u32::MAX.into()];
+    for (key, needed, default, max) in [
+        ("subscriptions_max", needs.subscriptions, u64::from(defaults.subscriptions_max), long),
+        ("sessions_max", needs.sessions, defaults.sessions_max.into(), long),
+        ("client_id_bytes_max", needs.client_id_bytes, defaults.client_id_bytes_max.into(), short),
+        ("topic_bytes_max", needs.topic_bytes, defaults.topic_bytes_max.into(), short),
+        ("topic_levels_max", needs.topic_levels, defaults.topic_levels_max.into(), short),
+        ("retained_messages_max", needs.retained_messages, defaults.retained_messages_max.into(), long),
+        ("retained_bytes_max", needs.retained_bytes, defaults.retained_bytes_max, i64::MAX as u64),
+    ] {
+        if 2 * needed > default {
+            table[key] = value((2 * needed).min(max) as i64);
+        }
+    }
+}
+
+/// `stored_bytes` is the size of the database's largest message.
+fn convert_sizes(global: &Section, stored_bytes: u64) -> Result<Table, Failure> {
     let (mut table, defaults) = (Table::new(), Config::default().limits);
     // A changed `queue_bytes_max` would stop queues from growing on disk, so stay within its default.
     let ceiling = defaults.queue_bytes_max.min(PACKET_BYTES_MAX.into()) as i64;
-    let stored = database.map_or(0, |database| database.message_bytes_max() as i64 + HEADER_BYTES);
+    let stored = stored_bytes as i64 + HEADER_BYTES;
     let packet = limit_or_default(global, "max_packet_size", "packet_bytes_max")?;
     let payload = limit_or_default(global, "message_size_limit", "packet_bytes_max")?.map(|(line, limit)| {
         line.note(format!("Quorate limits whole packets, so {HEADER_BYTES} bytes are added for the header"));
@@ -107,13 +131,15 @@ fn clamp(line: &Directive, limit: i64, min: i64, max: i64) -> i64 {
 
 /// Parses a duration such as `14d`. The unit `m` is a month.
 fn seconds(line: &Directive) -> Result<i64, Failure> {
-    const HOURS: [(char, i64); 5] = [('h', 1), ('d', 24), ('w', 7 * 24), ('m', 30 * 24), ('y', 365 * 24)];
-    let in_unit = |(unit, hours): (char, i64)| {
+    const DAY: i64 = 86_400;
+    const UNITS: [(char, i64); 6] =
+        [('s', 1), ('h', 3_600), ('d', DAY), ('w', 7 * DAY), ('m', 30 * DAY), ('y', 365 * DAY)];
+    let in_unit = |(unit, seconds): (char, i64)| {
         let count: NonZeroU32 = line.word().strip_suffix(unit)?.parse().ok()?;
-        Some(i64::from(count.get()) * hours * 3_600)
+        Some(i64::from(count.get()) * seconds)
     };
-    HOURS
+    UNITS
         .into_iter()
         .find_map(in_unit)
-        .ok_or_else(|| line.unexpected(line.word(), "a number followed by h, d, w, m or y"))
+        .ok_or_else(|| line.unexpected(line.word(), "a number followed by s, h, d, w, m or y"))
 }

@@ -4,9 +4,11 @@ use super::conf::Conf;
 use super::directive::{Directive, Section};
 use super::files::Files;
 use super::locator::Locator;
+use super::plugins::DYNAMIC_SECURITY;
 use super::tls::{Authorities, Identity};
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::num::NonZeroU16;
 use toml_edit::{Array, Table, value};
@@ -25,7 +27,7 @@ pub(super) struct Listener<'a> {
     /// The line that opens the listener. `None` if the configuration has no such line.
     pub(super) origin: Option<&'a Directive>,
     pub(super) section: &'a Section,
-    pub(super) security: &'a Section,
+    pub(super) security: Section,
     pub(super) authentication: Authentication,
     pub(super) admits_anonymous: bool,
     binding: Binding,
@@ -57,20 +59,25 @@ pub(super) fn convert<'a>(
             skip(line, "Quorate has no Unix sockets for clients; use `listener 1883 127.0.0.1`");
             continue;
         }
+        if let Some(line) = section.last("protocol").filter(|line| line.word() == "http_api") {
+            skip(line, "it serves mosquitto's HTTP API; `[monitoring]` has Quorate's dashboard and API");
+            continue;
+        }
         let security = conf.security_of(section);
         let mut listener = Listener {
             origin,
             section,
-            security,
             authentication: Authentication::None,
             admits_anonymous: security.boolean("allow_anonymous", origin.is_none())?,
+            security,
             binding: Binding::parse(section, origin.is_none())?,
             options: Table::new(),
         };
         listener.choose_authentication()?;
         if listener.authentication == Authentication::None && !listener.admits_anonymous {
-            let line =
-                origin.or(security.peek("allow_anonymous")).expect("a line has disabled anonymous access");
+            let line = origin
+                .or(listener.security.peek("allow_anonymous"))
+                .expect("a line has disabled anonymous access");
             skip(
                 line,
                 "mosquitto 2 refuses every client here; add a `password_file`, or `allow_anonymous \
@@ -90,6 +97,27 @@ pub(super) fn convert<'a>(
         listeners.push(listener);
     }
     first_skipped.filter(|_| listeners.is_empty()).map_or(Ok(listeners), Err)
+}
+
+/// The origins that the WebSocket listeners allow. Quorate has one list for all of them.
+pub(super) fn origins<'a>(listeners: &[Listener<'a>]) -> Result<BTreeSet<&'a str>, Failure> {
+    let is_websocket =
+        |section: &&Section| section.peek("protocol").is_some_and(|line| line.word() == "websockets");
+    let sections = listeners.iter().map(|listener| listener.section).filter(is_websocket);
+    let lists: Vec<_> = sections.map(|section| section.all("websockets_origin")).collect();
+    let values = |lines: &[&'a Directive]| lines.iter().map(|line| &*line.value).collect::<BTreeSet<_>>();
+    let all = values(&lists.concat());
+    for lines in &lists {
+        let Some(line) = lines.first() else { continue };
+        line.note("Quorate also accepts pages that come from the node's own address");
+        if values(lines) != all {
+            line.widens_access(
+                "Quorate has one list of origins, so this listener would accept those of the others; give \
+                 all listeners the same origins",
+            )?;
+        }
+    }
+    Ok(all)
 }
 
 /// The sections for which mosquitto opens a listener, each with the line that causes it.
@@ -120,6 +148,7 @@ fn open_sections(conf: &Conf) -> Result<Vec<(&Section, Option<&Directive>)>, Fai
         "password_file",
         "require_certificate",
         "use_username_as_clientid",
+        DYNAMIC_SECURITY,
     ];
     match restrictions.iter().filter_map(|name| default.peek(name)).find(|line| line.word() != "false") {
         Some(line) => {
@@ -162,7 +191,7 @@ impl Listener<'_> {
                 ));
             }
         }
-        if self.security.peek("password_file").is_some() {
+        if self.security.peek("password_file").or(self.security.peek(DYNAMIC_SECURITY)).is_some() {
             self.authentication = Authentication::Password;
         }
         Ok(())
@@ -191,7 +220,9 @@ impl Listener<'_> {
         let protocol = match section.last("protocol").map(|line| (line, line.word())) {
             None | Some((_, "mqtt")) => "mqtt",
             Some((line, "websockets")) => {
-                line.note("web pages from other sites may need an entry in `websocket.origins`");
+                if section.peek("websockets_origin").is_none() {
+                    line.note("web pages from other sites may need an entry in `websocket.origins`");
+                }
                 "ws"
             }
             Some((line, word)) => return Err(line.unexpected(word, "`mqtt` or `websockets`")),

@@ -9,8 +9,8 @@ use std::fs;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-/// Maximum size of a text file, in bytes.
-const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Maximum size of a text file, in bytes. A node has the same limit for its own files.
+pub(super) const FILE_BYTES_MAX: u64 = 16 << 20;
 const PATH_BYTES_MAX: usize = 4_096;
 /// The places of the configuration and the data of a packaged mosquitto.
 const PACKAGE_DIRECTORIES: [&str; 2] = ["/etc/mosquitto", "/var/lib/mosquitto"];

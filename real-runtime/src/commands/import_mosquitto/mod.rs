@@ -1,29 +1,36 @@
 //! `quorate import-mosquitto`: converts a mosquitto installation to the files of a node or cluster.
 //!
 //! Every line of the configuration is converted, listed in the report, or fails the import. A line
-//! fails the import if leaving it out could give a client more access than it had.
+//! fails the import if leaving it out could give a client more access than it had; some such
+//! lines are accepted with `--accept-wider-access`.
 //!
 //! `conf` groups the lines, `plan` converts them with one module for each subject, and `output`
 //! writes the result.
 
 mod access;
+mod bridge_topics;
 mod bridges;
 mod conf;
 mod directive;
+mod dynamic_security;
 mod files;
+mod filters;
 mod limits;
 mod listeners;
 mod locator;
 mod output;
 mod persistence;
 mod plan;
+mod plugins;
+mod sessions;
 mod tls;
 mod unsupported;
 
 use crate::commands::args::{flag, value};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use persistence::DatabaseChoice;
+use conf::Version;
+use persistence::{DATABASE_MIB_DEFAULT, DatabaseChoice};
 use plan::{Plan, Request};
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
@@ -47,6 +54,20 @@ pub(super) fn command() -> Command {
                 .help("Read the paths below FROM from TO, as for a container's volume"),
             path("database", "FILE").long("database").help("The mosquitto.db, instead of the configured one"),
             flag("no-database", "Import no sessions and messages").conflicts_with("database"),
+            Arg::new("database-mib-max")
+                .long("database-mib-max")
+                .value_name("MIB")
+                .value_parser(value_parser!(u32).range(1..))
+                .help(format!("The largest database to load into memory [default: {DATABASE_MIB_DEFAULT}]")),
+            Arg::new("mosquitto-version")
+                .long("mosquitto-version")
+                .value_name("VERSION")
+                .value_parser(["2.0", "2.1"])
+                .help("The version that ran these files, if they do not show it; 2.0 includes older ones"),
+            flag(
+                "accept-wider-access",
+                "Report restrictions that Quorate cannot enforce, instead of failing",
+            ),
         ])
         .after_help(
             "Examples:\n  quorate import-mosquitto /etc/mosquitto/mosquitto.conf\n  \
@@ -64,6 +85,12 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
             None if matches.get_flag("no-database") => DatabaseChoice::None,
             None => DatabaseChoice::Configured,
         },
+        database_mib_max: matches.get_one("database-mib-max").copied().unwrap_or(DATABASE_MIB_DEFAULT),
+        version: matches.get_one::<String>("mosquitto-version").map(|version| match &**version {
+            "2.0" => Version::V2_0,
+            _ => Version::V2_1,
+        }),
+        accepts_wider_access: matches.get_flag("accept-wider-access"),
         nodes: matches.get_many("nodes").into_iter().flatten().cloned().collect(),
     };
     output::write(&Plan::new(&request)?, &request.nodes, &value::<PathBuf>(matches, "output"))
@@ -76,8 +103,15 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the import would fail.
 pub fn convert(conf: &Path, root: &Path) -> Result<String, Failure> {
     let maps = ["/", ""].map(|prefix| (prefix.into(), root.to_owned())).into();
-    let request =
-        Request { conf: conf.to_owned(), maps, database: DatabaseChoice::Configured, nodes: Vec::new() };
+    let request = Request {
+        conf: conf.to_owned(),
+        maps,
+        database: DatabaseChoice::Configured,
+        database_mib_max: DATABASE_MIB_DEFAULT,
+        version: None,
+        accepts_wider_access: false,
+        nodes: Vec::new(),
+    };
     Plan::new(&request).map(|plan| plan.configurations.concat())
 }
 

@@ -85,7 +85,7 @@ fn save_backup(plan: &Plan, database: &Database, path: &Path) -> io::Result<Summ
         id,
         now: clock::wall(),
         bridges: &plan.bridges,
-        keeps_owners: !plan.admits_anonymous,
+        keeps_owners: plan.keeps_owners,
         may_publish,
     };
     let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(path)?;
@@ -97,7 +97,7 @@ fn report(plan: &Plan, backup: Option<&Summary>) -> String {
     let counts = backup.map(|summary| summary.counts).unwrap_or_default();
     let totals = fields([
         ("listeners", plan.listeners.to_string()),
-        ("users", plan.access.users.to_string()),
+        ("users", plan.access.users.len().to_string()),
         ("access rules", plan.access.rules.len().to_string()),
         ("bridges", plan.bridges.len().to_string()),
         ("sessions", counts.sessions.to_string()),
@@ -108,11 +108,16 @@ fn report(plan: &Plan, backup: Option<&Summary>) -> String {
     lines.push(totals);
     let notes: Vec<_> =
         plan.notes.iter().chain(backup.iter().flat_map(|summary| &summary.warnings)).collect();
-    lines.push(
-        if notes.is_empty() { "Everything was carried over." } else { "Not carried over, or changed:" }
-            .to_owned(),
-    );
-    lines.extend(notes.iter().map(|note| format!("  {}", plain(note))));
+    if notes.is_empty() && plan.widenings.is_empty() {
+        lines.push("Everything was carried over.".to_owned());
+    }
+    let widenings = plan.widenings.iter().collect();
+    for (heading, notes) in
+        [("Not carried over, or changed:", notes), ("Wider access than before:", widenings)]
+    {
+        lines.extend((!notes.is_empty()).then(|| heading.to_owned()));
+        lines.extend(notes.iter().map(|note| format!("  {}", plain(note))));
+    }
     lines.join("\n") + "\n"
 }
 

@@ -1,12 +1,12 @@
 //! Converts a whole installation in memory, so that nothing is written if any part fails.
 
 use super::access::{self, Access};
-use super::conf::Conf;
+use super::conf::{Conf, Version};
 use super::files::Files;
 use super::listeners::{self, Authentication};
-use super::locator::Locator;
+use super::locator::{FILE_BYTES_MAX, Locator};
 use super::persistence::{self, DatabaseChoice};
-use super::{bridges, limits};
+use super::{bridges, limits, sessions};
 use crate::commands::prepare;
 use broker_core::internal::backup::mosquitto::{BridgeSession, Database};
 use quorate_common::address::Host;
@@ -15,13 +15,16 @@ use quorate_common::error::Failure;
 use quorate_common::escape::plain;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use toml_edit::{DocumentMut, Item, Table, table, value};
+use toml_edit::{Array, DocumentMut, Item, Table, table, value};
 
 /// The inputs of an import.
 pub(super) struct Request {
     pub(super) conf: PathBuf,
     pub(super) maps: Vec<(PathBuf, PathBuf)>,
     pub(super) database: DatabaseChoice,
+    pub(super) database_mib_max: u32,
+    pub(super) version: Option<Version>,
+    pub(super) accepts_wider_access: bool,
     /// The hosts of a cluster. Empty for a single node.
     pub(super) nodes: Vec<Host>,
 }
@@ -31,7 +34,8 @@ pub(super) struct Plan {
     pub(super) configurations: Vec<String>,
     pub(super) files: Files,
     pub(super) listeners: usize,
-    pub(super) admits_anonymous: bool,
+    /// Whether all clients had to log in, so that the saved user of a session is its owner.
+    pub(super) keeps_owners: bool,
     /// Whether a listener treats all clients as anonymous, whatever user name they send.
     pub(super) ignores_names: bool,
     pub(super) access: Access,
@@ -44,6 +48,8 @@ pub(super) struct Plan {
     pub(super) sources: Vec<String>,
     /// One line for each difference from mosquitto.
     pub(super) notes: Vec<String>,
+    /// One line for each accepted difference that gives clients more access.
+    pub(super) widenings: Vec<String>,
 }
 
 impl Plan {
@@ -51,7 +57,7 @@ impl Plan {
         let nodes = &request.nodes;
         let replicas = (!nodes.is_empty()).then(|| prepare::check_hosts(nodes, None)).transpose()?;
         let locator = Locator::new(&request.conf, request.maps.clone());
-        let conf = Conf::read(&request.conf, &locator)?;
+        let conf = Conf::read(&request.conf, &locator, request.version, request.accepts_wider_access)?;
         let (mut options, mut files) = (Table::new(), Files::default());
         options["data"] = value("./data");
         if let Some(line) = conf.global.last("sys_interval") {
@@ -59,10 +65,25 @@ impl Plan {
                 value(i64::from(line.parse::<u16>(line.word(), "a number up to 65535")?));
         }
         let listeners = listeners::convert(&conf, nodes, &locator, &mut files)?;
-        let access = access::convert(&conf.global, &listeners, &locator, &mut options, &mut files)?;
-        let database = persistence::read(&conf.global, &request.database, &locator)?;
+        let access = access::convert(&conf, &listeners, &locator, &mut options, &mut files)?;
+        let origins = listeners::origins(&listeners)?;
+        if !origins.is_empty() {
+            options["websocket"].or_insert(table())["origins"] = value(Array::from_iter(origins));
+        }
+        let mut database = persistence::read(&conf, &request.database, request.database_mib_max, &locator)?;
         let bridges = bridges::convert(&conf.bridges, database.as_ref(), &locator, &mut files)?;
-        let mut limits = limits::convert(&conf.global, &listeners, database.as_ref())?;
+        // The clients of a Unix socket must move to a listener with other logins.
+        let has_unix_socket = conf
+            .listeners
+            .iter()
+            .filter_map(|section| section.peek("listener"))
+            .any(|line| line.word() == "0");
+        let keeps_owners = !has_unix_socket && !listeners.iter().any(|listener| listener.admits_anonymous);
+        if let Some(database) = &mut database {
+            sessions::review(database, &access, &listeners, &bridges.sessions, keeps_owners);
+        }
+        let needs = database.as_ref().map(Database::requirements).unwrap_or_default();
+        let mut limits = limits::convert(&conf.global, &listeners, needs)?;
         limits.set_implicit(true);
         let checks_retain_source = conf.global.boolean("check_retain_source", true)?;
 
@@ -80,6 +101,15 @@ impl Plan {
             }
             configurations.push(render(&imported, &own, &access.rules));
         }
+        let texts = files.0.iter().map(|(name, text)| (&**name, text));
+        let mut texts = texts.chain(configurations.iter().map(|text| ("quorate.toml", text)));
+        if let Some((name, _)) = texts.find(|(_, text)| text.len() as u64 > FILE_BYTES_MAX) {
+            return Err(Failure::run(format!(
+                "{}: the converted file {name} would exceed a node's limit of {} MiB; remove users or rules",
+                request.conf.display(),
+                FILE_BYTES_MAX >> 20
+            )));
+        }
         configurations.iter().try_for_each(|text| validate(text, &request.conf))?;
 
         let mut notes = conf.notes();
@@ -93,16 +123,16 @@ impl Plan {
             configurations,
             files,
             listeners: listeners.len(),
-            admits_anonymous: listeners.iter().any(|listener| listener.admits_anonymous),
+            keeps_owners,
             ignores_names: listeners.iter().any(|listener| listener.authentication == Authentication::None),
             access,
             bridges: bridges.sessions,
-            is_database_missing: database.is_none()
-                && persistence::is_expected(&conf.global, &request.database)?,
+            is_database_missing: database.is_none() && persistence::is_expected(&conf, &request.database)?,
             database,
             checks_retain_source,
             sources: locator.report(),
             notes,
+            widenings: conf.widenings(),
         })
     }
 }

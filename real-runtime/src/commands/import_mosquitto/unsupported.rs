@@ -2,19 +2,20 @@
 
 use super::directive::Directive;
 
+/// The note on every file with access rules.
+pub(super) const WILL_DIFFERENCE: &str = "Quorate refuses a client that may not publish its will topic, \
+                                          whereas mosquitto accepts it and drops the will; allow the will \
+                                          topics of your clients";
+
 /// Why the option `name` fails the import. Without it, clients would gain access or could not connect.
 pub(super) fn refusal(name: &str) -> Option<&'static str> {
     Some(match name {
-        "plugin" => {
-            "Quorate cannot run plugins, and this one may restrict access; move its users and rules to a \
-             `password_file` and an `acl_file`, and remove the plugin's lines"
-        }
         "psk_file" | "psk_hint" | "bridge_psk" | "bridge_identity" => {
             "Quorate has no TLS with pre-shared keys; use certificates or passwords, and remove the line"
         }
         "mount_point" => {
             "Quorate has no mount points, so this listener's clients would reach all topics; confine them \
-             with an `acl_file`, and remove the line"
+             with an `acl_file`, remove the line, and add the mount point to their topics"
         }
         "tls_engine" | "tls_engine_kpass_sha1" => {
             "Quorate cannot use OpenSSL engines; put a PEM key in `keyfile`, and remove the line"
@@ -22,10 +23,6 @@ pub(super) fn refusal(name: &str) -> Option<&'static str> {
         "enable_proxy_protocol" | "proxy_protocol_v2_require_tls" => {
             "Quorate must know the proxy's address; remove the line, and set `proxy_from` in the imported \
              [[listener]]"
-        }
-        "websockets_origin" => {
-            "Quorate has one list of origins for all listeners; remove the line, and set \
-             `websocket.origins` after the import"
         }
         _ => return None,
     })
@@ -36,7 +33,8 @@ pub(super) fn omission(directive: &Directive) -> Option<&'static str> {
     Some(match (directive.name, directive.word()) {
         ("allow_zero_length_clientid" | "retain_available" | "set_tcp_nodelay", "true")
         | ("allow_duplicate_messages" | "queue_qos0_messages" | "upgrade_outgoing_qos", "false")
-        | ("bridge_insecure" | "bridge_require_ocsp" | "local_cleansession", "false")
+        | ("bridge_insecure" | "bridge_require_ocsp", "false")
+        | ("disable_client_cert_date_checks" | "enable_control_api", "false")
         | ("require_certificate" | "use_identity_as_username" | "use_subject_as_username", "false")
         | ("max_connections", "-1")
         | ("max_qos", "2")
@@ -48,8 +46,31 @@ pub(super) fn omission(directive: &Directive) -> Option<&'static str> {
 
 fn reason(name: &str) -> &'static str {
     match name {
+        "accept_protocol_versions" => "every listener accepts MQTT 3.1, 3.1.1 and 5.0",
+        "auth_plugin_deny_special_chars" => "it concerns only plugins that Quorate cannot run",
+        "bridge_attempt_unsubscribe" => {
+            "a bridge does not unsubscribe from its `out` topics; to remove old subscriptions, connect once \
+             with `clean_start`"
+        }
+        "bridge_bind_address" => "the operating system chooses the bridge's source address",
+        "bridge_max_topic_alias" => "a bridge uses no topic aliases",
+        "bridge_receive_maximum" => "`limits.receive_max` applies to all bridges and clients",
+        "bridge_reload_type" => "it concerns only mosquitto's reload",
+        "bridge_session_expiry_interval" => "the remote session never expires, unless `clean_start` is set",
+        "bridge_tcp_keepalive" | "bridge_tcp_user_timeout" => {
+            "a bridge detects a dead link by `keep_alive_s`"
+        }
+        "disable_client_cert_date_checks" => "Quorate refuses expired client certificates; renew them",
+        "enable_control_api" => "Quorate has no `$CONTROL` topics; use its commands or its HTTP API",
+        "packet_buffer_size" | "websockets_headers_size" => "Quorate sizes its buffers itself",
+        "plugin_load" => "no `plugin_use` line applies the plugin",
+        "plugin_opt_" => "it names no file of users or rules that an imported listener uses",
+        "remote_password" => "without `remote_username` the bridge sends no password",
+        "retain_expiry_interval" => "Quorate removes an expired retained message without periodic checks",
+        "set_tcp_nodelay" => "Quorate always sets TCP_NODELAY",
+        "tls_keyform" => "Quorate reads keys only from PEM files",
         "allow_duplicate_messages" => "a client gets one copy of a message, even if several filters match",
-        "allow_zero_length_clientid" | "auto_id_prefix" => {
+        "allow_zero_length_clientid" | "auto_id_prefix" | "listener_auto_id_prefix" => {
             "Quorate assigns missing client identifiers itself"
         }
         "autosave_interval" | "autosave_on_changes" => "messages are on disk before they are acknowledged",
@@ -66,8 +87,6 @@ fn reason(name: &str) -> &'static str {
         "bridge_certfile" | "bridge_keyfile" | "bridge_alpn" => {
             "without `bridge_cafile` the bridge has no TLS"
         }
-        "acl_file" | "allow_anonymous" | "certfile" | "keyfile" | "max_connections" | "password_file"
-        | "protocol" | "socket_domain" => "it applies to none of the imported listeners",
         "ciphers"
         | "ciphers_tls1.3"
         | "dhparamfile"
@@ -78,7 +97,6 @@ fn reason(name: &str) -> &'static str {
         "connection_messages" => "`audit_file` records connections",
         "http_dir" => "Quorate does not serve files; use a web server",
         "idle_timeout" | "start_type" | "threshold" => "a bridge always stays connected",
-        "local_cleansession" => "a bridge's queue is always durable",
         "local_password" | "local_username" => "a bridge does not log in to its own broker",
         "max_inflight_bytes" => "`limits.outbox_bytes_max` bounds the bytes that are buffered for a client",
         "max_qos" => "clients may use every QoS",
@@ -87,10 +105,16 @@ fn reason(name: &str) -> &'static str {
         "pid_file" | "user" => "leave this to the service manager",
         "queue_qos0_messages" => "only QoS 1 and 2 messages wait for a disconnected client",
         "retain_available" => "clients may retain messages; see `limits.retained_messages_max`",
-        "retry_interval" | "store_clean_interval" => "the option is obsolete in mosquitto too",
+        "ffdc_output"
+        | "max_log_entries"
+        | "retry_interval"
+        | "store_clean_interval"
+        | "trace_level"
+        | "trace_output" => "the option is obsolete in mosquitto too",
         "round_robin" => "a bridge tries its next address when a connection fails",
         "upgrade_outgoing_qos" => "a message is never delivered above the QoS that it was published with",
         _ if name.contains("log_") => "Quorate logs to standard error; see [log]",
-        _ => "Quorate has no such option",
+        // The conversion uses every other option, unless its listener is left out or does not need it.
+        _ => "it applies to none of the imported listeners",
     }
 }

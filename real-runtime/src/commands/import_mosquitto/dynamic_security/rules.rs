@@ -1,0 +1,178 @@
+//! Computes the rules of one user, or of the anonymous clients, from their roles.
+//!
+//! Mosquitto has separate lists for subscribing and for receiving, and Quorate has one for both. A topic
+//! becomes readable if both lists allow it. A client could also receive that topic from mosquitto, by
+//! subscribing to the topic itself or to the literal filter that allows it.
+
+use super::file::Defaults;
+use super::roles::{Entry, Lists};
+use crate::commands::import_mosquitto::filters::{covers, intersect_with};
+use quorate_common::config::{ANONYMOUS, AclAccess, AclAction, AclRule};
+use std::collections::BTreeSet;
+
+/// The filters of a default that allows access. No filter matches all `$` topics.
+const ALL_TOPICS: [&str; 2] = ["#", "$SYS/#"];
+/// Longer lists keep their redundant rules, because finding those takes quadratic time.
+const PRUNED_RULES_MAX: usize = 200;
+
+/// A user, or the anonymous clients.
+pub(super) struct Subject<'a> {
+    pub(super) user: Option<&'a str>,
+    /// The only client identifier that the user may have.
+    pub(super) client_id: Option<&'a str>,
+    /// The roles in the order in which mosquitto checks them.
+    pub(super) roles: Vec<&'a Lists>,
+}
+
+pub(super) struct Rules {
+    pub(super) list: Vec<AclRule>,
+    /// Whether mosquitto allows a subscription that no rule of `list` covers.
+    pub(super) needs_wide_subscriptions: bool,
+    /// The number of steps that the computation took.
+    pub(super) cost: usize,
+}
+
+impl Subject<'_> {
+    /// `None` if the computation would take more than `cost_max` steps.
+    pub(super) fn rules(&self, defaults: &Defaults, cost_max: usize) -> Option<Rules> {
+        let (subscribe, receive) = (self.subscribe_entries(), self.entries(|role| &role.receive));
+        let entries: usize = self.roles.iter().map(|role| role.len()).sum();
+        let mut cost = entries + subscribe.len().saturating_mul(receive.len());
+        if cost > cost_max {
+            return None;
+        }
+        let mut writes: Vec<_> = self
+            .entries(|role| &role.send)
+            .iter()
+            .map(|entry| self.rule(&entry.filter, entry.allows))
+            .collect();
+        if defaults.send {
+            writes.extend(["#", "$SYS/broker/connection/+/state"].map(|filter| self.rule(filter, true)));
+        }
+        let mut reads = self.read_rules(&subscribe, &receive, defaults);
+        for rules in [&mut writes, &mut reads] {
+            if rules.len() <= PRUNED_RULES_MAX {
+                cost += rules.len().pow(2);
+                prune(rules);
+            }
+        }
+        let needs_wide_subscriptions = if defaults.subscribe {
+            !ALL_TOPICS.iter().all(|filter| self.is_granted(filter, &reads))
+        } else {
+            // With a default that allows receiving, only a denial can hide a filter's own rule.
+            (!defaults.receive || receive.iter().any(|entry| !entry.allows)) && {
+                cost += subscribe.len().saturating_mul(reads.len());
+                let is_refused = |entry: &Entry| entry.allows && !self.is_granted(&entry.filter, &reads);
+                cost <= cost_max && subscribe.iter().any(is_refused)
+            }
+        };
+        let writes = writes.into_iter().map(|rule| AclRule { action: AclAction::Publish, ..rule });
+        let list = writes.chain(reads).collect();
+        (cost <= cost_max).then_some(Rules { list, needs_wide_subscriptions, cost })
+    }
+
+    /// Whether `reads` allow a subscription to `filter`, whatever the client identifier.
+    fn is_granted(&self, filter: &str, reads: &[AclRule]) -> bool {
+        let is_whole =
+            |rule: &&AclRule| rule.client.as_deref() == self.client_id && covers(&rule.filter, filter);
+        reads.iter().find(is_whole).is_some_and(|rule| rule.access == AclAccess::Allow)
+    }
+
+    /// The intersection of two lists in which the first match decides.
+    fn read_rules(&self, subscribe: &[Entry], receive: &[Entry], defaults: &Defaults) -> Vec<AclRule> {
+        // The defaults never apply to `$CONTROL`.
+        let by_default = |is_allowed: bool, filter: &str| is_allowed && !filter.starts_with("$CONTROL");
+        let mut rules = Vec::new();
+        for Entry { filter, allows } in subscribe {
+            if *allows {
+                rules.extend(receive.iter().filter_map(|entry| self.common_rule(filter, entry)));
+            }
+            rules.push(self.rule(filter, *allows && by_default(defaults.receive, filter)));
+        }
+        if defaults.subscribe {
+            let rule =
+                |entry: &Entry| self.rule(&entry.filter, entry.allows && by_default(true, &entry.filter));
+            rules.extend(receive.iter().map(rule));
+            rules.extend(ALL_TOPICS.map(|filter| self.rule(filter, defaults.receive)));
+        }
+        rules
+    }
+
+    /// The rule with the decision of `entry`, for its topics that also match `filter`.
+    fn common_rule(&self, filter: &str, entry: &Entry) -> Option<AclRule> {
+        let mut client_id = self.client_id.map(str::to_owned);
+        let common = intersect_filters(filter, &entry.filter, &mut client_id)?;
+        // In a rule, `*` would also match other identifiers.
+        let is_too_wide = entry.allows && client_id.as_ref().is_some_and(|id| id.contains('*'));
+        (!is_too_wide).then(|| AclRule { client: client_id, ..self.rule(&common, entry.allows) })
+    }
+
+    /// The decisions on subscriptions, as decisions on their topics.
+    fn subscribe_entries(&self) -> Vec<Entry> {
+        let (mut entries, mut literals) = (Vec::new(), BTreeSet::new());
+        for role in &self.roles {
+            for entry in role.subscribe_literal.iter().filter(|entry| literals.insert(&entry.filter)) {
+                // Refusing exactly one filter with wildcards leaves its topics readable by other filters.
+                entries.extend((entry.allows || !entry.filter.contains(['+', '#'])).then(|| entry.clone()));
+            }
+            entries.extend(role.subscribe_pattern.iter().filter_map(|entry| self.substitute(entry)));
+        }
+        entries.extend(self.entries(|role| &role.shared));
+        entries
+    }
+
+    fn entries(&self, list: fn(&Lists) -> &Vec<Entry>) -> Vec<Entry> {
+        self.roles.iter().flat_map(|role| list(role)).filter_map(|entry| self.substitute(entry)).collect()
+    }
+
+    /// Replaces `%u`. `None` if the result matches no topic in mosquitto.
+    fn substitute(&self, entry: &Entry) -> Option<Entry> {
+        if !entry.filter.contains("%u") {
+            return Some(entry.clone());
+        }
+        let user = self.user.filter(|user| !user.contains(['/', '+', '#']))?;
+        let is_dollar = user.starts_with('$') && entry.filter.starts_with("%u");
+        (!is_dollar).then(|| Entry { filter: entry.filter.replace("%u", user), allows: entry.allows })
+    }
+
+    /// A rule for reading.
+    fn rule(&self, filter: &str, allows: bool) -> AclRule {
+        AclRule {
+            user: Some(self.user.unwrap_or(ANONYMOUS).to_owned()),
+            client: self.client_id.map(str::to_owned),
+            access: if allows { AclAccess::Allow } else { AclAccess::Deny },
+            action: AclAction::Subscribe,
+            filter: filter.to_owned(),
+        }
+    }
+}
+
+/// Intersects filters with `%c`. That level equals a literal one only for a certain `client_id`.
+fn intersect_filters(one: &str, other: &str, client_id: &mut Option<String>) -> Option<String> {
+    intersect_with(one, other, &mut |left, right| {
+        let (("%c", level) | (level, "%c")) = (left, right) else { return None };
+        (!level.is_empty() && client_id.get_or_insert_with(|| level.to_owned()) == level).then_some(level)
+    })
+}
+
+/// Removes the rules that an earlier rule hides, and the denials that no later rule would overrule.
+fn prune(rules: &mut Vec<AclRule>) {
+    let hides = |earlier: &AclRule, rule: &AclRule| {
+        (earlier.client.is_none() || earlier.client == rule.client) && covers(&earlier.filter, &rule.filter)
+    };
+    let mut visible: Vec<AclRule> = Vec::new();
+    for rule in rules.drain(..) {
+        if !visible.iter().any(|earlier| hides(earlier, &rule)) {
+            visible.push(rule);
+        }
+    }
+    for (index, rule) in visible.iter().enumerate() {
+        let overrules = |later: &AclRule| {
+            later.access == AclAccess::Allow
+                && intersect_filters(&rule.filter, &later.filter, &mut None).is_some()
+        };
+        if rule.access == AclAccess::Allow || visible[index + 1..].iter().any(overrules) {
+            rules.push(rule.clone());
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! An imported bridge forwards the same topics with the same QoS, or the report says otherwise.
+
+use super::client::{Client, PUBACK, message};
+use super::lab::{Lab, assert_has};
+use broker_core::codec::QoS::{AtLeastOnce, AtMostOnce};
+use broker_core::codec::Version::V3;
+use std::net::TcpListener;
+
+#[test]
+fn overlapping_topics_keep_their_prefixes_and_the_highest_qos() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let lab = Lab::new(&format!(
+        "LISTENER\nallow_anonymous true\nconnection up\naddress {}\nnotifications_local_only true\n\
+         topic lab/# out 0\ntopic lab/alarm/# out 1\ntopic door/# out 0 lab/ north/\ntopic +/+/fault out 1\n\
+         topic \"a b/#\" out 1",
+        listener.local_addr().expect("bound")
+    ));
+    assert_has(&lab.import(), &[":7: topic: it overlaps another line"]);
+    let _node = lab.start_quorate("mqtt");
+    let mut remote = Client::accept(listener);
+    let mut sensor = Client::connect(lab.address, V3, "sensor", None, false);
+    // A retained message does not depend on whether the bridge has subscribed yet.
+    let first = broker_core::codec::packet::Publish { retain: true, ..message("a b/c", "x") };
+    for (sent, topic, qos) in [
+        (first, "a b/c", AtLeastOnce),
+        (message("lab/alarm/fire", "x"), "lab/alarm/fire", AtLeastOnce),
+        (message("lab/door/front", "x"), "north/door/front", AtMostOnce),
+        (message("lab/door/fault", "x"), "north/door/fault", AtLeastOnce),
+        (message("lab/light", "x"), "lab/light", AtMostOnce),
+    ] {
+        assert!(sensor.publish(sent));
+        let received = remote.receive();
+        assert_eq!((&*received.topic, received.qos), (topic, qos));
+        if let Some(id) = received.id {
+            remote.send(PUBACK, &[&id.get().to_be_bytes()]);
+        }
+    }
+}
+
+#[test]
+fn a_clean_local_session_is_reported_with_its_consequence() {
+    for (options, expected) in [
+        ("cleansession true", Some(":4: cleansession: ")),
+        ("local_cleansession true", Some(":4: local_cleansession: ")),
+        ("cleansession true\nlocal_cleansession false", None),
+    ] {
+        let report =
+            Lab::new(&format!("connection up\naddress localhost\ntopic # out 1\n{options}")).import();
+        let note = report.lines().find(|line| line.contains("delivers them late"));
+        assert_eq!(note.is_some(), expected.is_some(), "{report}");
+        assert_has(note.unwrap_or_default(), expected.as_slice());
+    }
+}

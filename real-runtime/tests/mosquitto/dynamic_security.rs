@@ -1,0 +1,238 @@
+//! The users, groups and roles of dynamic security give the same decisions after an import.
+//!
+//! For another mosquitto, put it first in `PATH`, and set `QUORATE_DYNAMIC_SECURITY` to its plugin.
+
+use super::client::{Client, message};
+use super::lab::{Lab, assert_has, is_installed, stop};
+use broker_core::codec::Version::V5;
+use broker_core::internal::base::rng::Rng;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::env;
+use std::net::SocketAddr;
+
+/// The PBKDF2 hash of `secret` with 101 iterations.
+const SALT: &str = "a+ay5v6FsZHXpS8N";
+const HASH: &str = "fjgTqmXxL7qPoZWCi/ANy3QmIQQ/5aDPKn858gnHbHRpEM28uEn4dM9GdtFEq/E6MKa4WtpPpZ7fS0SrVgcuUQ==";
+const USERS: [Option<&str>; 4] = [None, Some("a"), Some("b"), Some("c")];
+const TOPICS: [&str; 6] = ["a", "a/b", "a/c", "b/b", "a/b/c", "$x/b"];
+const WILDCARDS: [&str; 5] = ["#", "a/#", "a/+", "+/b", "$x/#"];
+const PLACEHOLDERS: [&str; 4] = ["%u/#", "a/%c", "%c/#", "+/%u"];
+
+fn lab(plugin: &str, file: &Value) -> Lab {
+    let lab = Lab::new(&format!(
+        "LISTENER\nallow_anonymous true\nset_tcp_nodelay true\n\
+         plugin {plugin}\nplugin_opt_config_file dynsec.json"
+    ));
+    lab.write("dynsec.json", file.to_string());
+    lab
+}
+
+fn offline_lab(file: &Value) -> Lab {
+    lab("mosquitto_dynamic_security.so", file)
+}
+
+fn user(name: &str, roles: &Value) -> Value {
+    json!({ "username": name, "password": HASH, "salt": SALT, "iterations": 101, "roles": roles })
+}
+
+fn acl(kind: &str, topic: &str, allows: bool) -> Value {
+    json!({ "acltype": kind, "topic": topic, "allow": allows })
+}
+
+/// A file in which the user `a` has one role.
+fn with_acls(acls: &[Value]) -> Value {
+    json!({
+        "defaultACLAccess": { "publishClientReceive": true, "unsubscribe": true },
+        "clients": [user("a", &json!([{ "rolename": "r" }]))],
+        "roles": [{ "rolename": "r", "acls": acls }],
+    })
+}
+
+#[test]
+fn generated_files_give_the_same_decisions() {
+    if !is_installed("mosquitto") {
+        return;
+    }
+    let debian = format!("/usr/lib/{}-linux-gnu/mosquitto_dynamic_security.so", env::consts::ARCH);
+    let plugin = env::var("QUORATE_DYNAMIC_SECURITY").unwrap_or(debian);
+    let is_2_1 = Lab::new("").run("mosquitto", "-h").stdout.contains("version 2.1");
+    let files = if env::var("QUORATE_CAMPAIGN").is_ok_and(|size| size == "full") { 64 } else { 4 };
+    let mut outcomes = BTreeSet::new();
+    for seed in 0..files {
+        let denies_subscriptions = seed % 2 == 0;
+        let file = generate(&mut Rng::from_seed(seed), denies_subscriptions, is_2_1);
+        let lab = lab(&plugin, &file);
+        let mosquitto = lab.start_mosquitto();
+        let expected = decisions(lab.address);
+        stop(mosquitto);
+        lab.import_with(if is_2_1 { "--mosquitto-version 2.1" } else { "--mosquitto-version 2.0" });
+        let _node = lab.start_quorate("mqtt");
+        for ((user, request), actual) in decisions(lab.address) {
+            let (context, before) =
+                (format!("seed {seed}, {user:?}, {request}: {file}"), &expected[&(user, request)]);
+            let is_read = request != "publish";
+            let similar = expected.iter().filter(|(key, _)| key.0 == user && (key.1 != "publish") == is_read);
+            let reachable: BTreeSet<_> = similar.flat_map(|(_, topics)| topics.clone()).collect();
+            assert!(actual.is_subset(&reachable), "{actual:?} exceeds {reachable:?}; {context}");
+            // The reported differences: denials also apply to wider filters, and defaults omit `$x`.
+            if !(denies_subscriptions && WILDCARDS.contains(&request)) {
+                let defaults = &file["defaultACLAccess"];
+                let has_default = defaults[if is_read { "subscribe" } else { "publishClientSend" }] == true;
+                let lost = before.difference(&actual).find(|topic| !(has_default && topic.starts_with('$')));
+                assert_eq!(lost, None, "{context}");
+            }
+            outcomes.extend(TOPICS.map(|topic| (is_read, topic, reachable.contains(topic))));
+        }
+    }
+    assert!(outcomes.len() >= 4 * (TOPICS.len() - 1), "topics are both granted and denied: {outcomes:?}");
+}
+
+#[test]
+fn logins_and_placeholders_of_2_1_are_kept() {
+    let mut file = with_acls(&[
+        acl("publishClientSend", "%u/%c", true),
+        acl("publishClientSend", "dev-%u", true),
+        acl("subscribePattern", "in/%c/#", true),
+        acl("publishClientReceive", "in/blocked/#", false),
+    ]);
+    let (roles, hash) = (json!([{ "rolename": "r" }]), format!("$7$101${SALT}${HASH}"));
+    file["clients"] = json!([
+        { "userName": "a", "encoded_password": hash, "roles": roles, "textName": "A\": \\" },
+        { "username": "bound", "encoded_password": hash, "roles": roles, "clientid": "one" },
+        { "username": "off", "encoded_password": hash, "Disabled": true },
+        { "username": "a*", "encoded_password": hash, "roles": roles },
+        { "username": "certificate" },
+    ]);
+    let lab = offline_lab(&file);
+    let report = lab.assert_widens("users with a `clientid` (1, first \"bound\")");
+    assert_has(&report, &["users              2", "\"dev-%u\": the ACL is left out", "\"a*\" is left out"]);
+    let _node = lab.start_quorate("mqtt");
+    for name in ["off", "a*", "certificate", "unknown"] {
+        assert!(Client::connect(lab.address, V5, "", Some(name), false).connack[1] >= 0x80, "{name}");
+    }
+    for (name, id, may_publish, may_subscribe) in [
+        ("a", "c", true, true),
+        ("a", "blocked", true, false),
+        ("bound", "one", true, true),
+        ("bound", "two", false, false),
+    ] {
+        let mut client = Client::connect(lab.address, V5, id, Some(name), false);
+        assert_eq!(client.publish(message(&format!("{name}/{id}"), "x")), may_publish, "{id}");
+        assert_eq!(client.subscribe(&format!("in/{id}/+"), 0), may_subscribe, "{id}");
+        assert!(
+            !client.publish(message(&format!("dev-{name}"), "x")) && !client.subscribe("in/#", 0),
+            "{id}"
+        );
+    }
+}
+
+#[test]
+fn restrictions_without_a_counterpart_need_the_flag() {
+    let mut file = with_acls(&[]);
+    file["roles"][0]["allowwildcardsubs"] = json!(false);
+    offline_lab(&file).assert_widens("forbids wildcard subscriptions");
+    offline_lab(&with_acls(&[acl("subscribePattern", "$share/#", false)])).assert_widens("\"$share/#\"");
+    offline_lab(&with_acls(&[acl("publishClientSend", "dev-%c", false)])).assert_widens("literal text");
+}
+
+#[test]
+fn ambiguous_and_invalid_files_fail() {
+    let send = |topic, allows| acl("publishClientSend", topic, allows);
+    for (file, expected) in [
+        (with_acls(&[send("%u/#", true)]), "pass --mosquitto-version"),
+        (with_acls(&[send("a", true), send("a", false)]), "the ACL occurs twice"),
+        (with_acls(&[send("a/#/b", false)]), "the topic filter is invalid"),
+        (with_acls(&[acl("publish", "a", false)]), "the ACL type is unknown"),
+        (json!({ "clients": [{ "username": "a" }, { "username": "a" }] }), "the user \"a\" occurs twice"),
+        (json!({ "clients": [{ "username": "a", "disabled": "yes" }] }), "at line 1 column"),
+    ] {
+        assert_has(&offline_lab(&file).refusal(), &[":5: plugin_opt_config_file: ", expected]);
+    }
+    let (_, config) = offline_lab(&json!({})).import_with("");
+    assert!(config.contains("access = \"deny\"") && !config.contains("\"allow\""), "{config}");
+}
+
+/// The topics that each user can publish, and receives with each filter.
+fn decisions(address: SocketAddr) -> BTreeMap<(Option<&'static str>, &'static str), BTreeSet<String>> {
+    let mut root = Client::connect(address, V5, "root", Some("root"), false);
+    let publish_all = |client: &mut Client| -> BTreeSet<String> {
+        TOPICS.into_iter().filter(|topic| client.publish(message(topic, "x"))).map(str::to_owned).collect()
+    };
+    let mut decisions = BTreeMap::new();
+    for user in USERS {
+        let mut client = Client::connect(address, V5, "b", user, false);
+        assert_eq!(client.connack, [0, 0], "{user:?}");
+        decisions.insert((user, "publish"), publish_all(&mut client));
+        for filter in TOPICS.into_iter().chain(WILDCARDS) {
+            if client.subscribe(filter, 0) {
+                assert_eq!(publish_all(&mut root).len(), TOPICS.len());
+                client.ping();
+                client.unsubscribe(filter);
+            }
+            decisions.insert(
+                (user, filter),
+                client.inbox.drain(..).map(|message| message.topic.to_string()).collect(),
+            );
+        }
+        client.disconnect();
+    }
+    decisions
+}
+
+fn generate(rng: &mut Rng, denies_subscriptions: bool, has_placeholders: bool) -> Value {
+    let names = ["p", "q", "r", "s"];
+    let mut roles = vec![json!({
+        "rolename": "root",
+        "acls": [acl("publishClientSend", "#", true), acl("publishClientSend", "$x/#", true)],
+    })];
+    for name in names {
+        let mut acls = BTreeMap::new();
+        for _ in 0..rng.between(2, 10) {
+            let kind = *rng.pick(&[
+                "publishClientSend",
+                "publishClientReceive",
+                "subscribePattern",
+                "subscribeLiteral",
+            ]);
+            let topic = match rng.below(4) {
+                0 if has_placeholders && kind != "subscribeLiteral" => *rng.pick(&PLACEHOLDERS),
+                1 => *rng.pick(&TOPICS),
+                _ => *rng.pick(&WILDCARDS),
+            };
+            let mut entry =
+                acl(kind, topic, rng.below(3) > 0 || (kind.starts_with("sub") && !denies_subscriptions));
+            entry["priority"] = json!(rng.below(3));
+            acls.insert((kind, topic), entry);
+        }
+        roles.push(json!({ "rolename": name, "acls": acls.into_values().collect::<Vec<_>>() }));
+    }
+    let mut some = |key: &str, names: &[&str]| -> Value {
+        let reference = |name| match rng.below(5) {
+            0 => Some(json!({ key: name })),
+            priority @ (1 | 2) => Some(json!({ key: name, "priority": priority })),
+            _ => None,
+        };
+        names.iter().rev().filter_map(reference).collect()
+    };
+    let users = ["a", "b", "c"];
+    let mut clients = users.map(|name| user(name, &some("rolename", &names[..2]))).to_vec();
+    clients.push(user("root", &json!([{ "rolename": "root" }])));
+    let groups = ["h", "g"].map(|name| {
+        let (roles, clients) = (some("rolename", &names), some("username", &users));
+        json!({ "groupname": name, "roles": roles, "clients": clients })
+    });
+    let defaults = json!({
+        "publishClientSend": rng.below(3) == 0,
+        "publishClientReceive": rng.below(2) == 0,
+        "subscribe": rng.below(3) == 0,
+        "unsubscribe": true,
+    });
+    json!({
+        "defaultACLAccess": defaults,
+        "clients": clients,
+        "groups": groups,
+        "roles": roles,
+        "anonymousGroup": "g",
+    })
+}
