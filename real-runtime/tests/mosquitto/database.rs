@@ -88,7 +88,7 @@ fn clients_resume_their_queues_and_exchanges() {
 
 #[test]
 fn the_databases_of_other_versions_hold_the_same() {
-    for version in ["1.4.15", "1.5.9", "1.6.9", "2.0.20"] {
+    for version in ["1.4.15", "1.5.9", "1.6.9", "2.0.20", "2.1.2"] {
         let lab = Lab::new(CONF);
         lab.write("mosquitto.db", saved(version));
         import_and_verify(&lab);
