@@ -128,6 +128,17 @@ fn logins_and_placeholders_of_2_1_are_kept() {
 }
 
 #[test]
+fn subscriptions_are_refused_unless_that_would_withhold_readable_topics() {
+    let [grant, denial] =
+        [("a/b", true), ("a/#", false)].map(|(topic, allows)| acl("publishClientReceive", topic, allows));
+    let all = acl("subscribePattern", "#", true);
+    for (acls, is_wide) in [(&[all.clone(), denial.clone()][..], false), (&[all, grant, denial], true)] {
+        let (_, config) = offline_lab(&with_acls(acls)).import_with("");
+        assert_eq!(config.contains("wide_subscriptions = true"), is_wide, "{config}");
+    }
+}
+
+#[test]
 fn restrictions_without_a_counterpart_need_the_flag() {
     let mut file = with_acls(&[]);
     file["roles"][0]["allowwildcardsubs"] = json!(false);

@@ -8,6 +8,7 @@ use super::directive::{Directive, Section};
 use super::filters::intersect;
 use broker_core::TopicFilter;
 use broker_core::codec::QoS;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::internal::bridge::RULES_MAX;
 use quorate_common::error::Failure;
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,7 +47,7 @@ pub(super) fn convert(
             table[key] = value(to_array(rules));
         }
     }
-    Ok(outgoing.into_iter().map(|rule| (rule.source, rule.qos)).collect())
+    Ok(outgoing.into_iter().map(|rule| (rule.source, rule.qos)).collect_btree())
 }
 
 /// Parses `topic PATTERN [DIRECTION [QOS [LOCAL_PREFIX [REMOTE_PREFIX]]]]` into its outgoing and its

@@ -6,6 +6,7 @@ use super::files::Files;
 use super::locator::Locator;
 use super::plugins::DYNAMIC_SECURITY;
 use super::tls::{Authorities, Identity};
+use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::address::Host;
 use quorate_common::error::Failure;
 use std::collections::BTreeSet;
@@ -105,7 +106,8 @@ pub(super) fn origins<'a>(listeners: &[Listener<'a>]) -> Result<BTreeSet<&'a str
         |section: &&Section| section.peek("protocol").is_some_and(|line| line.word() == "websockets");
     let sections = listeners.iter().map(|listener| listener.section).filter(is_websocket);
     let lists: Vec<_> = sections.map(|section| section.all("websockets_origin")).collect();
-    let values = |lines: &[&'a Directive]| lines.iter().map(|line| &*line.value).collect::<BTreeSet<_>>();
+    let values =
+        |lines: &[&'a Directive]| -> BTreeSet<_> { lines.iter().map(|line| &*line.value).collect_btree() };
     let all = values(&lists.concat());
     for lines in &lists {
         let Some(line) = lines.first() else { continue };

@@ -13,6 +13,7 @@ use super::directive::Directive;
 use super::locator::Locator;
 use super::unsupported::WILL_DIFFERENCE;
 use crate::commands::import_acl::{AclFile, has_placeholder};
+use broker_core::internal::base::collect::CollectBTree as _;
 use file::{Client, File, Group, Reference};
 use quorate_common::config::AclRule;
 use quorate_common::error::Failure;
@@ -73,7 +74,7 @@ pub(super) fn convert(
     let members = file.groups.iter().filter(|group| !group.clients.is_empty()).chain(anonymous.copied());
     let references =
         file.clients.iter().flat_map(|client| &client.roles).chain(members.flat_map(|group| &group.roles));
-    let used: BTreeSet<&str> = references.filter_map(|role| role.rolename.as_deref()).collect();
+    let used: BTreeSet<&str> = references.filter_map(|role| role.rolename.as_deref()).collect_btree();
     let (converter, mut lists) = (RoleConverter::new(&file, line, version)?, BTreeMap::new());
     for name in used {
         match roles.get(name) {

@@ -6,6 +6,7 @@ use crate::commands::import_acl::{has_partial_placeholder, has_placeholder};
 use crate::commands::import_mosquitto::conf::Version;
 use crate::commands::import_mosquitto::directive::Directive;
 use broker_core::TopicFilter;
+use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_common::error::Failure;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,8 +53,10 @@ impl<'a> RoleConverter<'a> {
     ) -> Result<Self, Failure> {
         let levels =
             file.roles.iter().flat_map(|role| &role.acls).filter_map(|acl| acl.topic.split('/').next());
-        let dollar_levels: BTreeSet<_> =
-            levels.filter(|level| level.starts_with('$') && *level != "$share").chain(["$SYS"]).collect();
+        let dollar_levels: BTreeSet<_> = levels
+            .filter(|level| level.starts_with('$') && *level != "$share")
+            .chain(["$SYS"])
+            .collect_btree();
         if dollar_levels.len() > DOLLAR_LEVELS_MAX && version != Some(Version::V2_1) {
             return Err(line.error(format!(
                 "the import is limited to {DOLLAR_LEVELS_MAX} first levels with `$`; use fewer in the ACLs"

@@ -56,15 +56,15 @@ impl Subject<'_> {
                 prune(rules);
             }
         }
-        let needs_wide_subscriptions = if defaults.subscribe {
-            !ALL_TOPICS.iter().all(|filter| self.is_granted(filter, &reads))
-        } else {
-            // With a default that allows receiving, only a denial can hide a filter's own rule.
-            (!defaults.receive || receive.iter().any(|entry| !entry.allows)) && {
-                cost += subscribe.len().saturating_mul(reads.len());
-                let is_refused = |entry: &Entry| entry.allows && !self.is_granted(&entry.filter, &reads);
-                cost <= cost_max && subscribe.iter().any(is_refused)
-            }
+        // With a default that allows receiving, only a denial can hide a filter's own rule.
+        let restricts_receiving = !defaults.receive || receive.iter().any(|entry| !entry.allows);
+        if restricts_receiving {
+            cost += subscribe.len().saturating_mul(reads.len()) + receive.len().pow(2);
+        }
+        let needs_wide_subscriptions = restricts_receiving && cost <= cost_max && {
+            let allowed = subscribe.iter().filter(|entry| entry.allows).map(|entry| &*entry.filter);
+            let mut allowed = allowed.chain(ALL_TOPICS.into_iter().filter(|_| defaults.subscribe));
+            has_exception(&receive) || allowed.any(|filter| !self.is_granted(filter, &reads))
         };
         let writes = writes.into_iter().map(|rule| AclRule { action: AclAction::Publish, ..rule });
         let list = writes.chain(reads).collect();
@@ -145,6 +145,15 @@ impl Subject<'_> {
             filter: filter.to_owned(),
         }
     }
+}
+
+/// Whether a denial overlaps an earlier grant. Quorate refuses a subscription that a denial covers,
+/// although the grant would let some messages through.
+fn has_exception(entries: &[Entry]) -> bool {
+    entries.iter().enumerate().filter(|(_, entry)| !entry.allows).any(|(index, denial)| {
+        let overlaps = |entry: &Entry| intersect_filters(&entry.filter, &denial.filter, &mut None).is_some();
+        entries[..index].iter().any(|entry| entry.allows && overlaps(entry))
+    })
 }
 
 /// Intersects filters with `%c`. That level equals a literal one only for a certain `client_id`.
