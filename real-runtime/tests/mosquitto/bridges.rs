@@ -51,3 +51,19 @@ fn a_clean_local_session_is_reported_with_its_consequence() {
         assert_has(note.unwrap_or_default(), expected.as_slice());
     }
 }
+
+#[test]
+fn notifications_become_the_local_and_the_remote_status_topic() {
+    for (options, local, remote) in [
+        ("", None, Some("$SYS/broker/connection/edge/state")),
+        ("notifications_local_only true", None, None),
+        ("notification_topic up/state", Some("up/state"), Some("up/state")),
+        ("notification_topic up/state\nnotifications_local_only true", Some("up/state"), None),
+        ("notification_topic up/state\nnotifications false", Some(""), None),
+    ] {
+        let lab = Lab::new(&format!("connection up\naddress localhost\nclientid edge\ntopic #\n{options}"));
+        let config: toml::Table = lab.import_with("").1.parse().expect("valid TOML");
+        let topic = |key: &str| config["bridge"][0].get(key).and_then(toml::Value::as_str);
+        assert_eq!((topic("local_status_topic"), topic("status_topic")), (local, remote), "{options}");
+    }
+}

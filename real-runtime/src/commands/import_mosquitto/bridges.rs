@@ -45,6 +45,7 @@ pub(super) fn convert(
         bridge.convert_addresses()?;
         let remote_id = bridge.remote_client_id(database)?;
         bridge.convert_connection(&remote_id)?;
+        bridge.convert_notifications(&remote_id)?;
         if let Some(user) = section.single("remote_username")? {
             bridge.table["user"] = value(&user.value);
             if let Some(line) = section.single("remote_password")? {
@@ -171,17 +172,24 @@ impl Bridge<'_> {
                 );
             }
         }
+        Ok(())
+    }
+
+    /// Without `notification_topic`, mosquitto's local topic is also the default of Quorate.
+    fn convert_notifications(&mut self, remote_id: &str) -> Result<(), Failure> {
+        let (section, table) = (self.section, &mut self.table);
         let is_local_only = section.boolean("notifications_local_only", false)?;
-        if section.boolean("notifications", true)? {
-            self.origin.note(
-                "the bridge's state is in the dashboard and metrics, not in a local notification topic",
-            );
-            if !is_local_only {
-                table["status_topic"] = value(match section.single("notification_topic")? {
-                    Some(line) => line.value.clone(),
-                    None => format!("$SYS/broker/connection/{remote_id}/state"),
-                });
-            }
+        if !section.boolean("notifications", true)? {
+            table["local_status_topic"] = value("");
+            return Ok(());
+        }
+        let topic = section.single("notification_topic")?.map(|line| line.value.clone());
+        if let Some(topic) = &topic {
+            table["local_status_topic"] = value(topic);
+        }
+        if !is_local_only {
+            let default = || format!("$SYS/broker/connection/{remote_id}/state");
+            table["status_topic"] = value(topic.unwrap_or_else(default));
         }
         Ok(())
     }

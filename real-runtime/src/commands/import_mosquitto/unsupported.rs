@@ -101,7 +101,7 @@ fn reason(name: &str) -> &'static str {
         "max_inflight_bytes" => "`limits.outbox_bytes_max` bounds the bytes that are buffered for a client",
         "max_qos" => "clients may use every QoS",
         "memory_limit" => "the brokers' memory use is not comparable; see `protection.memory_max_mib`",
-        "notification_topic" => "the bridge's state is shown in the dashboard, the metrics and the alerts",
+        "notification_topic" => "it has no effect with `notifications false`",
         "pid_file" | "user" => "leave this to the service manager",
         "queue_qos0_messages" => "only QoS 1 and 2 messages wait for a disconnected client",
         "retain_available" => "clients may retain messages; see `limits.retained_messages_max`",
