@@ -197,6 +197,32 @@ fn ca_file_trusts_neither_devices_nor_expired_cas_nor_what_they_issued() {
 }
 
 #[test]
+fn intermediate_in_the_file_may_be_signed_by_p521_or_with_sha512() {
+    let Some(site) = Site::with_openssl_ca(EC) else { return };
+    site.write("extensions", "basicConstraints = CA:true");
+    let read = |name: &str| fs::read_to_string(site.path(&format!("{name}.crt"))).expect("issued");
+    let cases = [("P-521", "sha512", true), ("P-521", "sha256", true), ("P-384", "sha512", true)];
+    let cases = cases.into_iter().chain([("P-256", "sha512", true), ("P-521", "sha512", false)]);
+    let mut bundle = String::new();
+    for (number, (curve, digest, is_genuine)) in cases.clone().enumerate() {
+        let (root, branch) = (format!("root{number}"), format!("branch{number}"));
+        let issue_root = || site.issue(&root, &EC.replace("P-256", curve), &format!("-signkey {root}.key"));
+        issue_root();
+        site.issue(&branch, EC, &format!("-CA {root}.crt -CAkey {root}.key -{digest} -extfile extensions"));
+        site.issue(&format!("device{number}"), EC, &format!("-CA {branch}.crt -CAkey {branch}.key"));
+        if !is_genuine {
+            issue_root();
+        }
+        bundle += &(read(&root) + &read(&branch));
+    }
+    site.write("bundle.crt", &bundle);
+    let (_node, address) = site.serve_tls(&format!("{TLS}client_ca = 'bundle.crt'"));
+    for (number, case) in cases.enumerate() {
+        assert_eq!(site.logs_in(address, &format!("device{number}"), ""), case.2, "{case:?}");
+    }
+}
+
+#[test]
 fn path_length_of_a_root_binds_devices_bridges_and_members() {
     const CAUSE: &str = "allows fewer intermediate CAs below it";
     let Some(site) = is_installed("openssl").then(Site::new) else { return };

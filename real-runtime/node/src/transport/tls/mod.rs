@@ -11,6 +11,7 @@ mod connect;
 pub(crate) mod crl;
 #[cfg(test)]
 mod differential;
+mod ecdsa;
 mod error;
 mod handshake_errors;
 mod issuer;
