@@ -4,6 +4,7 @@
 //! changes. [`crate::scenario_file`] is the short format for people.
 
 use crate::families::{self, ScenarioFamily};
+use crate::input_file;
 use crate::scenario_file::ScenarioFile;
 use crate::seeded_bugs::SeededBug;
 use crate::trial::{self, Trial};
@@ -50,7 +51,7 @@ impl Case {
     /// If the file is unreadable or invalid, or names a family that this program lacks.
     pub fn load(path: &Path) -> Result<Self, String> {
         let failed = |why: String| format!("cannot read a run from {}: {why}", path.display());
-        let text = std::fs::read_to_string(path).map_err(|error| failed(error.to_string()))?;
+        let text = input_file::read(path).map_err(|error| failed(error.to_string()))?;
         let written: RunJson<Scenario> =
             serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
         written.scenario.check().map_err(failed)?;

@@ -34,6 +34,7 @@ pub mod families;
 #[doc(hidden)]
 pub mod fault_free;
 pub mod generator;
+mod input_file;
 pub mod regressions;
 pub mod report;
 pub mod scenario_file;

@@ -12,6 +12,7 @@ mod checking;
 mod devices;
 mod encrypted;
 mod events;
+mod inputs;
 mod invitation;
 mod measuring;
 mod mosquitto;

@@ -23,6 +23,10 @@ pub const VERSION: u32 = 2;
 const MAGIC: &[u8; 8] = b"QUORABAK";
 const PREAMBLE_BYTES: usize = 16;
 const BLOCK_HEADER_BYTES: usize = 12;
+/// The largest body of a block: four times the largest MQTT packet, and twice the largest response that
+/// `quorate backup` accepts from a node.
+const BLOCK_BYTES_MAX: u32 = 1 << 30;
+const BLOCK_TOO_LARGE: &str = "a block exceeds the limit of 1 GiB";
 
 /// A block of the file. Except for the shard key, the blocks appear in the order of these variants.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -107,7 +111,8 @@ impl<W: Write + Seek> Writer<W> {
         let mut bytes = vec![0; BLOCK_HEADER_BYTES];
         format::append(block, &mut bytes);
         let (header, body) = bytes.split_at_mut(BLOCK_HEADER_BYTES);
-        let length = u32::try_from(body.len()).map_err(io::Error::other)?.to_le_bytes();
+        let length = u32::try_from(body.len()).ok().filter(|length| *length <= BLOCK_BYTES_MAX);
+        let length = length.ok_or_else(|| io::Error::other(BLOCK_TOO_LARGE))?.to_le_bytes();
         self.at.crc = crc32c::crc32c_append(self.at.crc, body);
         header.copy_from_slice(
             [length, crc32c::crc32c(&length).to_le_bytes(), self.at.crc.to_le_bytes()].as_flattened(),
@@ -252,6 +257,9 @@ impl<R: Read> Reader<R> {
             return Err(self.damaged("the checksum of a block's length does not match"));
         }
         let length = u64::from(u32::from_le_bytes(*length));
+        if length > BLOCK_BYTES_MAX.into() {
+            return Err(self.damaged(BLOCK_TOO_LARGE));
+        }
         let body = read_up_to(&mut self.input, length)?;
         if (body.len() as u64) < length {
             return Err(BackupError::Truncated);

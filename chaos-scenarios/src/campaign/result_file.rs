@@ -5,11 +5,11 @@
 
 use super::Summary;
 use super::manifest::{Manifest, Part, hash_text};
+use crate::input_file;
 use crate::trial::Ending;
+use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
 /// The largest plausible counter. Sums of such counters cannot overflow.
@@ -106,16 +106,13 @@ pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_
 /// Reads a JSON object that has the field `marker`, and verifies its checksum. `kind` names the
 /// expected file in errors. The value is leaked, because a [`Summary`] borrows its names for `'static`.
 pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Value, String> {
-    let unreadable = |error| format!("cannot be read: {error}");
-    let mut file = BufReader::new(File::open(path).map_err(unreadable)?);
-    match file.fill_buf().map_err(unreadable)? {
+    let bytes = text_file::read_bytes(path, input_file::BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
+    let json = match &bytes[..] {
         [] => return Err("is empty".to_owned()),
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => return Err("is encoded as UTF-16 instead of UTF-8".to_owned()),
-        start if start.starts_with(UTF8_BYTE_ORDER_MARK) => file.consume(UTF8_BYTE_ORDER_MARK.len()),
-        _ => {}
-    }
-    let value: Value = serde_json::from_reader(file).map_err(|error| match error {
-        _ if error.is_io() => unreadable(error.into()),
+        bytes => bytes.strip_prefix(UTF8_BYTE_ORDER_MARK).unwrap_or(bytes),
+    };
+    let value: Value = serde_json::from_slice(json).map_err(|error| match error {
         _ if error.is_eof() => format!("is truncated at line {}", error.line()),
         _ => format!("is damaged, or is not {kind}: invalid JSON: {error}"),
     })?;

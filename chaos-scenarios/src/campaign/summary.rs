@@ -1,13 +1,14 @@
 //! The results of a campaign.
 
 use crate::coverage::Coverage;
+use crate::input_file;
 use crate::latency::Distribution;
 use crate::situations;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::{fs, io};
+use std::io;
 
 /// The figures of many runs, and those that did not hold.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -89,7 +90,7 @@ impl Summary {
     pub fn load(path: &Path) -> io::Result<Self> {
         // The names in the text must live as long as the program's own, so the text is leaked. That
         // costs a few kilobytes.
-        let text: &'static str = fs::read_to_string(path)?.leak();
+        let text: &'static str = input_file::read(path)?.leak();
         serde_json::from_str(text).map_err(io::Error::other)
     }
 

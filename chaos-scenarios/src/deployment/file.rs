@@ -2,6 +2,7 @@
 
 use super::topics::Topic;
 use crate::experiment::FaultClass;
+use crate::input_file;
 use broker_core::{TopicFilter, TopicName};
 use serde::Deserialize;
 use std::collections::BTreeSet;
@@ -120,7 +121,7 @@ impl Deployment {
     /// If the file is unreadable or invalid.
     pub fn read(path: &Path) -> Result<Self, String> {
         let shown = path.display();
-        let text = std::fs::read_to_string(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let text = input_file::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
         let mut deployment = Deployment::parse(&text).map_err(|error| format!("{shown}: {error}"))?;
         if deployment.name.is_empty() {
             deployment.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();

@@ -40,8 +40,7 @@ use document::Document;
 use fields::Fields;
 use limits::FILE_BYTES_MAX;
 use sim::scenario::{FaultKind, Scenario};
-use std::fs::File;
-use std::io::Read as _;
+use quorate_common::text_file;
 use std::path::Path;
 use toml::de::DeTable;
 
@@ -63,9 +62,7 @@ impl ScenarioFile {
     /// # Errors
     /// If the file is unreadable, invalid or exceeds a limit. The message names the line and column.
     pub fn load(path: &Path) -> Result<Self, String> {
-        let mut bytes = Vec::new();
-        File::open(path)
-            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        let bytes = text_file::read_prefix(path, FILE_BYTES_MAX + 1)
             .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
         check_size(path, bytes.len())?;
         match std::str::from_utf8(&bytes) {

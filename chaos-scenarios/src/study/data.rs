@@ -3,6 +3,7 @@
 //! A query such as `comparison routes trouble=node-lost` names a file, an architecture, and other fields.
 
 use crate::experiment::{Estimate, Metric};
+use crate::input_file;
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -78,8 +79,8 @@ pub(super) fn path(root: &Path, name: &str) -> PathBuf {
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
     let text =
-        std::fs::read_to_string(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n"))
+        input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    Ok(text.replace("\r\n", "\n"))
 }
 
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, String> {

@@ -1,12 +1,11 @@
 //! The shared secret that authenticates cluster members.
 
 use crate::error::Failure;
-use crate::text_file::is_utf16;
+use crate::text_file::{self, is_utf16};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 use std::fmt;
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
 
 /// Minimum secret length in bytes. An eavesdropper could brute-force a shorter secret from a
@@ -64,7 +63,8 @@ impl Secret {
                  the output of `openssl rand -hex 32`"
             ))
         };
-        let bytes = read(path).map_err(|error| failure(format!("cannot be read: {error}")))?;
+        // One byte more than the limit is enough to notice a longer file.
+        let bytes = text_file::read_prefix(path, SECRET_BYTES_MAX as u64 + 1).map_err(|error| failure(format!("cannot be read: {error}")))?;
         let secret = bytes.trim_ascii();
         if secret.len() < SECRET_BYTES_MIN {
             let len = secret.len();
@@ -125,13 +125,6 @@ impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("<hidden>")
     }
-}
-
-/// Reads at most one byte more than a secret can have, which is enough to notice a longer file.
-fn read(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(SECRET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    Ok(bytes)
 }
 
 #[cfg(test)]

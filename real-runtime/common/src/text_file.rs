@@ -1,8 +1,8 @@
-//! Reads user-edited text files, detecting common encoding problems, and replaces such files
+//! Reads input files up to a size limit, detecting common encoding problems, and replaces text files
 //! atomically.
 
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
@@ -29,13 +29,40 @@ pub fn read_ignoring_comments(path: &Path, bytes_max: u64) -> io::Result<String>
     decode(bytes)
 }
 
-fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > bytes_max {
-        return Err(ErrorKind::FileTooLarge.into());
+/// Like [`read`], for a file that need not be text.
+pub fn read_bytes(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
+    if fs::metadata(path).is_ok_and(|file| file.is_file() && file.len() > bytes_max) {
+        return Err(too_large(bytes_max));
     }
+    // Pipes and devices have no length, and a file may grow.
+    read_stream(open(path)?, bytes_max)
+}
+
+/// Like [`read_bytes`], for a stream such as standard input.
+pub fn read_stream(input: impl Read, bytes_max: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    input.take(bytes_max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max { Err(too_large(bytes_max)) } else { Ok(bytes) }
+}
+
+/// Reads the first `count` bytes of the file at `path`, or all of a shorter file.
+pub fn read_prefix(path: &Path, count: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    open(path)?.take(count).read_to_end(&mut bytes)?;
     Ok(bytes)
+}
+
+fn open(path: &Path) -> io::Result<Box<dyn Read>> {
+    Ok(Box::new(File::open(path)?))
+}
+
+fn too_large(bytes_max: u64) -> io::Error {
+    let limit = match bytes_max.trailing_zeros() {
+        20..64 => format!("{} MiB", bytes_max >> 20),
+        10..20 => format!("{} KiB", bytes_max >> 10),
+        _ => format!("{bytes_max} bytes"),
+    };
+    io::Error::new(ErrorKind::FileTooLarge, format!("its size exceeds the limit of {limit}"))
 }
 
 /// Splits `text` at LF or CRLF, or at CR if no LF separates its lines. Otherwise a stray CR could
@@ -116,7 +143,24 @@ fn invalid_data(why: String) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use super::decode;
+    use super::{ErrorKind, File, Path, decode, read_bytes};
+
+    #[test]
+    fn size_limit_is_inclusive_and_named() {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        let path = folder.path().join("sparse");
+        for (bytes_max, limit) in [(100, "100 bytes"), (4 << 10, "4 KiB"), (1 << 20, "1 MiB")] {
+            let file = File::create(&path).expect("writable");
+            file.set_len(bytes_max).expect("writable");
+            assert_eq!(read_bytes(&path, bytes_max).expect("at the limit").len() as u64, bytes_max);
+            file.set_len(bytes_max + 1).expect("writable");
+            for path in [&path, Path::new("/dev/zero")] {
+                let error = read_bytes(path, bytes_max).expect_err("above the limit");
+                assert_eq!(error.kind(), ErrorKind::FileTooLarge);
+                assert_eq!(error.to_string(), format!("its size exceeds the limit of {limit}"));
+            }
+        }
+    }
 
     #[test]
     fn strips_the_bom_and_rejects_other_encodings() {

@@ -42,6 +42,8 @@ const CONFIG_FILE: &str = "quorate.toml";
 /// interrupted `quorate join` is retried with the node ID in this file, because the cluster may
 /// have added that ID already and would otherwise wait for the member forever.
 const PENDING_CONFIG_FILE: &str = "quorate.toml.asked";
+/// Maximum size of a token, which holds three files of up to 1 MiB in Base64.
+const TOKEN_BYTES_MAX: u64 = 8 << 20;
 
 /// Arguments of `quorate join`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -117,7 +119,8 @@ pub fn run(args: &JoinArgs) -> Result<(), Failure> {
 /// Like [`run`], but the new member replaces the member `old`, if given.
 fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
     let text = match args.token.as_str() {
-        "-" => io::read_to_string(io::stdin().lock())
+        "-" => text_file::read_stream(io::stdin(), TOKEN_BYTES_MAX)
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
         token => token.to_owned(),
     };

@@ -1,5 +1,6 @@
 //! Checks of the source tree itself.
 
+mod bounded_reads;
 mod compat;
 mod import_cycles;
 mod profiles;

@@ -7,11 +7,14 @@ use chaos_scenarios::study::{self, Part};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use quorate_common::text_file;
 use serde::Deserialize;
 use std::path::{Path, PathBuf};
 
 /// More seeds than this would not narrow an interval in any useful time.
 const SEEDS_MAX: u64 = 100_000;
+/// Maximum size of a result file.
+const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The results, in the format of `--json`.
 #[derive(Deserialize)]
@@ -173,7 +176,7 @@ fn command_line(options: &ArgMatches) -> String {
 }
 
 fn read(file: &str) -> Result<Figures, String> {
-    let text = std::fs::read_to_string(file).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let text = text_file::read(Path::new(file), FILE_BYTES_MAX).map_err(|error| format!("cannot read {file}: {error}"))?;
     serde_json::from_str(&text)
         .map_err(|error| format!("{file} is not a result file of `chaos compare --json`: {error}"))
 }

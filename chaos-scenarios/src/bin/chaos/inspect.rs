@@ -8,10 +8,11 @@ use chaos_scenarios::case::Case;
 use clap::ArgMatches;
 use sim::history::{NodeDown, Record, What};
 use sim::{Outcome, RunOptions};
-use std::io::{BufRead as _, Write};
+use std::io::{BufRead as _, Read as _, Write};
 
 /// The number of records that are shown before the time at which the run stops.
 const LAST_RECORDS: usize = 10;
+const COMMAND_BYTES_MAX: u64 = 4_096;
 
 const HELP: &str = "\
 Enter           print the next record
@@ -95,12 +96,21 @@ fn node_state(outcome: &Outcome, target: &str) -> Result<String, String> {
     Ok(if text.is_empty() { format!("node {node} is down, or has no such shard\n") } else { text })
 }
 
+/// The next line of standard input, or `None` at its end.
+fn read_command() -> Option<std::io::Result<String>> {
+    let line = std::io::stdin().lock().take(COMMAND_BYTES_MAX + 1).lines().next()?;
+    Some(line.and_then(|line| match line.len() as u64 > COMMAND_BYTES_MAX {
+        true => Err(std::io::Error::other(format!("a command exceeds the limit of {COMMAND_BYTES_MAX} bytes"))),
+        false => Ok(line),
+    }))
+}
+
 /// Steps through the records, with commands from standard input.
 fn step(case: &Case, outcome: &Outcome, out: &mut impl Write) -> std::io::Result<()> {
     let records = &outcome.history.records;
     let mut next = 0_usize;
     out.write_all(HELP.as_bytes())?;
-    for command in std::io::stdin().lock().lines() {
+    for command in std::iter::from_fn(read_command) {
         let command = command?;
         let (word, rest) = command.trim().split_once(' ').unwrap_or((command.trim(), ""));
         let end = match (word, word.parse::<f64>()) {

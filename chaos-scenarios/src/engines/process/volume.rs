@@ -1,5 +1,7 @@
 //! Where a node keeps its data: a folder, or a small file system of its own that can be filled.
 
+use crate::input_file;
+use quorate_common::text_file;
 use broker_core::internal::base::rng::Rng;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -69,7 +71,7 @@ impl Volume {
         }
         files.sort();
         let path = rng.pick(&files);
-        let mut bytes = fs::read(path)?;
+        let mut bytes = text_file::read_bytes(path, input_file::BYTES_MAX)?;
         // Only unused space follows the last byte that is not zero, so damage there would have no
         // effect.
         if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {

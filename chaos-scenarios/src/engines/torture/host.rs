@@ -4,6 +4,7 @@ use super::recipe::{self, Placeholders, Recipe};
 use crate::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
+use quorate_common::text_file;
 use rustix::process::{Pid, Signal, kill_process_group};
 use sim::history::{NodeDown, Version, What};
 use std::fs::{self, File};
@@ -21,6 +22,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(20);
 const CONNACK_TIMEOUT: Duration = Duration::from_secs(5);
 /// The file in a node's folder that holds its output.
 const OUTPUT: &str = "output.log";
+/// The most output that an error quotes.
+const SHOWN_BYTES_MAX: u64 = 64 << 10;
 
 /// A node.
 pub(super) struct Host {
@@ -129,7 +132,8 @@ impl Host {
             if !std::mem::take(&mut self.serves) {
                 message.push_str(", before it listened");
                 if !self.has_served {
-                    let output = fs::read_to_string(self.folder.join(OUTPUT)).unwrap_or_default();
+                    let output = text_file::read_prefix(&self.folder.join(OUTPUT), SHOWN_BYTES_MAX);
+ let output = String::from_utf8_lossy(output.as_deref().unwrap_or_default());
                     return Err(io::Error::other(format!("{message}; it said: {output}")));
                 }
             }

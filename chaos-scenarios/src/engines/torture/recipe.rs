@@ -2,6 +2,7 @@
 
 use super::FAMILIES;
 use super::features::Feature;
+use crate::input_file;
 use serde::Deserialize;
 use sim::history::Version;
 use std::collections::BTreeMap;
@@ -100,7 +101,7 @@ impl Recipe {
     pub fn load(path: &Path) -> Result<Self, String> {
         let built_in =
             BUILT_IN.iter().find(|(name, _)| path == Path::new(name)).map(|(_, text)| (*text).to_owned());
-        let text = built_in.map_or_else(|| std::fs::read_to_string(path), Ok).map_err(|error| {
+        let text = built_in.map_or_else(|| input_file::read(path), Ok).map_err(|error| {
             let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
             format!("{error}; recipes that need no file are {}", names.join(", "))
         });

@@ -6,6 +6,7 @@
 
 use super::workload::{self, END_OF_PHASE};
 use crate::fault_free::Report;
+use crate::input_file;
 use sim::scenario::Architecture;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -110,7 +111,7 @@ fn profile(workload: &Command) -> Result<Phases, String> {
     }
     let names = String::from_utf8_lossy(&output.stdout);
     let phases = names.lines().zip(1..).map(|(name, number)| {
-        let text = std::fs::read_to_string(folder.path().join(format!("phase.{number}")));
+        let text = input_file::read(&folder.path().join(format!("phase.{number}")));
         text.map(|text| (name.to_owned(), parse(&text)))
             .map_err(|error| format!("no profile of '{name}': {error}"))
     });

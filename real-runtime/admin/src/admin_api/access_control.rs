@@ -3,11 +3,11 @@
 use hyper::header::{AUTHORIZATION, HOST, HeaderMap, ORIGIN};
 use quorate_common::admin_types::v1::Role;
 use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::text_file;
 use quorate_node::transport::host_header::literal_host;
 use sha2::{Digest as _, Sha256};
 use std::cell::RefCell;
 use std::fmt;
-use std::fs;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,8 @@ use subtle::ConstantTimeEq as _;
 
 /// Minimum length of the token, in bytes.
 const TOKEN_BYTES_MIN: usize = 16;
+/// Maximum size of a token file, in which any text may follow the first line.
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The reason why a token file is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -175,8 +177,8 @@ fn carries(headers: &HeaderMap, token: Option<&[u8; 32]>) -> bool {
 
 /// Reads the token from the first line of a file, and returns its hash.
 fn read_token(path: &Path) -> Result<[u8; 32], TokenError> {
-    let text = fs::read_to_string(path).map_err(|error| TokenError::Unreadable(path.to_owned(), error))?;
-    let token = text.trim_start_matches('\u{FEFF}').lines().next().unwrap_or_default().trim();
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| TokenError::Unreadable(path.to_owned(), error))?;
+    let token = text.lines().next().unwrap_or_default().trim();
     if token.len() < TOKEN_BYTES_MIN {
         return Err(TokenError::TooShort(path.to_owned()));
     }

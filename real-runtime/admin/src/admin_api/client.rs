@@ -1,8 +1,8 @@
 //! An HTTP client for the API of a node, over TCP, TLS or the admin socket.
 
 use super::socket;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::body::Bytes;
+use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use hyper::body::{Body as _, Bytes};
 use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
@@ -122,6 +122,8 @@ pub enum HttpError {
     Protocol(hyper::Error),
     #[error("{0}")]
     Body(Box<dyn std::error::Error + Send + Sync>),
+    #[error("the response exceeds the limit of {} MiB", RESPONSE_BYTES_MAX >> 20)]
+    TooLarge,
 }
 
 impl Client {
@@ -261,10 +263,16 @@ impl Client {
         };
         let response = connection.sender.send_request(request).await.map_err(HttpError::Protocol)?;
         let status = response.status();
+        if response.body().size_hint().lower() > RESPONSE_BYTES_MAX as u64 {
+            return Err(HttpError::TooLarge);
+        }
         let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        let body = body.map_err(HttpError::Body)?.to_bytes();
+        let body = body.map_err(|error| match error.is::<LengthLimitError>() {
+            true => HttpError::TooLarge,
+            false => HttpError::Body(error),
+        })?;
         *idle = Some(Connection { used: Instant::now(), ..connection });
-        Ok(Response { status, body })
+        Ok(Response { status, body: body.to_bytes() })
     }
 
     async fn connect(&self) -> Result<Connection, HttpError> {

@@ -2,11 +2,13 @@
 
 use super::table::median;
 use quorate_common::error::Failure;
+use quorate_common::text_file;
 use std::path::Path;
 use std::{fs, io};
 
 const BEGIN: &str = "<!-- bench: begin -->";
 const END: &str = "<!-- bench: end -->";
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Formats the header of a table whose value columns are right-aligned.
 pub(crate) fn header(title: &str, columns: impl IntoIterator<Item: Into<String>>) -> String {
@@ -33,7 +35,7 @@ pub(crate) fn median_and_range(samples: &[f64], unit: f64) -> String {
 /// Replaces the marked section of the file at `path` with `text`. Appends the section if the file
 /// has none.
 pub(crate) fn write_section(path: &Path, text: &str) -> Result<(), Failure> {
-    let old = match fs::read_to_string(path) {
+    let old = match text_file::read(path, FILE_BYTES_MAX) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => "# Performance\n".to_owned(),
         other => other.map_err(|error| Failure::run(format!("cannot read {}: {error}", path.display())))?,
     };

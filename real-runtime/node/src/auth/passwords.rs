@@ -300,7 +300,8 @@ impl fmt::Display for PasswordFileError {
                 path.display()
             ),
             PasswordFileError::TooLarge(path) => {
-                write!(f, "{} is too large for a password file; correct the path", path.display())
+                let (path, limit_mib) = (path.display(), FILE_BYTES_MAX >> 20);
+                write!(f, "{path} exceeds the limit of {limit_mib} MiB for a password file; correct the path")
             }
             PasswordFileError::NoSuchUser(path, user) => {
                 write!(f, "{} has no user `{user}`; nothing was changed", path.display())

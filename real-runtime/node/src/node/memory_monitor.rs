@@ -5,6 +5,7 @@ use crate::node::SharedNode;
 use crate::os::host_stats::memory_bytes;
 use crate::transport::Stream;
 use broker_core::MemoryPressure;
+use quorate_common::text_file;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -38,12 +39,13 @@ fn host_memory_bytes() -> Option<u64> {
 
 /// The lowest `memory.max` of this process's cgroup and its ancestors.
 fn cgroup_limit_bytes(root: &Path) -> Option<u64> {
-    let groups = fs::read_to_string(root.join("proc/self/cgroup")).ok()?;
+    let read = |path: &Path| text_file::read(path, 1 << 20).ok();
+    let groups = read(&root.join("proc/self/cgroup"))?;
     let own = groups.lines().find_map(|line| line.strip_prefix("0::/"))?;
     let top = root.join("sys/fs/cgroup");
     let folders = Path::new(own).ancestors().map(|group| top.join(group));
     // An unlimited cgroup contains "max", which fails to parse and is skipped.
-    folders.filter_map(|folder| fs::read_to_string(folder.join("memory.max")).ok()?.trim().parse().ok()).min()
+    folders.filter_map(|folder| read(&folder.join("memory.max"))?.trim().parse().ok()).min()
 }
 
 /// Classifies the memory pressure, with hysteresis to prevent flapping: `Short` begins at 90% of

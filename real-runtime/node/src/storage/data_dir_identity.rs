@@ -8,6 +8,7 @@ use broker_core::view::health::replacement_advice;
 use broker_core::wal::disk::Disk as _;
 use quorate_common::config::{ArchitectureOption, ClusterOptions};
 use quorate_common::error::Failure;
+use quorate_common::text_file;
 use serde::{Deserialize, Serialize};
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
@@ -17,6 +18,7 @@ use std::path::Path;
 /// Name of the identity file. The data directory of a standalone node has none.
 const NAME: &str = "member.toml";
 const TEMPORARY: &str = "member.toml.new";
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Latest format version of the identity file. Version 1 has no `version` key. Version 2 adds the
 /// `architecture` key; a file that does not need that key is still written as version 1.
@@ -175,7 +177,7 @@ pub fn verify(disk: &mut FileDisk, cluster: Option<&ClusterOptions>) -> Result<P
 }
 
 fn read(dir: &Path) -> io::Result<Option<DataDirIdentity>> {
-    match std::fs::read_to_string(dir.join(NAME)) {
+    match text_file::read(&dir.join(NAME), FILE_BYTES_MAX) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
         Ok(text) => parse(&text).map(Some),

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 /// Name of the lock file, which contains the PID of the holder.
 pub const NAME: &str = "lock";
+const PID_BYTES_MAX: u64 = 32;
 
 /// Keeps other processes from using a directory until this value is dropped.
 #[derive(Debug)]
@@ -109,13 +110,14 @@ impl DirLock {
     }
 }
 
-fn locked(folder: &Path, mut file: File) -> Result<File, DataDirError> {
+fn locked(folder: &Path, file: File) -> Result<File, DataDirError> {
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(TryLockError::Error(error)) => Err(unusable(folder, error)),
         Err(TryLockError::WouldBlock) => {
             let mut holder = String::new();
-            let process = file.read_to_string(&mut holder).ok().and_then(|_| holder.trim().parse().ok());
+            let read = file.take(PID_BYTES_MAX).read_to_string(&mut holder);
+            let process = read.ok().and_then(|_| holder.trim().parse().ok());
             // Report the PID only if that process is running: the file holds the previous holder's
             // PID until the new holder overwrites it.
             Err(in_use(folder, process.filter(|process| is_running(*process))))

@@ -4,7 +4,9 @@ use crate::commands::args::flag;
 use clap::{Arg, ArgMatches};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, BufRead as _, IsTerminal as _, Read as _, Write as _};
+
+const ANSWER_BYTES_MAX: u64 = 4 << 10;
 
 /// The `--yes` switch.
 pub(crate) fn yes_arg() -> Arg {
@@ -26,7 +28,7 @@ pub(crate) fn confirm(matches: &ArgMatches, action: &str) -> Result<(), Failure>
     }
     let mut answer = String::new();
     write!(io::stderr(), "This will {action}. Continue? [y/N] ")
-        .and_then(|()| io::stdin().read_line(&mut answer))
+        .and_then(|()| io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut answer))
         .map_err(|error| Failure::run(format!("cannot ask for confirmation: {error}; pass --yes")))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),

@@ -16,12 +16,12 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use connection::Connection;
 use progress::ProgressLine;
 use quorate_common::error::Failure;
-use quorate_common::mosquitto_conf;
+use quorate_common::{mosquitto_conf, text_file};
 use quorate_node::access::{FileAccess, transfer};
 use quorate_node::storage::file_disk::FileDisk;
 use quorate_node::util::clock;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read as _};
+use std::io::{self, BufReader, BufWriter};
 use std::path::{Path, PathBuf};
 
 /// Defines the subcommand.
@@ -145,9 +145,8 @@ fn open(path: &Path) -> Result<BufReader<File>, Failure> {
 
 /// Advice for a file that is not a backup, if it is one of mosquitto's.
 fn mosquitto_advice(path: &Path) -> Option<&'static str> {
-    let mut start = Vec::new();
     // Opening a pipe again could block.
-    path.is_file().then(|| File::open(path)?.take(1 << 20).read_to_end(&mut start))?.ok()?;
+    let start = path.is_file().then(|| text_file::read_prefix(path, 1 << 20))?.ok()?;
     if start.starts_with(backup::mosquitto::MAGIC) {
         return Some("this is a mosquitto database; convert it to a backup with `quorate import-mosquitto`");
     }

@@ -5,14 +5,15 @@ use super::error::BundleError;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use quorate_common::config::TlsFiles;
+use quorate_common::text_file;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject as _;
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 
 /// The first line of a PEM-encoded CRL.
 pub(super) const BEGIN: &str = "-----BEGIN X509 CRL-----";
+const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Returns, in PEM, the CRLs that apply to the CA in `ca` but are stored outside that file: in the
 /// sibling file with the extension `.crl`, and in this node's certificate and key files.
@@ -23,7 +24,7 @@ pub(crate) fn external_crls(ca: &Path, tls: &TlsFiles) -> Result<String, BundleE
     let crl_file = ca.with_extension("crl");
     let mut pem = String::new();
     for path in [&crl_file, &tls.certificate, &tls.key] {
-        let bytes = match fs::read(path) {
+        let bytes = match text_file::read_bytes(path, FILE_BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound && *path == crl_file => continue,
             read => read.map_err(|error| BundleError::read(path, error))?,
         };
@@ -44,7 +45,8 @@ pub(crate) fn external_crls(ca: &Path, tls: &TlsFiles) -> Result<String, BundleE
 
 #[cfg(test)]
 mod tests {
-    use super::{TlsFiles, external_crls, fs};
+    use super::{TlsFiles, external_crls};
+    use std::fs;
 
     #[test]
     fn crl_next_to_the_ca_is_returned_as_pem() {

@@ -9,12 +9,12 @@
 
 use super::certificate;
 use super::error::TlsConfigError;
+use quorate_common::text_file;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::error::X509Error;
@@ -68,16 +68,10 @@ impl Crl {
     /// If that file exists and cannot be read.
     pub(crate) fn all_beside(path: &Path) -> Result<Vec<Self>, TlsConfigError> {
         let path = path.with_extension("crl");
-        let mut bytes = Vec::new();
-        let unreadable = |error| TlsConfigError::UnreadableCrl(path.clone(), error);
-        match File::open(&path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
+        let bytes = match text_file::read_bytes(&path, FILE_BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound && !path.is_symlink() => return Ok(Vec::new()),
-            Err(error) => return Err(unreadable(error)),
-            Ok(count) if count as u64 > FILE_BYTES_MAX => {
-                return Err(unreadable(ErrorKind::FileTooLarge.into()));
-            }
-            Ok(_) => {}
-        }
+            read => read.map_err(|error| TlsConfigError::UnreadableCrl(path.clone(), error))?,
+        };
         let text = String::from_utf8_lossy(&bytes);
         let lists = Crl::all_in(text.trim_start_matches('\u{feff}'), &path)?;
         Ok(if lists.is_empty() { vec![Crl { der: bytes.into(), path }] } else { lists })

@@ -11,8 +11,8 @@ use clap::{Arg, ArgGroup, ArgMatches, Command, value_parser};
 use quorate_common::admin_types::v1::messages::{PublishRequest, Published};
 use quorate_common::error::Failure;
 use quorate_common::escape::plain;
-use std::fs::File;
-use std::io::{self, Read};
+use quorate_common::text_file;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 /// Defines the subcommand.
@@ -59,15 +59,17 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let unreadable = |error: io::Error| Failure::usage(format!("cannot read {}: {error}", path.display()));
-    let source: Box<dyn Read> = if path == Path::new("-") {
-        Box::new(io::stdin())
-    } else {
-        Box::new(File::open(path).map_err(unreadable)?)
+    let payload = match path == Path::new("-") {
+        true => text_file::read_stream(io::stdin(), PACKET_BYTES_MAX.into()),
+        false => text_file::read_bytes(path, PACKET_BYTES_MAX.into()),
     };
-    let (mut payload, bytes_max) = (Vec::new(), u64::from(PACKET_BYTES_MAX));
-    if source.take(bytes_max + 1).read_to_end(&mut payload).map_err(unreadable)? as u64 > bytes_max {
-        return Err(Failure::usage(format!("{} exceeds the largest MQTT packet; split it", path.display())));
-    }
-    Ok(payload)
+    payload.map_err(|error| {
+        let path = path.display();
+        Failure::usage(match error.kind() {
+            ErrorKind::FileTooLarge => {
+                format!("{path} exceeds the largest MQTT packet, {PACKET_BYTES_MAX} bytes; split it")
+            }
+            _ => format!("cannot read {path}: {error}"),
+        })
+    })
 }

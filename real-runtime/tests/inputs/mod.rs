@@ -1,0 +1,3 @@
+//! Tests the sources from which `quorate` reads its configuration and other input.
+
+mod oversized;
