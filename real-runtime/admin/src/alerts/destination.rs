@@ -66,13 +66,21 @@ impl Destination {
         matches!(&*self.channel, Channel::Webhook(webhook) if webhook.format == Format::Alertmanager)
     }
 
-    /// Starts one delivery attempt on a blocking thread. The attempt runs even before the result is
-    /// awaited.
-    pub(super) fn send(&self, alert: &Alert) -> impl Future<Output = Result<(), SendError<String>>> + use<> {
+    /// The recipients, whose deliveries fail independently. A webhook has one, without an address.
+    pub(super) fn recipients(&self) -> Vec<Option<String>> {
+        match &*self.channel {
+            Channel::Webhook(_) => vec![None],
+            Channel::Email(mailer) => mailer.recipients().map(Some).collect(),
+        }
+    }
+
+    /// Starts one delivery attempt on a blocking thread, to `recipient` or else to all recipients. The
+    /// attempt runs even before the result is awaited.
+    pub(super) fn send(&self, alert: &Alert, recipient: Option<String>) -> impl Future<Output = Result<(), SendError<String>>> + use<> {
         let (Destination { channel, origin }, alert) = (self.clone(), alert.clone());
         let attempt: JoinHandle<_> = spawn_blocking(move || match &*channel {
             Channel::Webhook(webhook) => webhook.send(&alert, &origin),
-            Channel::Email(mailer) => mailer.send(&alert, &origin),
+            Channel::Email(mailer) => mailer.send(&alert, &origin, recipient.as_deref()),
         });
         async { attempt.await.unwrap_or_else(|error| Err(SendError::Permanent(error.to_string()))) }
     }

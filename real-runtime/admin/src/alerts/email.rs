@@ -1,6 +1,10 @@
 //! Sends alerts by SMTP.
+//!
+//! Each recipient gets a session of its own. A server can refuse a recipient at RCPT or after DATA, and
+//! only a separate transaction attributes either refusal to one address.
 
 use super::notification::{Origin, SendError};
+use lettre::address::Envelope;
 use lettre::message::Mailbox;
 use lettre::message::header::{ContentType, HeaderName, HeaderValue};
 use lettre::transport::smtp::authentication::Credentials;
@@ -53,31 +57,57 @@ impl Mailer {
             text.parse::<Mailbox>().map_err(|_| EmailError::Address { key, text: text.clone() })
         };
         let from = mailbox("email.from", &options.from)?;
-        let to = options.to.iter().map(|text| mailbox("email.to", text)).collect::<Result<_, _>>()?;
+        let mut to: Vec<Mailbox> = Vec::new();
+        for text in &options.to {
+            let recipient = mailbox("email.to", text)?;
+            if to.iter().all(|other| other.email != recipient.email) {
+                to.push(recipient);
+            }
+        }
         let mailer = Mailer { options: options.clone(), from, to };
         mailer.transport(origin)?;
         Ok(mailer)
     }
 
-    /// Makes one attempt to send `alert`. Blocks the thread.
-    pub(super) fn send(&self, alert: &Alert, origin: &Origin) -> Result<(), SendError<String>> {
+    /// The recipients' addresses, without duplicates.
+    pub(super) fn recipients(&self) -> impl Iterator<Item = String> {
+        self.to.iter().map(|to| to.email.to_string())
+    }
+
+    /// Makes one attempt to send `alert` to the recipient `only`, or else to each recipient. Blocks the
+    /// thread. A caller that retries must pass `only`, or the other recipients get duplicates.
+    pub(super) fn send(&self, alert: &Alert, origin: &Origin, only: Option<&str>) -> Result<(), SendError<String>> {
         let temporary = |cause| SendError::Temporary { cause, retry_after: Duration::ZERO };
-        let message = self.message(alert, origin).map_err(|error| SendError::Permanent(error.to_string()))?;
+        let permanent = |error: EmailError| SendError::Permanent(error.to_string());
+        let message = self.message(alert, origin).map_err(permanent)?.formatted();
         // A file may be unreadable only while it is being replaced.
         let transport = self.transport(origin).map_err(|error| temporary(error.to_string()))?;
-        transport.send(&message).map(drop).map_err(|error| {
-            let cause = format!(
-                "the SMTP session with {} failed: {}",
-                self.options.server,
-                plain(&error.to_string())
-            );
-            // A client error means that the server lacks STARTTLS or a usable authentication method.
-            if error.is_permanent() || error.is_client() {
-                SendError::Permanent(cause)
-            } else {
-                temporary(cause)
+        let (mut delivered, mut causes, mut is_permanent) = (0, Vec::new(), true);
+        for to in self.to.iter().map(|to| &to.email).filter(|to| only.is_none_or(|only| only == to.to_string())) {
+            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.clone()]);
+            let envelope = envelope.map_err(EmailError::Compose).map_err(permanent)?;
+            let Err(error) = transport.send_raw(&envelope, &message) else {
+                delivered += 1;
+                continue;
+            };
+            let (server, reason) = (&self.options.server, error.to_string());
+            causes.push(format!("the SMTP session with {server} failed for {to}: {}", plain(&reason)));
+            // A client error means that the server lacks STARTTLS, SMTPUTF8 or a usable authentication method.
+            let is_refusal = error.is_permanent() || error.is_client();
+            is_permanent &= is_refusal;
+            if !is_refusal && !error.is_transient() {
+                // The server does not respond. Do not wait for a timeout once for each recipient.
+                break;
             }
-        })
+        }
+        if causes.is_empty() {
+            return Ok(());
+        }
+        if only.is_none() && self.to.len() > 1 {
+            causes.push(format!("delivered to {delivered} of {} recipients", self.to.len()));
+        }
+        let cause = causes.join("; ");
+        Err(if is_permanent { SendError::Permanent(cause) } else { temporary(cause) })
     }
 
     fn message(&self, alert: &Alert, origin: &Origin) -> Result<Message, EmailError> {

@@ -41,7 +41,7 @@ pub async fn send_test_alert(
     };
     let destinations = Destination::all(config, extra)?;
     let attempts: Vec<_> =
-        destinations.iter().map(|destination| (destination.name(), destination.send(&alert))).collect();
+        destinations.iter().map(|destination| (destination.name(), destination.send(&alert, None))).collect();
     let mut results = Vec::new();
     for (destination, attempt) in attempts {
         let error = attempt

@@ -4,7 +4,7 @@ mod queue;
 
 use super::destination::Destination;
 use super::notification::SendError;
-use queue::{Delivery, Queue};
+use queue::{Delivery, Key, Queue};
 use quorate_common::admin_types::node::Alert;
 use quorate_common::admin_types::to_json;
 use std::cell::RefCell;
@@ -27,7 +27,7 @@ impl Notifier {
         Rc::new(Notifier { destination, queue: RefCell::new(Queue::new()), enqueued: Notify::new() })
     }
 
-    /// Queues a notification.
+    /// Queues a notification for each recipient.
     pub(super) fn notify(self: &Rc<Self>, alert: &Alert) {
         let mut queue = self.queue.borrow_mut();
         // The delivery task exits when the queue becomes empty, so start it again for the first new
@@ -35,11 +35,13 @@ impl Notifier {
         if queue.is_empty() {
             spawn_local(self.clone().deliver_all());
         }
-        if !queue.push(key(alert), alert.clone(), Instant::now()) {
+        for recipient in self.destination.recipients() {
+            let Some(dropped) = queue.push(key(alert, recipient), alert.clone(), Instant::now()) else { continue };
             let destination = self.destination.name();
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
-                alert = alert.alert, "dropped an alert notification: the queue is full; check that `{destination}` is reachable"
+                alert = dropped.body.alert, recipient = dropped.key.recipient,
+                "dropped an alert notification: the queue is full; check that `{destination}` is reachable"
             );
         }
         self.enqueued.notify_one();
@@ -51,7 +53,7 @@ impl Notifier {
         if !self.destination.expires_alerts() {
             return;
         }
-        let was_queued = self.queue.borrow_mut().expedite(&key(alert), Instant::now());
+        let was_queued = self.queue.borrow_mut().expedite(&key(alert, None), Instant::now());
         if was_queued { self.enqueued.notify_one() } else { self.notify(alert) }
     }
 
@@ -69,7 +71,7 @@ impl Notifier {
     }
 
     async fn attempt(&self, delivery: &Delivery<Alert>) {
-        let sent = self.destination.send(&delivery.body).await;
+        let sent = self.destination.send(&delivery.body, delivery.key.recipient.clone()).await;
         let (mut queue, destination) = (self.queue.borrow_mut(), self.destination.name());
         let cause = match sent {
             Ok(()) => return queue.remove(delivery),
@@ -101,17 +103,21 @@ impl Notifier {
     }
 }
 
-/// Identifies an alert across its state changes.
-fn key(alert: &Alert) -> String {
-    format!("{} {}", alert.alert, alert.about)
+fn key(alert: &Alert, recipient: Option<String>) -> Key {
+    Key { alert: format!("{} {}", alert.alert, alert.about), recipient }
 }
 
 #[cfg(test)]
 mod tests {
     use super::{Alert, Destination, Notifier, Rc};
     use crate::alerts::webhook::tests::server;
+    use quorate_common::admin_types::node::AlertState;
     use quorate_common::config::Source;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::net::{SocketAddr, TcpListener};
     use std::path::Path;
+    use std::sync::mpsc::{Receiver, channel};
+    use std::thread;
     use std::time::Duration;
     use tokio::runtime::LocalRuntime;
 
@@ -148,6 +154,56 @@ mod tests {
         for (request, alert) in requests.iter().zip(["refused", "failing", "accepted", "failing"]) {
             assert!(request.contains(&format!("\"alert\":\"{alert}\"")), "{alert}: {requests:?}");
         }
+    }
+
+    /// An SMTP server that refuses `gone@` permanently and `busy@` once. Reports each accepted mail as its
+    /// recipient and the alert's state.
+    fn smtp_server() -> (SocketAddr, Receiver<String>) {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let (address, (sender, mails)) = (listener.local_addr().expect("bound"), channel());
+        thread::spawn(move || {
+            let mut is_busy = true;
+            for stream in listener.incoming().map_while(Result::ok) {
+                let reply = |code: u16| (&stream).write_all(format!("{code} test\r\n").as_bytes()).expect("open");
+                let (mut lines, mut to) = (BufReader::new(&stream).lines().map_while(Result::ok), Vec::new());
+                reply(220);
+                while let Some(line) = lines.next() {
+                    match line.strip_prefix("RCPT TO:<").and_then(|address| address.split('@').next()) {
+                        Some("gone") => reply(550),
+                        Some("busy") if std::mem::take(&mut is_busy) => reply(451),
+                        None if line == "DATA" => {
+                            reply(354);
+                            let mail: String = lines.by_ref().take_while(|line| line != ".").collect();
+                            let state = if mail.contains("[FIRING]") { "firing" } else { "resolved" };
+                            to.iter().for_each(|to| sender.send(format!("{to} {state}")).expect("open"));
+                            reply(250);
+                        }
+                        user => {
+                            to.extend(user.map(str::to_owned));
+                            reply(250);
+                        }
+                    }
+                }
+            }
+        });
+        (address, mails)
+    }
+
+    #[test]
+    fn a_refused_recipient_neither_delays_nor_duplicates_the_mail_of_others() {
+        let (address, mails) = smtp_server();
+        LocalRuntime::new().expect("a runtime").block_on(async {
+            let notifier = notifier(format!(
+                "[email]\nserver = '{address}'\nencryption = 'none'\nfrom = 'node@lab.example'\n\
+                 to = ['gone@lab.example', 'here@lab.example', 'Here <here@lab.example>', 'busy@lab.example']"
+            ));
+            for state in [AlertState::Active, AlertState::Resolved] {
+                notifier.notify(&Alert { state, ..alert("disk") });
+            }
+            drained(&notifier).await;
+        });
+        let mails: Vec<String> = mails.try_iter().collect();
+        assert_eq!(mails, ["here firing", "here resolved", "busy firing", "busy resolved"]);
     }
 
     #[test]

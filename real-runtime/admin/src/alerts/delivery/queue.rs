@@ -1,8 +1,8 @@
 //! Schedules the deliveries of alert notifications to one destination.
 //!
-//! Each delivery has its own backoff, so a failing alert delays no other alert. Deliveries of the
-//! same alert keep their order: the notification that resolves an alert never overtakes the
-//! notification that raised it.
+//! Each delivery has its own backoff, so a failure delays no other alert or recipient. A
+//! recipient's deliveries of the same alert keep their order: the notification that resolves an
+//! alert never overtakes the notification that raised it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,22 +13,30 @@ use tokio::time::Instant;
 const RETRY_DELAYS_S: [u64; 7] = [1, 5, 15, 60, 300, 900, 1_800];
 /// Upper bound on the `Retry-After` delay that a server can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(1_800);
-/// Maximum number of notifications queued for a destination. Further notifications are dropped.
+/// Maximum number of notifications queued for a recipient.
 const QUEUED_MAX: usize = 100;
+
+/// Identifies the deliveries that must keep their order.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Key {
+    /// The alert's name and the affected node.
+    pub(super) alert: String,
+    /// The e-mail address. `None` for a webhook.
+    pub(super) recipient: Option<String>,
+}
 
 /// A notification that is queued.
 #[derive(Clone, Debug)]
 pub(super) struct Delivery<T> {
-    /// The alert's name and the affected node.
-    key: String,
+    pub(super) key: Key,
     pub(super) body: T,
     /// The time of the next attempt.
     pub(super) due: Instant,
     failures: usize,
 }
 
-/// The notifications waiting to be delivered, oldest first. Of those for the same alert
-/// and node, only the oldest is attempted, which keeps them in order.
+/// The notifications waiting to be delivered, oldest first. Of those with the same key, only
+/// the oldest is attempted, which keeps them in order.
 #[derive(Debug)]
 pub(super) struct Queue<T>(Vec<Delivery<T>>);
 
@@ -38,21 +46,29 @@ impl<T: Clone> Queue<T> {
     }
 
     /// Makes the oldest delivery with `key` due. Returns false if there is none.
-    pub(super) fn expedite(&mut self, key: &str, now: Instant) -> bool {
-        self.0.iter_mut().find(|queued| queued.key == key).map(|queued| queued.due = now).is_some()
+    pub(super) fn expedite(&mut self, key: &Key, now: Instant) -> bool {
+        self.0.iter_mut().find(|queued| queued.key == *key).map(|queued| queued.due = now).is_some()
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Adds a delivery. Returns false if the queue is full.
-    pub(super) fn push(&mut self, key: String, body: T, now: Instant) -> bool {
-        let has_capacity = self.0.len() < QUEUED_MAX;
-        if has_capacity {
-            self.0.push(Delivery { key, body, due: now, failures: 0 });
+    /// Adds a delivery. If the recipient's queue is full, drops a delivery and returns it: an outdated
+    /// state of a flapping alert, so that this alert cannot crowd out the others, or else the new delivery.
+    pub(super) fn push(&mut self, key: Key, body: T, now: Instant) -> Option<Delivery<T>> {
+        let recipient = key.recipient.clone();
+        self.0.push(Delivery { key, body, due: now, failures: 0 });
+        let queued: Vec<usize> = (0..self.0.len()).filter(|index| self.0[*index].key.recipient == recipient).collect();
+        if queued.len() <= QUEUED_MAX {
+            return None;
         }
-        has_capacity
+        // The oldest delivery of a key may be in flight, and the newest has the current state.
+        let outdated = queued.into_iter().find(|index| {
+            let has_key = |other: &Delivery<T>| other.key == self.0[*index].key;
+            self.0[..*index].iter().any(has_key) && self.0[index + 1..].iter().any(has_key)
+        });
+        Some(self.0.remove(outdated.unwrap_or(self.0.len() - 1)))
     }
 
     /// The delivery that is due first. It stays in the queue.
@@ -88,13 +104,27 @@ impl<T: Clone> Queue<T> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, Instant, QUEUED_MAX, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S};
+    use super::{Duration, Instant, Key, QUEUED_MAX, Queue, RETRY_AFTER_MAX, RETRY_DELAYS_S};
+
+    fn key(alert: impl std::fmt::Display, recipient: &str) -> Key {
+        Key { alert: alert.to_string(), recipient: Some(recipient.to_owned()) }
+    }
+
+    #[test]
+    fn a_flapping_alert_or_a_stuck_recipient_crowds_out_no_other() {
+        let (mut queue, now) = (Queue::new(), Instant::now());
+        let mut push = |key, body| queue.push(key, body, now).map(|dropped| dropped.body);
+        assert!((0..QUEUED_MAX).all(|change| push(key("disk", "stuck"), change).is_none()));
+        assert_eq!(push(key("node", "other"), 0), None);
+        assert_eq!(push(key("node", "stuck"), 0), Some(1));
+        assert_eq!(push(key("disk", "stuck"), QUEUED_MAX), Some(2));
+    }
 
     #[test]
     fn a_failing_alert_delays_only_its_own_later_notifications() {
         let (mut queue, mut now) = (Queue::new(), Instant::now());
-        for (key, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
-            assert!(queue.push(key.to_owned(), body.to_owned(), now));
+        for (alert, body) in [("disk", "disk active"), ("disk", "disk over"), ("node", "node active")] {
+            assert!(queue.push(key(alert, "admin"), body.to_owned(), now).is_none());
         }
         let mut attempts = Vec::new();
         while let Some(delivery) = queue.next() {
@@ -111,7 +141,7 @@ mod tests {
     #[test]
     fn retry_after_and_the_queue_are_bounded() {
         let (mut queue, now) = (Queue::new(), Instant::now());
-        let accepted = (0..=QUEUED_MAX).filter(|key| queue.push(key.to_string(), String::new(), now)).count();
+        let accepted = (0..=QUEUED_MAX).filter(|alert| queue.push(key(alert, "admin"), (), now).is_none()).count();
         assert_eq!(accepted, QUEUED_MAX);
         let delivery = queue.next().expect("the queue is full");
         let minute = Duration::from_secs(60);
