@@ -1,6 +1,7 @@
 //! Tests the balancing of clients, and the announcement of listeners, on real nodes.
 
 mod device;
+mod goodbye;
 
 use crate::administration::nodes::eventually;
 use crate::support::{Ended, LONG, Running, free_address, quorate, run};

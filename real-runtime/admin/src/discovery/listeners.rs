@@ -1,7 +1,7 @@
 //! Announces the client listeners by multicast DNS, so that devices can find the ready nodes.
 
-use super::mdns::daemon;
-use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo};
+use super::mdns::{Responder, daemon};
+use mdns_sd::{IfKind, ServiceInfo};
 use quorate_common::config::ClusterOptions;
 use quorate_node::node::SharedNode;
 use quorate_node::transport::Stream;
@@ -71,15 +71,5 @@ async fn follow_readiness<S: Stream>(
         }
         is_announced = is_ready;
         sleep(CHECK_INTERVAL).await;
-    }
-}
-
-/// Stops the daemon's thread when dropped.
-struct Responder(ServiceDaemon);
-
-impl Drop for Responder {
-    fn drop(&mut self) {
-        // If this fails, other hosts expire the records.
-        let _ = self.0.shutdown();
     }
 }

@@ -11,6 +11,7 @@ use quorate_common::config::ClusterOptions;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 const SERVICE: &str = "_quorate._tcp.local.";
 /// The TXT property that holds the cluster name.
@@ -18,9 +19,13 @@ const CLUSTER: &str = "cluster";
 /// Maximum number of discovered services. Bounded because any host on the network can announce
 /// arbitrarily many.
 const FOUND_MAX: usize = 64;
+/// The longest time for which goodbye packets may delay a shutdown.
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Announces this member by multicast DNS until dropped.
-pub struct Announcement(ServiceDaemon);
+pub struct Announcement {
+    _responder: Responder,
+}
 
 impl Announcement {
     /// Announces that this member listens on `listen`.
@@ -28,7 +33,7 @@ impl Announcement {
     /// # Errors
     /// If the mDNS daemon cannot be started or the service cannot be registered.
     pub fn start(cluster: &ClusterOptions, listen: SocketAddr) -> mdns_sd::Result<Self> {
-        let daemon = daemon(listen.ip())?;
+        let responder = Responder(daemon(listen.ip())?);
         let name = format!("quorate-{}", cluster.node);
         let host = format!("{name}-{:08x}.local.", getrandom::u32().unwrap_or_default());
         let instance = format!("{} {}", &cluster.name[..cluster.name.len().min(48)], cluster.node);
@@ -40,15 +45,21 @@ impl Announcement {
                 ServiceInfo::new(SERVICE, &instance, &host, listen.ip(), listen.port(), &properties[..])?
             }
         };
-        daemon.register(service)?;
-        Ok(Announcement(daemon))
+        responder.0.register(service)?;
+        Ok(Announcement { _responder: responder })
     }
 }
 
-impl Drop for Announcement {
+/// An mDNS daemon that announces services. Dropping it sends their goodbye packets. \[RFC 6762, 10.1\]
+pub(super) struct Responder(pub(super) ServiceDaemon);
+
+impl Drop for Responder {
     fn drop(&mut self) {
-        // Without a goodbye packet, other hosts expire the record after two minutes.
-        let _ = self.0.shutdown();
+        // Wait for the daemon's thread, because the process is about to exit. If it fails, other hosts
+        // keep the records until they expire.
+        if let Ok(stopped) = self.0.shutdown() {
+            let _ = stopped.recv_timeout(GOODBYE_TIMEOUT);
+        }
     }
 }
 
