@@ -119,7 +119,8 @@ fn test_alert_reports_each_destination() {
 #[test]
 fn test_alert_names_a_refused_recipient_and_reaches_the_others() {
     let (server, sessions) = smtp_server(&["550 no such user", "250 OK"]);
-    let ended = alerts_test(&email(server, "encryption = 'none'").replace("to = [", "to = ['gone@lab.example', "));
+    let ended =
+        alerts_test(&email(server, "encryption = 'none'").replace("to = [", "to = ['gone@lab.example', "));
     assert_eq!(ended.status.code(), Some(1), "{ended:?}");
     for expected in ["failed for gone@lab.example: ", "no such user; delivered to 1 of 2 recipients\n"] {
         assert!(ended.stdout.contains(expected), "{expected}: {ended:?}");

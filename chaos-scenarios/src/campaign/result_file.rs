@@ -106,7 +106,8 @@ pub(super) fn render(body: &impl Serialize, campaign: &impl Serialize) -> serde_
 /// Reads a JSON object that has the field `marker`, and verifies its checksum. `kind` names the
 /// expected file in errors. The value is leaked, because a [`Summary`] borrows its names for `'static`.
 pub(super) fn read(path: &Path, marker: &str, kind: &str) -> Result<&'static Value, String> {
-    let bytes = text_file::read_bytes(path, input_file::BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
+    let bytes = text_file::read_bytes(path, input_file::BYTES_MAX)
+        .map_err(|error| format!("cannot be read: {error}"))?;
     let json = match &bytes[..] {
         [] => return Err("is empty".to_owned()),
         [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => return Err("is encoded as UTF-16 instead of UTF-8".to_owned()),

@@ -7,8 +7,8 @@ use crate::situations;
 use crate::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::io;
+use std::path::Path;
 
 /// The figures of many runs, and those that did not hold.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -248,7 +248,7 @@ mod tests {
             let tasks: Vec<Task> = tasks.iter().copied().skip(part).step_by(3).collect();
             let path = folder.path().join(format!("{part}.json"));
             let text = serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("it can be written");
-            fs::write(&path, text).expect("there is room for a file");
+            std::fs::write(&path, text).expect("there is room for a file");
             together.join(Summary::load(&path).expect("it was written"));
         }
         let text = |summary: &Summary| serde_json::to_string(summary).expect("it can be written");

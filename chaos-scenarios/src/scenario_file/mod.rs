@@ -39,8 +39,8 @@ use diagnostic::{Diagnostic, excerpt};
 use document::Document;
 use fields::Fields;
 use limits::FILE_BYTES_MAX;
-use sim::scenario::{FaultKind, Scenario};
 use quorate_common::text_file;
+use sim::scenario::{FaultKind, Scenario};
 use std::path::Path;
 use toml::de::DeTable;
 

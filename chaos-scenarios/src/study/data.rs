@@ -78,8 +78,7 @@ pub(super) fn path(root: &Path, name: &str) -> PathBuf {
 }
 
 pub(super) fn read(path: &Path) -> Result<String, String> {
-    let text =
-        input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let text = input_file::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     Ok(text.replace("\r\n", "\n"))
 }
 

@@ -64,7 +64,8 @@ impl Secret {
             ))
         };
         // One byte more than the limit is enough to notice a longer file.
-        let bytes = text_file::read_prefix(path, SECRET_BYTES_MAX as u64 + 1).map_err(|error| failure(format!("cannot be read: {error}")))?;
+        let bytes = text_file::read_prefix(path, SECRET_BYTES_MAX as u64 + 1)
+            .map_err(|error| failure(format!("cannot be read: {error}")))?;
         let secret = bytes.trim_ascii();
         if secret.len() < SECRET_BYTES_MIN {
             let len = secret.len();

@@ -1,13 +1,21 @@
 //! Reads input files up to a size limit, detecting common encoding problems, and replaces text files
 //! atomically.
+//!
+//! Every reader takes the path `/dev/env/NAME` as the value of the environment variable `NAME`, unless
+//! such a file exists. A secret from the environment therefore never becomes part of the configuration.
 
+use std::env;
 use std::fs::{self, File, Metadata, OpenOptions, Permissions};
-use std::io::{self, ErrorKind, Read, Write as _};
+use std::io::{self, Cursor, ErrorKind, Read, Write as _};
+use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
 
 /// The byte-order mark that some editors put at the start of a file.
 const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+/// The directory whose files are the environment variables.
+pub(crate) const ENVIRONMENT_DIRECTORY: &str = "/dev/env";
 
 /// Reads the file at `path` as UTF-8 and strips a leading byte-order mark.
 ///
@@ -53,7 +61,18 @@ pub fn read_prefix(path: &Path, count: u64) -> io::Result<Vec<u8>> {
 }
 
 fn open(path: &Path) -> io::Result<Box<dyn Read>> {
-    Ok(Box::new(File::open(path)?))
+    match (File::open(path), variable_name(path)) {
+        (Err(error), Some(name)) if error.kind() == ErrorKind::NotFound => match env::var_os(name) {
+            Some(value) => Ok(Box::new(Cursor::new(value.into_vec()))),
+            None => Err(io::Error::new(error.kind(), format!("the environment variable {name} is not set"))),
+        },
+        (file, _) => Ok(Box::new(file?)),
+    }
+}
+
+/// The `NAME` in the path `/dev/env/NAME`.
+pub(crate) fn variable_name(path: &Path) -> Option<&str> {
+    path.file_name()?.to_str().filter(|_| path.parent() == Some(Path::new(ENVIRONMENT_DIRECTORY)))
 }
 
 fn too_large(bytes_max: u64) -> io::Error {

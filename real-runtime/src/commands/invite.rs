@@ -82,7 +82,8 @@ pub fn run(args: &InviteArgs) -> Result<(), Failure> {
         )));
     }
     let member_dir = first_member_dir(folder)?;
-    let source = Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths();
+    let source =
+        Source::read(&member_dir.join("quorate.toml"))?.without_resolving_paths().for_admin_command();
     let config = source.checked()?;
     let Some(cluster) = &config.cluster else {
         return Err(Failure::usage(format!(

@@ -150,8 +150,9 @@ pub(super) fn find_admin(options: &ArgMatches) -> Result<Client, SelectError> {
 /// Reads the file of `--config`, if that option is given.
 fn read_config(options: &ArgMatches) -> Result<Option<(PathBuf, Config, ExtraOptions)>, SelectError> {
     let Some(path) = options.get_one::<PathBuf>("config") else { return Ok(None) };
-    let (config, extra) =
-        Source::read(path).and_then(|source| source.parse_all()).map_err(SelectError::Config)?;
+    let (config, extra) = Source::read(path)
+        .and_then(|source| source.for_admin_command().parse_all())
+        .map_err(SelectError::Config)?;
     Ok(Some((path.clone(), config, extra)))
 }
 

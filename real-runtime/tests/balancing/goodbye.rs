@@ -51,14 +51,15 @@ fn drain_and_stop() {
         Running::start(&mut command(&format!("serve --config {node}.toml")))
     });
     let daemon = ServiceDaemon::new().expect("a daemon");
-    let [listeners, members] =
-        ["_mqtt._tcp.local.", "_quorate._tcp.local."].map(|service| daemon.browse(service).expect("the daemon runs"));
+    let [listeners, members] = ["_mqtt._tcp.local.", "_quorate._tcp.local."]
+        .map(|service| daemon.browse(service).expect("the daemon runs"));
     // Without a goodbye, a record would outlive this deadline: its TTL is at least two minutes.
     let deadline = Instant::now() + LONG;
     for events in [&listeners, &members] {
         let mut ports = BTreeSet::new();
         while ports.len() < nodes.len() {
-            if let ServiceEvent::ServiceResolved(service) = events.recv_deadline(deadline).expect("announced") {
+            if let ServiceEvent::ServiceResolved(service) = events.recv_deadline(deadline).expect("announced")
+            {
                 ports.insert(service.get_port());
             }
         }

@@ -31,7 +31,8 @@ fn huge_files_of_a_configuration_are_refused() {
         (&format!("{cluster}\nsecret_file = 'huge'"), "more than 4096 bytes"),
         ("data = 'member'", "limit of 1 MiB"),
     ] {
-        fs::write(folder.path().join("q.toml"), format!("listen = ['127.0.0.1:0']\n{options}")).expect("writable");
+        fs::write(folder.path().join("q.toml"), format!("listen = ['127.0.0.1:0']\n{options}"))
+            .expect("writable");
         let ended = run(quorate().args(["check", "q.toml"]).current_dir(&folder));
         assert!(ended.sentence(1).contains(limit), "{options}: {ended:?}");
     }

@@ -21,9 +21,15 @@ const EXEMPT: [&str; 2] = ["real-runtime/loadgen/src/experiments/", "real-runtim
 #[test]
 fn every_read_has_a_size_limit() {
     let mut found = Vec::new();
-    for path in ["real-runtime", "chaos-scenarios", "broker-core/src"].map(|name| rust_files(&root().join(name))).concat() {
+    for path in ["real-runtime", "chaos-scenarios", "broker-core/src"]
+        .map(|name| rust_files(&root().join(name)))
+        .concat()
+    {
         let name = relative(&path);
-        if !name.contains("/src/") || is_test_module(&path) || EXEMPT.iter().any(|start| name.starts_with(start)) {
+        if !name.contains("/src/")
+            || is_test_module(&path)
+            || EXEMPT.iter().any(|start| name.starts_with(start))
+        {
             continue;
         }
         for statement in production_code(&read(&path)).split(';') {

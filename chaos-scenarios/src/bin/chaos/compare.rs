@@ -176,7 +176,8 @@ fn command_line(options: &ArgMatches) -> String {
 }
 
 fn read(file: &str) -> Result<Figures, String> {
-    let text = text_file::read(Path::new(file), FILE_BYTES_MAX).map_err(|error| format!("cannot read {file}: {error}"))?;
+    let text = text_file::read(Path::new(file), FILE_BYTES_MAX)
+        .map_err(|error| format!("cannot read {file}: {error}"))?;
     serde_json::from_str(&text)
         .map_err(|error| format!("{file} is not a result file of `chaos compare --json`: {error}"))
 }

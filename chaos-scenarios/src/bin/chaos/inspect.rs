@@ -100,7 +100,9 @@ fn node_state(outcome: &Outcome, target: &str) -> Result<String, String> {
 fn read_command() -> Option<std::io::Result<String>> {
     let line = std::io::stdin().lock().take(COMMAND_BYTES_MAX + 1).lines().next()?;
     Some(line.and_then(|line| match line.len() as u64 > COMMAND_BYTES_MAX {
-        true => Err(std::io::Error::other(format!("a command exceeds the limit of {COMMAND_BYTES_MAX} bytes"))),
+        true => {
+            Err(std::io::Error::other(format!("a command exceeds the limit of {COMMAND_BYTES_MAX} bytes")))
+        }
         false => Ok(line),
     }))
 }

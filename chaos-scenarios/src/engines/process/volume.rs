@@ -1,8 +1,8 @@
 //! Where a node keeps its data: a folder, or a small file system of its own that can be filled.
 
 use crate::input_file;
-use quorate_common::text_file;
 use broker_core::internal::base::rng::Rng;
+use quorate_common::text_file;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;

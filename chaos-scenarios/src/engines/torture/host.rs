@@ -133,7 +133,7 @@ impl Host {
                 message.push_str(", before it listened");
                 if !self.has_served {
                     let output = text_file::read_prefix(&self.folder.join(OUTPUT), SHOWN_BYTES_MAX);
- let output = String::from_utf8_lossy(output.as_deref().unwrap_or_default());
+                    let output = String::from_utf8_lossy(output.as_deref().unwrap_or_default());
                     return Err(io::Error::other(format!("{message}; it said: {output}")));
                 }
             }

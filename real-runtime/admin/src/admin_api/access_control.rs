@@ -177,7 +177,8 @@ fn carries(headers: &HeaderMap, token: Option<&[u8; 32]>) -> bool {
 
 /// Reads the token from the first line of a file, and returns its hash.
 fn read_token(path: &Path) -> Result<[u8; 32], TokenError> {
-    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| TokenError::Unreadable(path.to_owned(), error))?;
+    let text = text_file::read(path, FILE_BYTES_MAX)
+        .map_err(|error| TokenError::Unreadable(path.to_owned(), error))?;
     let token = text.lines().next().unwrap_or_default().trim();
     if token.len() < TOKEN_BYTES_MIN {
         return Err(TokenError::TooShort(path.to_owned()));

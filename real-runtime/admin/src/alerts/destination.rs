@@ -76,7 +76,11 @@ impl Destination {
 
     /// Starts one delivery attempt on a blocking thread, to `recipient` or else to all recipients. The
     /// attempt runs even before the result is awaited.
-    pub(super) fn send(&self, alert: &Alert, recipient: Option<String>) -> impl Future<Output = Result<(), SendError<String>>> + use<> {
+    pub(super) fn send(
+        &self,
+        alert: &Alert,
+        recipient: Option<String>,
+    ) -> impl Future<Output = Result<(), SendError<String>>> + use<> {
         let (Destination { channel, origin }, alert) = (self.clone(), alert.clone());
         let attempt: JoinHandle<_> = spawn_blocking(move || match &*channel {
             Channel::Webhook(webhook) => webhook.send(&alert, &origin),

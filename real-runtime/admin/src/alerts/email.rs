@@ -76,14 +76,21 @@ impl Mailer {
 
     /// Makes one attempt to send `alert` to the recipient `only`, or else to each recipient. Blocks the
     /// thread. A caller that retries must pass `only`, or the other recipients get duplicates.
-    pub(super) fn send(&self, alert: &Alert, origin: &Origin, only: Option<&str>) -> Result<(), SendError<String>> {
+    pub(super) fn send(
+        &self,
+        alert: &Alert,
+        origin: &Origin,
+        only: Option<&str>,
+    ) -> Result<(), SendError<String>> {
         let temporary = |cause| SendError::Temporary { cause, retry_after: Duration::ZERO };
         let permanent = |error: EmailError| SendError::Permanent(error.to_string());
         let message = self.message(alert, origin).map_err(permanent)?.formatted();
         // A file may be unreadable only while it is being replaced.
         let transport = self.transport(origin).map_err(|error| temporary(error.to_string()))?;
         let (mut delivered, mut causes, mut is_permanent) = (0, Vec::new(), true);
-        for to in self.to.iter().map(|to| &to.email).filter(|to| only.is_none_or(|only| only == to.to_string())) {
+        for to in
+            self.to.iter().map(|to| &to.email).filter(|to| only.is_none_or(|only| only == to.to_string()))
+        {
             let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.clone()]);
             let envelope = envelope.map_err(EmailError::Compose).map_err(permanent)?;
             let Err(error) = transport.send_raw(&envelope, &message) else {

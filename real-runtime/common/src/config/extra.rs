@@ -4,6 +4,7 @@
 //! fields. A new section is a field of [`ExtraOptions`] instead, and is listed in
 //! [`ExtraOptions::SECTIONS`] and in `options::SECTIONS`.
 
+use super::environment::EnvironmentOptions;
 use super::invalid_option::InvalidOption;
 use super::sections::admin::AdminOptions;
 use super::sections::backlog::BacklogSection;
@@ -20,6 +21,7 @@ use toml::de::DeTable;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ExtraOptions {
+    pub environment: EnvironmentOptions,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub listener: Vec<ListenerOptions>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -35,8 +37,17 @@ pub struct ExtraOptions {
 
 impl ExtraOptions {
     /// The names of the fields.
-    const SECTIONS: &[&str] =
-        &["listener", "bridge", "admin", "backlog", "balancing", "sharding", "webhooks", "email"];
+    const SECTIONS: &[&str] = &[
+        "environment",
+        "listener",
+        "bridge",
+        "admin",
+        "backlog",
+        "balancing",
+        "sharding",
+        "webhooks",
+        "email",
+    ];
 
     /// Rejects contradictory or unsafe values.
     pub(crate) fn check(&self) -> Result<(), InvalidOption> {

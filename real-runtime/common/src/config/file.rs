@@ -1,11 +1,13 @@
 //! Reads the configuration file. Every error names the file, the line, the key and the remedy.
 
+use super::environment::{self, ExpansionError, Expansions, Variables};
 use super::extra::ExtraOptions;
 use super::host_names::{HostNames, InvalidValue};
 use super::hostname_node_id::HostnameNodeId;
 use super::invalid_option::InvalidOption;
 use super::{Config, options, paths};
 use crate::error::Failure;
+use crate::text_file::ENVIRONMENT_DIRECTORY;
 use crate::{mosquitto_conf, text_file};
 use serde::de::Deserialize as _;
 use std::ops::Range;
@@ -23,6 +25,9 @@ pub struct Source {
     text: String,
     /// Whether [`Source::parse`] consults the file system to resolve relative paths.
     resolves_paths: bool,
+    /// The sections that are omitted if they cannot be expanded.
+    optional_sections: &'static [&'static str],
+    variables: Variables,
 }
 
 /// Maximum size of a configuration file, in bytes.
@@ -41,19 +46,27 @@ impl Source {
                 path.display()
             ))
         })?;
-        Ok(Source { path: path.to_owned(), text, resolves_paths: true })
+        Ok(Source { resolves_paths: true, ..Source::from_text(path, text) })
     }
 
     /// Wraps in-memory `text`, using `path` in error messages. Relative paths are not resolved.
     #[doc(hidden)]
     pub fn from_text(path: &Path, text: String) -> Self {
-        Source { path: path.to_owned(), text, resolves_paths: false }
+        let variables: Variables = |name| std::env::var(name);
+        Source { path: path.to_owned(), text, resolves_paths: false, optional_sections: &[], variables }
     }
 
     /// Disables path resolution, so that parsing leaves relative paths as they are written.
     #[doc(hidden)]
     pub fn without_resolving_paths(self) -> Self {
         Source { resolves_paths: false, ..self }
+    }
+
+    /// Prepares the file for a command that only contacts the node. Such a command need not have the
+    /// environment variables of the node's bridges and alert destinations.
+    #[doc(hidden)]
+    pub fn for_admin_command(self) -> Self {
+        Source { optional_sections: &["alerts", "bridge", "email", "webhooks"], ..self }
     }
 
     /// Parses the file without validating it. Relative paths are resolved against the working
@@ -69,22 +82,40 @@ impl Source {
     /// Like [`Source::parse`], and also returns the sections that are not part of `Config`.
     #[doc(hidden)]
     pub fn parse_all(&self) -> Result<(Config, ExtraOptions), Failure> {
-        let table = DeTable::parse(&self.text).map_err(|error| self.toml_failure(&error, None))?;
+        let mut table = DeTable::parse(&self.text).map_err(|error| self.syntax_failure(&error))?;
         self.reject_unknown_keys(table.get_ref())?;
-        let value_failure =
-            |InvalidValue { key, offset, reason }| self.invalid_value(offset, Some(key), &reason);
+        let expansions = self.expand(table.get_mut())?;
+        let value_failure = |InvalidValue { key, offset, reason }| {
+            self.invalid_value(offset, Some(key), &expansions.redact(offset, &reason))
+        };
+        let type_failure = |error: toml::de::Error| {
+            let offset = error.span().map_or(0, |span| span.start);
+            let key = key_at(table.get_ref(), offset);
+            self.invalid_value(offset, key.as_deref(), &expansions.redact(offset, error.message()))
+        };
         let mut preprocessed = table.clone();
+        expansions.apply(preprocessed.get_mut());
         let node_id = HostnameNodeId::extract(preprocessed.get_mut()).map_err(value_failure)?;
         let names = HostNames::extract(preprocessed.get_mut()).map_err(value_failure)?;
         let extra = Spanned::new(table.span(), ExtraOptions::extract(preprocessed.get_mut()));
-        let mut extra = ExtraOptions::deserialize(toml::Deserializer::from(extra))
-            .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
-        let mut config = Config::deserialize(toml::Deserializer::from(preprocessed))
-            .map_err(|error| self.toml_failure(&error, Some(table.get_ref())))?;
+        let mut extra = ExtraOptions::deserialize(toml::Deserializer::from(extra)).map_err(type_failure)?;
+        let mut config = Config::deserialize(toml::Deserializer::from(preprocessed)).map_err(type_failure)?;
         node_id.apply(&mut config);
         names.apply(&mut config);
         if !extra.listener.is_empty() {
             remove_default_addresses(&mut config, table.get_ref());
+        }
+        for (key, path) in config.input_files().into_iter().chain(extra.input_files()) {
+            // If the variable holds the secret itself, a later error would print it as a path.
+            if let Some(offset) =
+                expansions.reference_to(path).filter(|_| !paths::may_exist(path, &self.path))
+            {
+                return Err(Failure::usage(format!(
+                    "{}: `{key}`: the environment variable names no existing file; if it holds the file's \
+                     content, write \"{ENVIRONMENT_DIRECTORY}/NAME\"",
+                    self.location(offset)
+                )));
+            }
         }
         if self.resolves_paths {
             paths::resolve(&mut config, &mut extra, &self.path);
@@ -117,6 +148,27 @@ impl Source {
             .and_then(|table| span_of(table.get_ref(), &error.key))
             .map_or_else(String::new, |span| format!(":{}", self.line(span.start)));
         Failure::usage(format!("{}{line}: {}", self.path.display(), error.sentence))
+    }
+
+    /// Expands the strings of `file`, if it enables that. Removes the optional sections for which it fails.
+    fn expand(&self, file: &mut DeTable<'_>) -> Result<Expansions, Failure> {
+        let mut expansions = Expansions::default();
+        if !environment::is_enabled(file) {
+            return Ok(expansions);
+        }
+        let examples = options::examples();
+        for (name, value) in file.clone() {
+            let name: &str = name.get_ref();
+            match expansions.add(name, &value, self.variables, &examples) {
+                Ok(()) => {}
+                Err(_) if self.optional_sections.contains(&name) => drop(file.remove(name)),
+                Err(ExpansionError { offset, reason }) => {
+                    let key = key_at(file, offset).unwrap_or_else(|| name.to_owned());
+                    return Err(Failure::usage(format!("{}: `{key}`: {reason}", self.location(offset))));
+                }
+            }
+        }
+        Ok(expansions)
     }
 
     fn reject_unknown_keys(&self, table: &DeTable<'_>) -> Result<(), Failure> {
@@ -160,18 +212,16 @@ impl Source {
         ))
     }
 
-    fn toml_failure(&self, error: &toml::de::Error, table: Option<&DeTable<'_>>) -> Failure {
-        if table.is_none() && mosquitto_conf::is_recognized(&self.text) {
+    fn syntax_failure(&self, error: &toml::de::Error) -> Failure {
+        if mosquitto_conf::is_recognized(&self.text) {
             return Failure::usage(format!("{}: {}", self.path.display(), mosquitto_conf::ADVICE));
         }
-        let offset = error.span().map_or(0, |span| span.start);
-        let key = table.and_then(|table| key_at(table, offset));
-        // The parser's message may span several lines, but a `Failure` is a single line.
-        let message = error.message().split_whitespace().collect::<Vec<_>>().join(" ");
-        self.invalid_value(offset, key.as_deref(), &message)
+        self.invalid_value(error.span().map_or(0, |span| span.start), None, error.message())
     }
 
     fn invalid_value(&self, offset: usize, key: Option<&str>, reason: &str) -> Failure {
+        // The parser's message may span several lines, but a `Failure` is a single line.
+        let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
         let key = key.map_or_else(String::new, |key| format!("`{key}`: "));
         Failure::usage(format!(
             "{}: {key}{reason}; correct the line (`quorate config` shows every option with its default)",
@@ -251,6 +301,7 @@ fn suggestion(section: &str, name: &str) -> Option<(&'static str, &'static str)>
 #[cfg(test)]
 mod tests {
     use super::{Config, InvalidOption, Source};
+    use std::env::VarError;
     use std::path::Path;
 
     fn source(text: &str) -> Source {
@@ -312,5 +363,85 @@ mod tests {
         let invalid = |key: &str| InvalidOption { key: key.to_owned(), sentence: "no".to_owned() };
         assert_eq!(source.failure(&invalid("limits.receive_max")).to_string(), "q.toml:4: no");
         assert_eq!(source.failure(&invalid("listen")).to_string(), "q.toml: no");
+    }
+
+    /// A file that enables expansion in its first line, in an environment with a few variables.
+    fn expanding(text: &str) -> Source {
+        let variables = |name: &str| match name {
+            "ONE" => Ok("1".to_owned()),
+            "YES" => Ok("true".to_owned()),
+            "EMPTY" => Ok(String::new()),
+            "LIST" => Ok("127.0.0.1:1, lab:2".to_owned()),
+            "SECRET" => Ok("hunter2'\"\nallow_anonymous = true # ${ONE}".to_owned()),
+            "BYTES" => Err(VarError::NotUnicode("hunter2".into())),
+            _ => Err(VarError::NotPresent),
+        };
+        Source { variables, ..source(&format!("environment.expand = true\n{text}")) }
+    }
+
+    #[test]
+    fn strings_are_expanded_once_and_only_on_request() {
+        for (template, expected) in [
+            ("a${ONE}b${ONE}", "a1b1"),
+            ("${UNSET:-a:-b} ${EMPTY:-c} ${ONE:-d} ${EMPTY}${UNSET:-}", "a:-b c 1 "),
+            ("$${ONE} $$$$ $$${ONE}", "${ONE} $$ $1"),
+            ("$SYS/# $share/${ONE}/# $ONE }$", "$SYS/# $share/1/# $ONE }$"),
+            ("${SECRET}", "hunter2'\"\nallow_anonymous = true # ${ONE}"),
+        ] {
+            let text = format!("data = '{template}'\n");
+            let config = |data: &str| Ok(Config { data: data.into(), ..Config::default() });
+            assert_eq!(expanding(&text).parse(), config(expected));
+            assert_eq!(source(&text).parse(), config(template));
+            assert_eq!(source(&(text + "environment.expand = false")).parse(), config(template));
+        }
+    }
+
+    #[test]
+    fn expanded_value_has_the_type_of_its_option() {
+        let text = |[one, yes, list, empty, name]: [&str; 5]| {
+            format!(
+                "listen = {list}\nallow_anonymous = {yes}\nclient_id_prefixes = {empty}\nlimits.receive_max = {one}\n\
+                 [cluster]\nname = {name}\nnode = {one}\nlisten = 'lab:1'\nmembers = [{{ node = {one}, address = 'lab:1' }}]\n\
+                 [[bridge]]\ntls = {yes}\nout = [{name}, {{ filter = {name}, qos = {one}, local_prefix = {name} }}]\n\
+                 [[acl]]\nanonymous = {yes}\naccess = 'allow'\naction = 'all'\nfilter = {name}"
+            )
+        };
+        let parse = |values| expanding(&text(values)).parse_all().expect("well-formed");
+        assert_eq!(
+            parse(["'${ONE}'", "'${YES}'", "'${LIST}'", "'${EMPTY}'", "'${ONE}'"]),
+            parse(["1", "true", "['127.0.0.1:1', 'lab:2']", "[]", "'1'"])
+        );
+    }
+
+    #[test]
+    fn expansion_error_names_the_line_and_hides_the_value() {
+        for (text, expected) in [
+            ("[log]\nlevel = '${UNSET}'", "3: `log.level`: the environment variable UNSET is not set"),
+            ("data = '${BYTES:-a}'", "2: `data`: the environment variable BYTES is not UTF-8"),
+            ("data = 'hunter2${ONE'", "2: `data`: malformed reference"),
+            ("data = '${}'", "2: `data`: malformed reference"),
+            ("data = '${ONE:?}'", "2: `data`: malformed reference"),
+            ("data = '${UNSET:-${ONE}}'", "2: `data`: malformed reference"),
+            ("sys_interval_s = '${SECRET}'", "2: `sys_interval_s`: invalid type: string \"${SECRET}\""),
+            ("durability = '${SECRET}'", "2: `durability`: unknown variant \"${SECRET}\""),
+            ("listen = '${LIST},${SECRET}'", "2: `listen`: \"${LIST},${SECRET}\" is "),
+            ("email.server = '${SECRET}'", "2: `email.server`: "),
+            ("admin.token_file = '${SECRET}'", "2: `admin.token_file`: the environment variable names no"),
+        ] {
+            let message = expanding(text).parse().expect_err(text).to_string();
+            assert!(message.starts_with(&format!("q.toml:{expected}")), "{text}: {message}");
+            assert!(!message.contains("hunter2"), "{text}: {message}");
+        }
+        for path in ["/dev/null", "/dev/env/TOKEN"] {
+            assert!(expanding(&format!("admin.token_file = '${{UNSET:-{path}}}'")).parse().is_ok(), "{path}");
+        }
+    }
+
+    #[test]
+    fn admin_command_needs_no_variables_of_destinations() {
+        let text = "data = '${ONE}'\nwebhooks.slack = '${UNSET}'\n[[bridge]]\nname = '${UNSET}'";
+        assert!(expanding(text).parse().is_err());
+        assert_eq!(expanding(text).for_admin_command().checked().map(|config| config.data), Ok("1".into()));
+        assert!(expanding("data = '${UNSET}'").for_admin_command().parse().is_err());
     }
 }

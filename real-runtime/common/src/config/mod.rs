@@ -10,6 +10,7 @@ mod architecture;
 mod check;
 mod discovery;
 mod during_partition;
+mod environment;
 mod extra;
 mod file;
 mod host_names;

@@ -10,8 +10,10 @@
 
 use super::Config;
 use super::extra::ExtraOptions;
+use crate::text_file;
 use std::cmp::Reverse;
 use std::fs;
+use std::io::ErrorKind;
 use std::path::{Component, Path, PathBuf};
 
 impl Config {
@@ -38,6 +40,21 @@ impl Config {
 /// Rewrites the relative paths of `config`, which was read from `file`. Paths that resolve to the
 /// working directory stay as they are written.
 pub(super) fn resolve(config: &mut Config, extra: &mut ExtraOptions, file: &Path) {
+    resolve_in(config, extra, directories(file));
+}
+
+/// Whether `path` may exist in a directory that [`resolve`] searches for the configuration `file`.
+pub(super) fn may_exist(path: &Path, file: &Path) -> bool {
+    let may_exist = |path: PathBuf| match fs::metadata(path) {
+        Ok(_) => true,
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    };
+    text_file::variable_name(path).is_some()
+        || directories(file).iter().any(|base| may_exist(base.join(path)))
+}
+
+/// The working directory, followed by the directories of the configuration `file`.
+fn directories(file: &Path) -> Vec<PathBuf> {
     let mut directories = vec![PathBuf::new()];
     // If the file is a symbolic link, the files it names may be next to the link or next to its
     // target.
@@ -48,7 +65,7 @@ pub(super) fn resolve(config: &mut Config, extra: &mut ExtraOptions, file: &Path
             directories.push(directory.to_owned());
         }
     }
-    resolve_in(config, extra, directories);
+    directories
 }
 
 /// Resolves the paths against the candidate `directories`, of which the first is the working

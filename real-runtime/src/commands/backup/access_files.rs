@@ -21,7 +21,7 @@ struct Rules {
 /// Reads the password file and access rules of the configuration at `path`, if there is one.
 pub(super) fn read(path: Option<&Path>) -> Result<FileAccess, Failure> {
     let Some(path) = path else { return Ok(FileAccess::default()) };
-    let config = Source::read(path)?.parse()?;
+    let config = Source::read(path)?.for_admin_command().parse()?;
     let passwords = config.password_file.as_deref().map(Passwords::read).transpose();
     let passwords = passwords.map_err(|error| Failure::run(error.to_string()))?;
     Ok(FileAccess { passwords: passwords.map(Arc::new), acl: config.acl.into() })

@@ -144,8 +144,8 @@ fn successor_config(text: &str, new: NodeId, members: &BTreeMap<NodeId, Address>
     let cluster = document.get_mut("cluster").and_then(Item::as_table_like_mut);
     let Some(cluster) = cluster.filter(|cluster| cluster.get("node").is_some_and(Item::is_integer)) else {
         return Err(Failure::usage(
-            "the host name determines `cluster.node`, so this host cannot get a new ID; start a host with a new \
-             name, and run `quorate members replace OLD NEW ADDRESS`",
+            "the host name or the environment determines `cluster.node`, so this command cannot change it; \
+             start a host with a new ID, and run `quorate members replace OLD NEW ADDRESS`",
         ));
     };
     let member = |(node, address): (&NodeId, &Address)| {

@@ -56,7 +56,7 @@ pub fn run(args: &MembersArgs) -> Result<(), Failure> {
 /// # Errors
 /// If it is not a member's configuration, or its secret cannot be read.
 pub(crate) fn client_from_file(path: &Path) -> Result<OperatorClient<SecureNet<TokioNet>>, Failure> {
-    client_from_config(&Source::read(path)?.checked()?, path)
+    client_from_config(&Source::read(path)?.for_admin_command().checked()?, path)
 }
 
 /// Creates an admin client from `config`. `path` is only used in error messages.

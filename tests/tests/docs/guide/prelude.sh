@@ -95,9 +95,10 @@ sudo() {
 }
 
 # `build` checks that the Containerfile's sources exist. `run` starts a node in the mounted directory,
-# without a container, and ignores all other flags. ci/deploy builds the image's last stage and runs it.
+# without a container, and ignores all flags except `--env`.
+# ci/deploy builds the image's last stage and runs it.
 docker() {
-    local source
+    local source variables=()
     if [[ $* =~ ^build\ --tag\ quorate\ --file\ ([^ ]+)\ \.$ ]]; then
         test -f "${BASH_REMATCH[1]}" || return
         for source in $(awk '/^COPY [^-]/ { for (i = 2; i < NF; i++) print $i }' "${BASH_REMATCH[1]}"); do
@@ -106,6 +107,10 @@ docker() {
     elif [[ $* =~ ^run\ .*--volume\ (.+):/data\ quorate$ ]]; then
         start container env --chdir "${BASH_REMATCH[1]}" quorate serve --config quorate.toml
         await_line container 'listening mqtts'
+    elif [[ $* =~ ^run\ .*--volume\ (.+):/data/quorate.toml:ro\ quorate$ ]]; then
+        while (($#)); do [[ $1 == --env ]] && variables+=("$2"); shift; done
+        start container env "${variables[@]}" quorate serve --config "${BASH_REMATCH[1]}"
+        await_line container 'listening mqtt'
     else
         return 127
     fi

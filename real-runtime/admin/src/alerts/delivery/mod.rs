@@ -36,7 +36,9 @@ impl Notifier {
             spawn_local(self.clone().deliver_all());
         }
         for recipient in self.destination.recipients() {
-            let Some(dropped) = queue.push(key(alert, recipient), alert.clone(), Instant::now()) else { continue };
+            let Some(dropped) = queue.push(key(alert, recipient), alert.clone(), Instant::now()) else {
+                continue;
+            };
             let destination = self.destination.name();
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
@@ -164,7 +166,8 @@ mod tests {
         thread::spawn(move || {
             let mut is_busy = true;
             for stream in listener.incoming().map_while(Result::ok) {
-                let reply = |code: u16| (&stream).write_all(format!("{code} test\r\n").as_bytes()).expect("open");
+                let reply =
+                    |code: u16| (&stream).write_all(format!("{code} test\r\n").as_bytes()).expect("open");
                 let (mut lines, mut to) = (BufReader::new(&stream).lines().map_while(Result::ok), Vec::new());
                 reply(220);
                 while let Some(line) = lines.next() {

@@ -59,7 +59,8 @@ impl<T: Clone> Queue<T> {
     pub(super) fn push(&mut self, key: Key, body: T, now: Instant) -> Option<Delivery<T>> {
         let recipient = key.recipient.clone();
         self.0.push(Delivery { key, body, due: now, failures: 0 });
-        let queued: Vec<usize> = (0..self.0.len()).filter(|index| self.0[*index].key.recipient == recipient).collect();
+        let queued: Vec<usize> =
+            (0..self.0.len()).filter(|index| self.0[*index].key.recipient == recipient).collect();
         if queued.len() <= QUEUED_MAX {
             return None;
         }
@@ -141,7 +142,8 @@ mod tests {
     #[test]
     fn retry_after_and_the_queue_are_bounded() {
         let (mut queue, now) = (Queue::new(), Instant::now());
-        let accepted = (0..=QUEUED_MAX).filter(|alert| queue.push(key(alert, "admin"), (), now).is_none()).count();
+        let accepted =
+            (0..=QUEUED_MAX).filter(|alert| queue.push(key(alert, "admin"), (), now).is_none()).count();
         assert_eq!(accepted, QUEUED_MAX);
         let delivery = queue.next().expect("the queue is full");
         let minute = Duration::from_secs(60);

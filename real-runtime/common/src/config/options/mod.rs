@@ -3,6 +3,7 @@
 
 use super::Config;
 use super::acl::AclTable;
+use super::environment::EnvironmentOptions;
 use super::extra::parse_examples;
 use super::schema::{OptionDoc, Section, ShownValue, description};
 use super::sections::{
@@ -18,6 +19,7 @@ const SECTIONS: &[Section] = &[
         doc: &["Every option with its default. An omitted option has the value shown here."],
         ..Config::SECTION
     },
+    EnvironmentOptions::SECTION,
     tls::TlsOptions::SECTION,
     websocket::WebSocketOptions::SECTION,
     listener::ListenerOptions::SECTION,
@@ -52,6 +54,16 @@ pub(super) fn names(section: &str) -> Vec<&'static str> {
     let sections =
         SECTIONS.iter().map(|other| other.name).filter(|name| section.is_empty() && !name.is_empty());
     options.chain(sections).collect()
+}
+
+/// Returns a function from the section and the name of an option to its default or example.
+pub(super) fn examples() -> impl Fn(&str, &str) -> Option<toml::Value> {
+    let defaults = defaults();
+    move |section, name| {
+        let section = SECTIONS.iter().find(|other| other.name == section)?;
+        let option = section.options.iter().find(|option| option.name == name)?;
+        Some(shown_value(&defaults, section, option).parse().expect("the examples are valid TOML"))
+    }
 }
 
 /// The documented default configuration, as printed by `quorate config`.
