@@ -15,8 +15,13 @@ const UNBOUNDED: [&str; 7] = [
     "stdin().lock().lines(",
 ];
 
-/// Folders and files whose input is the kernel's, or the output of processes that they started.
-const EXEMPT: [&str; 2] = ["real-runtime/loadgen/src/experiments/", "real-runtime/loadgen/src/proc_stats.rs"];
+const EXEMPT: [&str; 3] = [
+    // These read from the kernel, or from processes that they started.
+    "real-runtime/loadgen/src/experiments/",
+    "real-runtime/loadgen/src/proc_stats.rs",
+    // Reads the database in steps, under a limit of its own.
+    "real-runtime/src/commands/import_mosquitto/persistence.rs",
+];
 
 #[test]
 fn every_read_has_a_size_limit() {
@@ -32,7 +37,8 @@ fn every_read_has_a_size_limit() {
         {
             continue;
         }
-        for statement in production_code(&read(&path)).split(';') {
+        let code = production_code(&read(&path));
+        for statement in code.split("#[cfg(all(test").take(1).flat_map(|code| code.split(';')) {
             let is_bounded = statement.contains(".take(") || statement.contains("(\"/proc/");
             if !is_bounded && UNBOUNDED.iter().any(|call| statement.contains(call)) {
                 found.push(format!("{name}: {}", statement.trim()));

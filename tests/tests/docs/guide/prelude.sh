@@ -108,8 +108,8 @@ docker() {
         start container env --chdir "${BASH_REMATCH[1]}" quorate serve --config quorate.toml
         await_line container 'listening mqtts'
     elif [[ $* =~ ^run\ .*--volume\ (.+):/data/quorate.toml:ro\ quorate$ ]]; then
-        while (($#)); do [[ $1 == --env ]] && variables+=("$2"); shift; done
-        start container env "${variables[@]}" quorate serve --config "${BASH_REMATCH[1]}"
+        while (($#)); do [[ $1 == --env ]] && variables+=("$2=${!2}"); shift; done
+        start container env -i "${variables[@]}" "$QUORATE" serve --config "${BASH_REMATCH[1]}"
         await_line container 'listening mqtt'
     else
         return 127
