@@ -45,7 +45,8 @@ fn drain_and_stop() {
             "listen = ['127.0.0.1:188{node}']\ndata = 'data-{node}'\nbalancing.announce = true\n\
              [cluster]\nname = 'lab'\nnode = {node}\nshards = 1\nreplicas = 1\nannounce = true\n\
              listen = '127.0.0.1:700{node}'\n\
-             members = [{{ node = 1, address = '127.0.0.1:7001' }}, {{ node = 2, address = '127.0.0.1:7002' }}]"
+             members = [{{ node = 1, address = '127.0.0.1:7001' }}, \
+                        {{ node = 2, address = '127.0.0.1:7002' }}]"
         );
         fs::write(folder.path().join(format!("{node}.toml")), text).expect("writable");
         Running::start(&mut command(&format!("serve --config {node}.toml")))

@@ -10,7 +10,10 @@ listen = '${LISTEN}'
 data = '${DATA:-data}'
 password_file = '/dev/env/PASSWORDS'
 acl = [{ access = 'allow', action = 'all', filter = '${SITE}/#' }]
-tls = { listen = ['127.0.0.1:0'], certificate = '/dev/env/CERT', key = '/dev/env/KEY', client_ca = '/dev/env/CA' }
+tls.listen = ['127.0.0.1:0']
+tls.certificate = '/dev/env/CERT'
+tls.key = '/dev/env/KEY'
+tls.client_ca = '/dev/env/CA'
 admin.token_file = '/dev/env/TOKEN'
 webhooks.slack = '${SLACK}'
 log.level = 'trace'

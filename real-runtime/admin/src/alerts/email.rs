@@ -99,7 +99,7 @@ impl Mailer {
             };
             let (server, reason) = (&self.options.server, error.to_string());
             causes.push(format!("the SMTP session with {server} failed for {to}: {}", plain(&reason)));
-            // A client error means that the server lacks STARTTLS, SMTPUTF8 or a usable authentication method.
+            // In a client error, the server lacks STARTTLS, SMTPUTF8 or a usable authentication method.
             let is_refusal = error.is_permanent() || error.is_client();
             is_permanent &= is_refusal;
             if !is_refusal && !error.is_transient() {

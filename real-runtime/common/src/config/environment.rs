@@ -166,7 +166,7 @@ fn expand(template: &str, variables: Variables) -> Result<String, String> {
     Ok(out + rest)
 }
 
-/// The value of `reference`, the text between the braces. As in a shell, a default also replaces an empty value.
+/// The value of `reference`, the text between the braces. A default also replaces an empty value.
 fn look_up(reference: &str, variables: Variables) -> Result<String, String> {
     let (name, default) =
         reference.split_once(":-").map_or((reference, None), |(name, default)| (name, Some(default)));

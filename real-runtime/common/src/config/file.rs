@@ -400,9 +400,12 @@ mod tests {
     fn expanded_value_has_the_type_of_its_option() {
         let text = |[one, yes, list, empty, name]: [&str; 5]| {
             format!(
-                "listen = {list}\nallow_anonymous = {yes}\nclient_id_prefixes = {empty}\nlimits.receive_max = {one}\n\
-                 [cluster]\nname = {name}\nnode = {one}\nlisten = 'lab:1'\nmembers = [{{ node = {one}, address = 'lab:1' }}]\n\
-                 [[bridge]]\ntls = {yes}\nout = [{name}, {{ filter = {name}, qos = {one}, local_prefix = {name} }}]\n\
+                "listen = {list}\nallow_anonymous = {yes}\nclient_id_prefixes = {empty}\n\
+                 limits.receive_max = {one}\n\
+                 [cluster]\nname = {name}\nnode = {one}\nlisten = 'lab:1'\n\
+                 members = [{{ node = {one}, address = 'lab:1' }}]\n\
+                 [[bridge]]\ntls = {yes}\n\
+                 out = [{name}, {{ filter = {name}, qos = {one}, local_prefix = {name} }}]\n\
                  [[acl]]\nanonymous = {yes}\naccess = 'allow'\naction = 'all'\nfilter = {name}"
             )
         };
