@@ -46,6 +46,10 @@ fn no_further_authority_becomes_trusted() {
     lab.write("certs/0123abcd.0", lab.read("ca.crt"));
     lab.write("certs/0123abcd.1", lab.read("certs/good.crt"));
     assert_has(&lab.refusal(), &["mosquitto.conf:6: crlfile: a trusted CA has no CRL"]);
+
+    let lab = with_certificates(&MUTUAL.replace("crlfile certs/ca.crt\n", ""));
+    lab.write("ca.crt", lab.read("certs/good.crt"));
+    assert_has(&lab.refusal(), &["mosquitto.conf:5: require_certificate: a trusted CA lacks its issuer"]);
 }
 
 #[test]

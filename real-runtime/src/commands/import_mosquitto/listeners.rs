@@ -250,6 +250,12 @@ impl Listener<'_> {
             if let Some(crlfile) = section.single("crlfile")? {
                 trusted += &authorities.crls(crlfile, locator)?;
             }
+            if authorities.lacks_an_issuer() {
+                line.widens_access(
+                    "a trusted CA lacks its issuer, so mosquitto refuses the clients that it has signed, but \
+                     Quorate would accept them; add the issuer to `cafile`, or remove that CA",
+                )?;
+            }
             options["client_ca"] = files.add(format!("{name}-ca.crt"), trusted);
             if self.authentication != Authentication::Certificate {
                 options["require_certificate"] = value(true);

@@ -130,8 +130,7 @@ pub(super) fn read(path: &Path) -> Result<String, String> {
 
 pub(super) fn unreadable(path: &Path, error: &io::Error) -> String {
     let remedy = match error.kind() {
-        io::ErrorKind::InvalidData => String::new(),
-        io::ErrorKind::FileTooLarge => format!("; the limit is {} MiB", FILE_BYTES_MAX >> 20),
+        io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge => String::new(),
         _ => "; check the path and its permissions".to_owned(),
     };
     format!("cannot read {}: {error}{remedy}", path.display())

@@ -61,6 +61,11 @@ impl Authorities {
         Ok(certificates_to_pem(&self.0))
     }
 
+    /// Whether there is an intermediate CA whose issuer is not trusted.
+    pub(super) fn lacks_an_issuer(&self) -> bool {
+        self.0.iter().any(|ca| !self.0.iter().any(|issuer| issuer.has_issued(ca)))
+    }
+
     /// The CRLs of `crlfile` in PEM format.
     pub(super) fn crls(&self, crlfile: &Directive, locator: &Locator) -> Result<String, Failure> {
         let lists: Vec<CertificateRevocationListDer> = objects(crlfile, &locator.read(crlfile)?.1, "CRL")?;
