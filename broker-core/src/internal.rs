@@ -27,7 +27,8 @@ pub mod backup {
 /// The driver's interface to the bridges.
 pub mod bridge {
     pub use crate::bridge::config::{BridgeConfig, Protocol, RULES_MAX, Rule};
-    pub use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
+    pub use crate::bridge::members::MemberReport;
+    pub use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
     pub use crate::bridge::status::{BridgeCounters, BridgeState, BridgeStatus};
     pub use crate::broker::bridges::{BridgePort, statuses};
 }

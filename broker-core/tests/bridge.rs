@@ -1,5 +1,6 @@
 //! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
 
+mod reconfigure;
 mod retained;
 
 use crate::testbed::memory_disk::MemoryDisk;

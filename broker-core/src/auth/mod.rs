@@ -159,7 +159,7 @@ pub(crate) fn login_name(user_name: Option<&ByteString>) -> Option<&ByteString> 
 }
 
 /// Whether every topic that matches `narrow` also matches `wide`.
-fn covers(wide: &TopicFilter, narrow: &TopicFilter) -> bool {
+pub(crate) fn covers(wide: &TopicFilter, narrow: &TopicFilter) -> bool {
     let mut narrow_levels = narrow.levels();
     if wide.as_str().starts_with(['+', '#']) && narrow.as_str().starts_with('$') {
         return false;

@@ -41,6 +41,9 @@ impl FeatureLevel {
     pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
     /// The retained messages of a subscription may exceed the limits of a session's queue.
     pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
+    /// Members run the bridges and use the alert destinations in the replicated settings.
+    #[doc(hidden)]
+    pub const REPLICATED_BRIDGES: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -1,10 +1,13 @@
 //! The parts of a node that its bridges use.
 
+use super::members::Members;
 use super::port::{SocketCommand, SocketId};
 use crate::architecture::Architecture;
 use crate::base::time::Instant;
 use crate::gateway::Gateway;
 use crate::ids::NodeId;
+use bytestring::ByteString;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The numbers of the bridges' connections and shard requests. Drivers count from 1, and the federated
@@ -18,6 +21,8 @@ pub(super) struct Shared {
     pub(super) commands: Vec<(SocketId, SocketCommand)>,
     /// Whether a bridge has given the gateway or the shards work in this pass of the turn.
     pub(super) has_local_work: bool,
+    /// The results of the driver's polls, by the session of each configured bridge.
+    pub(super) members: BTreeMap<ByteString, Members>,
 }
 
 impl Shared {

@@ -3,10 +3,13 @@
 //! The node that is attached to the bridge's session runs the bridge. The session's epoch fences all earlier
 //! nodes, so a wrong decision here costs a reconnect and never a message.
 
+use super::config::Rule;
 use super::context::Context;
+use super::members::{Filters, SessionReport};
 use crate::architecture::Architecture;
 use crate::base::feature_level::FeatureLevel;
 use crate::base::time::{Duration, Instant};
+use crate::ids::NodeId;
 use crate::shard::ShardState;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -14,6 +17,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a follower of the session's shard leaves a detached session to the leader, which may be draining
 /// or lack the bridge in its configuration.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
+
+/// The number of consecutive polls without a runner after which any member takes over. The replicas of the
+/// session's shard are usually faster.
+const VACANT_POLLS_MIN: u32 = 2;
 
 #[derive(Debug)]
 pub(super) struct Election {
@@ -25,6 +32,8 @@ pub(super) struct Election {
 pub(super) enum Decision {
     Wait,
     TakeOver,
+    /// The bridge has no runner, and this node would narrow its subscriptions.
+    StandBy(String),
     RunsElsewhere,
 }
 
@@ -33,7 +42,7 @@ impl Election {
         Election { poll_at, detached_since: None }
     }
 
-    pub(super) fn poll(&mut self, session: &str, cx: &Context<'_>) -> Decision {
+    pub(super) fn poll(&mut self, session: &str, rules: &[Rule], cx: &Context<'_>) -> Decision {
         if cx.now < self.poll_at {
             return Decision::Wait;
         }
@@ -41,24 +50,62 @@ impl Election {
         let detached_since = self.detached_since.take().unwrap_or(cx.now);
         let is_supported =
             cx.routing.directory().is_none_or(|directory| directory.level() >= FeatureLevel::THIRD);
-        let home = home_shard(cx.routing, session).filter(|home| !home.is_restoring());
-        let Some(home) = home.filter(|_| is_supported && cx.gateway.accepts_bridges()) else {
+        let home = home_shard(cx.routing, session);
+        if !is_supported || !cx.gateway.accepts_bridges() || home.is_some_and(ShardState::is_restoring) {
             return Decision::Wait;
-        };
-        let is_leader = cx.routing.led_machines().iter().any(|led| led.shard() == home.shard());
-        match home.session_of(session).and_then(|record| record.gateway).map(|gateway| gateway.node) {
-            Some(node) if node == cx.node || cx.routing.directory().is_none() => Decision::TakeOver,
-            Some(node) if is_leader && !cx.routing.health(cx.node).reachable.contains(&node) => {
-                Decision::TakeOver
-            }
-            Some(_) => Decision::RunsElsewhere,
-            None if is_leader || cx.now >= detached_since + FOLLOWER_DELAY => Decision::TakeOver,
-            None => {
-                self.detached_since = Some(detached_since);
-                Decision::Wait
-            }
         }
+        let members = &cx.shared.members[session];
+        let is_vacant = members.vacant_polls >= VACANT_POLLS_MIN;
+        let subscribed = match (home, &members.session) {
+            (Some(home), _) => {
+                let is_leader = leads(cx.routing, home);
+                match attached_node(home, session) {
+                    Some(node) if node == cx.node || cx.routing.directory().is_none() => {}
+                    Some(node) if is_leader && !cx.routing.health(cx.node).reachable.contains(&node) => {}
+                    Some(_) if is_vacant && !is_leader => {}
+                    Some(_) => return Decision::RunsElsewhere,
+                    None if is_leader || cx.now >= detached_since + FOLLOWER_DELAY => {}
+                    None => {
+                        self.detached_since = Some(detached_since);
+                        return Decision::Wait;
+                    }
+                }
+                subscriptions(home, session)
+            }
+            (None, Some(report)) if is_vacant || report.runner == Some(cx.node) => report.filters.clone(),
+            (None, Some(SessionReport { runner: Some(_), .. })) => return Decision::RunsElsewhere,
+            (None, _) => return Decision::Wait,
+        };
+        let directory = cx.routing.directory();
+        directory
+            .and_then(|directory| members.reason_to_stand_by(cx.node, rules, &subscribed, directory))
+            .map_or(Decision::TakeOver, Decision::StandBy)
     }
+}
+
+/// The state of `session`, if this `node` leads its shard.
+pub(super) fn session_report(
+    node: NodeId,
+    routing: &dyn Architecture,
+    session: &str,
+) -> Option<SessionReport> {
+    let home = home_shard(routing, session).filter(|home| leads(routing, home) && !home.is_restoring())?;
+    let is_reachable = |runner: &NodeId| *runner == node || routing.health(node).reachable.contains(runner);
+    let runner = attached_node(home, session).filter(is_reachable);
+    Some(SessionReport { runner, filters: subscriptions(home, session) })
+}
+
+fn leads(routing: &dyn Architecture, home: &ShardState) -> bool {
+    routing.led_machines().iter().any(|led| led.shard() == home.shard())
+}
+
+fn attached_node(home: &ShardState, session: &str) -> Option<NodeId> {
+    Some(home.session_of(session)?.gateway?.node)
+}
+
+fn subscriptions(home: &ShardState, session: &str) -> Filters {
+    let stored = home.session_of(session).into_iter().flat_map(|record| record.subscriptions.iter());
+    stored.map(|(filter, subscription)| (filter.clone(), subscription.options.qos)).collect()
 }
 
 /// This node's replica of the shard that holds `session`.

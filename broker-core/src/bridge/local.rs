@@ -8,6 +8,7 @@ use crate::codec::packet::{RetainHandling, Subscribe, SubscribeProperties, Unsub
 use crate::codec::{self, Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version};
 use crate::ids::{ConnId, PacketId, Position, ShardId};
 use crate::shard::{SessionRecord, ShardState};
+use crate::topic::TopicFilter;
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
 use std::collections::BTreeMap;
@@ -46,6 +47,15 @@ impl LocalConnection {
             framer: Framer::new(PACKET_BYTES_MAX),
             uncredited_bytes: 0,
             outgoing: BytesMut::new(),
+        }
+    }
+
+    /// Ends the setup by unsubscribing from those `former` filters that `rules` lack.
+    pub(super) fn remove_obsolete(&mut self, former: &[TopicFilter], rules: &[Rule]) {
+        let id = PacketId::new(1).expect("1 is not 0");
+        for filter in former.iter().filter(|filter| !rules.iter().any(|rule| rule.filter() == *filter)) {
+            let filters = vec![filter.to_string().into()];
+            self.setup.insert(0, Packet::Unsubscribe(Unsubscribe { id, user: Vec::new(), filters }));
         }
     }
 

@@ -8,6 +8,7 @@ pub(crate) mod config;
 mod context;
 mod election;
 mod local;
+pub(crate) mod members;
 pub(crate) mod port;
 mod relay;
 mod remote;
@@ -28,9 +29,9 @@ use crate::event::Event;
 use crate::gateway::Gateway;
 use crate::ids::{ConnId, NodeId};
 use crate::message::BRIDGE_ID_PREFIX;
-use config::BridgeConfig;
 use context::{Context, ID_RANGE, Shared};
-use port::{SocketCommand, SocketEvent, SocketId};
+use members::MemberReport;
+use port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
 use runner::Runner;
 use status::{BridgeState, BridgeStatus};
 use std::collections::BTreeMap;
@@ -39,22 +40,50 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(crate) struct Bridges {
     runners: Vec<Runner>,
+    /// The configuration that the next turn applies.
+    pending: Option<Vec<BridgeEntry>>,
+    /// Whether the node has ever had a bridge. A removed one still causes outputs and responses.
+    is_used: bool,
+    /// Seeds the jitter of the backoffs.
+    seed: u64,
     shared: Shared,
     events: Vec<(SocketId, SocketEvent)>,
     responses: Responses,
 }
 
 impl Bridges {
-    pub(crate) fn new(configs: Vec<BridgeConfig>, rng: &Rng) -> Self {
-        let runner = |(index, config): (usize, BridgeConfig)| {
-            let rng = rng.fork(&config.name);
-            Runner::new(index, config, rng)
-        };
-        Bridges { runners: configs.into_iter().enumerate().map(runner).collect(), ..Bridges::default() }
+    pub(crate) fn new(seed: u64) -> Self {
+        Bridges { seed, ..Bridges::default() }
     }
 
+    /// Sets the configuration, which takes effect in the next turn.
+    pub(crate) fn reconfigure(&mut self, entries: Vec<BridgeEntry>) {
+        self.is_used |= !entries.is_empty();
+        self.pending = self.is_used.then_some(entries);
+    }
+
+    /// Whether the node has never had a bridge.
     pub(crate) fn is_empty(&self) -> bool {
-        self.runners.is_empty()
+        !self.is_used
+    }
+
+    /// The answer of this `node` to another member's poll for the bridge `name`.
+    pub(crate) fn report(&self, node: NodeId, routing: &dyn Architecture, name: &str) -> MemberReport {
+        let config = match &self.pending {
+            Some(entries) => entries.iter().map(|entry| &entry.config).find(|config| config.name == name),
+            None => self.runners.iter().map(|runner| &runner.config).find(|config| config.name == name),
+        };
+        let rules = config.into_iter().flat_map(|config| &config.outgoing);
+        MemberReport {
+            filters: rules.map(|rule| (rule.filter().clone(), rule.qos)).collect(),
+            session: election::session_report(node, routing, &format!("{BRIDGE_ID_PREFIX}{name}")),
+        }
+    }
+
+    pub(crate) fn on_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
+        if let Some(members) = self.shared.members.get_mut(format!("{BRIDGE_ID_PREFIX}{name}").as_str()) {
+            members.on_poll(reports);
+        }
     }
 
     /// Whether a bridge has submitted the shard request with this number.
@@ -91,6 +120,9 @@ impl Bridges {
                 runner.on_output(output, cx);
             }
         }
+        if let Some(entries) = self.pending.take() {
+            apply(&mut self.runners, entries, &Rng::from_seed(self.seed), cx);
+        }
         for (number, response) in self.responses.drain(..) {
             self.runners.iter_mut().for_each(|runner| runner.on_response(number, &response, cx));
         }
@@ -109,12 +141,14 @@ impl Bridges {
 
     /// Whether all bridges queue their outgoing messages, as far as this node's replicas show.
     pub(crate) fn are_subscribed(&self, routing: &dyn Architecture) -> bool {
-        self.runners.iter().all(|runner| {
-            election::home_shard(routing, &runner.session).is_none_or(|home| {
-                local::setup_requests(home.session_of(&runner.session), &runner.config.outgoing).is_empty()
-                    && home.outbox_shards().next().is_none()
+        self.pending.is_none()
+            && self.runners.iter().all(|runner| {
+                election::home_shard(routing, &runner.session).is_none_or(|home| {
+                    local::setup_requests(home.session_of(&runner.session), &runner.config.outgoing)
+                        .is_empty()
+                        && home.outbox_shards().next().is_none()
+                })
             })
-        })
     }
 
     /// The configured bridges, and those that have only a session or a queue in the shards that this node leads.
@@ -143,6 +177,27 @@ impl Bridges {
             }
         }
         all.into_values().collect()
+    }
+}
+
+/// Replaces the `runners` whose keys have changed, and stops those that `entries` lack.
+fn apply(runners: &mut Vec<Runner>, entries: Vec<BridgeEntry>, rng: &Rng, cx: &mut Context<'_>) {
+    let mut former = std::mem::take(runners);
+    for BridgeEntry { key, config, may_differ } in entries {
+        let old = former.extract_if(.., |runner| runner.config.name == config.name).next();
+        let rng = rng.fork(&config.name);
+        let mut runner = Runner::new(key, config, rng);
+        cx.shared.members.entry(runner.session.clone()).or_default().may_differ = may_differ;
+        match old {
+            Some(old) if old.index == key => runner = old,
+            Some(old) => runner.succeed(old, cx),
+            None => {}
+        }
+        runners.push(runner);
+    }
+    for mut removed in former {
+        removed.stop(cx);
+        cx.shared.members.remove(&removed.session);
     }
 }
 

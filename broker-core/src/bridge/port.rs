@@ -1,7 +1,19 @@
 //! The interface between the bridges and the driver, which owns their sockets.
 
+use super::config::BridgeConfig;
 use crate::base::password::Password;
 use bytes::Bytes;
+
+/// One bridge of a node's configuration.
+#[derive(Clone, Debug)]
+pub struct BridgeEntry {
+    /// Identifies this version of the bridge, including its credentials. A new key restarts the bridge.
+    pub key: usize,
+    /// The settings.
+    pub config: BridgeConfig,
+    /// Whether the other members may have other rules. The driver must then poll them.
+    pub may_differ: bool,
+}
 
 /// Identifies one connection to a remote broker. It is not reused within a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +38,7 @@ pub enum SocketEvent {
 pub enum SocketCommand {
     /// Opens the connection. The core enforces the timeout.
     Dial {
-        /// The index of the bridge in the configuration.
+        /// The [key](BridgeEntry::key) of the bridge.
         bridge: usize,
         /// The index among that bridge's addresses.
         address: usize,

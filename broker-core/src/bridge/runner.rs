@@ -13,7 +13,7 @@
 use super::backoff::Backoff;
 use super::config::{BridgeConfig, Protocol};
 use super::context::Context;
-use super::election::{Decision, Election};
+use super::election::{Decision, Election, home_shard};
 use super::local::LocalConnection;
 use super::port::{SocketCommand, SocketEvent, SocketId};
 use super::relay::Endpoints;
@@ -32,6 +32,7 @@ use crate::codec::{Packet, ReasonCode};
 use crate::event::Event;
 use crate::ids::ConnId;
 use crate::message::BRIDGE_ID_PREFIX;
+use crate::topic::TopicFilter;
 use bytestring::ByteString;
 
 /// Upper bound on the time from dialling to CONNACK, and on the time for verifying the epoch.
@@ -48,7 +49,8 @@ const REFUSAL_DELAY_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Runner {
-    index: usize,
+    /// The key of the configuration.
+    pub(super) index: usize,
     pub(super) config: BridgeConfig,
     /// The client identifier of the local session.
     pub(super) session: ByteString,
@@ -85,6 +87,23 @@ impl Runner {
             counters: BridgeCounters::default(),
             error: None,
         }
+    }
+
+    /// Closes both connections. Returns true if this node was running the bridge.
+    pub(super) fn stop(&mut self, cx: &mut Context<'_>) -> bool {
+        cx.shared
+            .commands
+            .extend(self.remote.take().map(|(remote, _)| (remote.socket, SocketCommand::Close)));
+        self.local.take().map(|local| local.close(cx)).is_some()
+    }
+
+    /// Continues the work of `old`, which has the same name and an earlier configuration.
+    pub(super) fn succeed(&mut self, mut old: Runner, cx: &mut Context<'_>) {
+        if old.stop(cx) {
+            self.take_over(old.config.outgoing.iter().map(|rule| rule.filter().clone()).collect(), cx);
+        }
+        (self.counters, self.retained, self.repair) = (old.counters, old.retained, old.repair);
+        self.has_sent_retained = old.has_sent_retained;
     }
 
     pub(super) fn has_conn(&self, conn: ConnId) -> bool {
@@ -215,15 +234,25 @@ impl Runner {
     }
 
     fn poll_election(&mut self, cx: &mut Context<'_>) {
-        match self.election.poll(&self.session, cx) {
+        match self.election.poll(&self.session, &self.config.outgoing, cx) {
             Decision::Wait => {}
-            Decision::TakeOver => {
-                self.local = Some(LocalConnection::open(&self.session, &self.config.outgoing, cx));
-            }
+            Decision::TakeOver => self.take_over(Vec::new(), cx),
+            Decision::StandBy(reason) => self.error = Some(reason),
             Decision::RunsElsewhere => {
                 (self.error, self.retained, self.repair, self.subscribed_at) = Default::default();
             }
         }
+    }
+
+    /// Attaches to the session. Without a replica, this node knows its filters only from `former` and the polls.
+    fn take_over(&mut self, mut former: Vec<TopicFilter>, cx: &mut Context<'_>) {
+        let members = cx.shared.members.get_mut(&self.session).expect("the bridge is configured");
+        former.extend(members.on_takeover());
+        let mut local = LocalConnection::open(&self.session, &self.config.outgoing, cx);
+        if home_shard(cx.routing, &self.session).is_none() {
+            local.remove_obsolete(&former, &self.config.outgoing);
+        }
+        self.local = Some(local);
     }
 
     fn poll_remote(&mut self, cx: &mut Context<'_>) -> Result<(), Failure> {

@@ -4,12 +4,12 @@ use super::Node;
 use crate::api::{Broker, Output};
 use crate::architecture::admin::AdminBackend;
 use crate::base::feature_level::FeatureLevel;
-use crate::base::rng::Rng;
 use crate::bridge::Bridges;
 use crate::bridge::config::BridgeConfig;
-use crate::bridge::port::{SocketCommand, SocketEvent, SocketId};
+use crate::bridge::members::MemberReport;
+use crate::bridge::port::{BridgeEntry, SocketCommand, SocketEvent, SocketId};
 use crate::bridge::status::BridgeStatus;
-use crate::ids::ConnId;
+use crate::ids::{ConnId, NodeId};
 use crate::wal::DataId;
 
 /// The driver's access to the bridges of a node.
@@ -21,13 +21,34 @@ impl<'n> BridgePort<'n> {
         broker.inspect_mut()?.downcast_mut().map(BridgePort)
     }
 
-    /// Sets the bridges, before the first turn. A node without bridges needs the call too, because other
-    /// sites identify a standalone node by its `data`.
+    /// Sets the bridges, before the first turn. Their keys are their indexes. A node without bridges needs
+    /// the call too, because other sites identify a standalone node by its `data`.
     pub fn configure(self, bridges: Vec<BridgeConfig>, data: DataId) {
-        self.0.bridges = Bridges::new(bridges, &Rng::from_seed(data.0));
+        self.0.bridges = Bridges::new(data.0);
+        let entry = |(key, config)| BridgeEntry { key, config, may_differ: false };
+        self.0.bridges.reconfigure(bridges.into_iter().enumerate().map(entry).collect());
         if self.0.routing.directory().is_none() {
             self.0.gateway.set_site(data.0);
         }
+    }
+
+    /// Replaces all bridges in the next [`Broker::drain`]. A bridge with its former name and key is
+    /// undisturbed. With a new key it reconnects, and keeps its queue and counters. A bridge that `entries`
+    /// lack stops, and its session remains.
+    #[doc(hidden)]
+    pub fn reconfigure(&mut self, entries: Vec<BridgeEntry>) {
+        self.0.bridges.reconfigure(entries);
+    }
+
+    /// This node's answer to a poll for the bridge `name`.
+    pub fn report(&self, name: &str) -> MemberReport {
+        self.0.bridges.report(self.0.id, &*self.0.routing, name)
+    }
+
+    /// Takes the answers of the members that responded to one poll, including this node. Without polls, only
+    /// the replicas of the session's shard run a bridge.
+    pub fn on_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
+        self.0.bridges.on_poll(name, reports);
     }
 
     /// Queues an event for the next [`Broker::drain`].

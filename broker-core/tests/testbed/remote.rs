@@ -7,7 +7,7 @@ use broker_core::codec::packet::ConnAck;
 use broker_core::codec::{Frame, Framer, PACKET_BYTES_MAX, Packet, PacketType, Version, decode, encode};
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::{
-    self, BridgePort, BridgeStatus, Protocol, SocketCommand, SocketEvent, SocketId,
+    self, BridgeConfig, BridgeEntry, BridgePort, BridgeStatus, Protocol, SocketCommand, SocketEvent, SocketId,
 };
 use bytes::BytesMut;
 
@@ -95,6 +95,27 @@ impl Testbed {
         self.nodes.values().flat_map(|(node, _)| bridge::statuses(node)).collect()
     }
 
+    /// Gives `node` a bridge with a key, or none, as from its own file.
+    pub(crate) fn reconfigure(&mut self, node: u32, bridge: Option<(usize, BridgeConfig)>) {
+        let entry = bridge.map(|(key, config)| BridgeEntry { key, config, may_differ: true });
+        self.bridge_port(NodeId(node)).reconfigure(entry.into_iter().collect());
+        self.input(NodeId(node), Input::Wake);
+        self.settle();
+    }
+
+    /// Lets all nodes poll each other for the bridge `name`, and waits for a second.
+    pub(crate) fn poll_members(&mut self, name: &str) {
+        let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
+        let reports: Vec<_> =
+            nodes.iter().map(|node| (*node, self.bridge_port(*node).report(name))).collect();
+        nodes.iter().for_each(|node| self.bridge_port(*node).on_poll(name, reports.clone()));
+        self.advance(TICK * 10);
+    }
+
+    fn bridge_port(&mut self, node: NodeId) -> BridgePort<'_> {
+        BridgePort::of(&mut self.nodes.get_mut(&node).expect("the node is running").0).expect("a port")
+    }
+
     /// Suspends a node while `action` runs. The other nodes see their links to it fail, and it notices nothing.
     pub(crate) fn while_suspended(&mut self, node: u32, action: impl FnOnce(&mut Self)) {
         let suspended = self.nodes.remove(&NodeId(node)).expect("the node is running");
@@ -117,6 +138,10 @@ impl Testbed {
     }
 
     fn remote_version(&self) -> Version {
-        if self.bridges[0].protocol == Protocol::V5 { Version::V5 } else { Version::V3 }
+        if self.bridges.first().is_none_or(|bridge| bridge.protocol == Protocol::V5) {
+            Version::V5
+        } else {
+            Version::V3
+        }
     }
 }

@@ -1,0 +1,100 @@
+//! A node's knowledge of the other members' part in a bridge, which the driver polls.
+//!
+//! Members that define a bridge in their own files may differ in it. The polls let a member without a
+//! replica of the session's shard take over, and keep a member with narrower rules from doing so.
+
+use super::config::Rule;
+use crate::auth::covers;
+use crate::codec::QoS;
+use crate::ids::NodeId;
+use crate::membership::{Directory, MemberState};
+use crate::topic::TopicFilter;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Outgoing filters, each with its QoS.
+pub(super) type Filters = Vec<(TopicFilter, QoS)>;
+
+/// One member's answer to a poll. The default is the answer of a member that does not know the bridge.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberReport {
+    /// The filters in the member's configuration.
+    pub(super) filters: Filters,
+    /// Only the leader of the session's shard reports this.
+    pub(super) session: Option<SessionReport>,
+}
+
+/// The state of a bridge's session.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct SessionReport {
+    /// The attached node, unless the leader cannot reach it.
+    pub(super) runner: Option<NodeId>,
+    pub(super) filters: Filters,
+}
+
+/// The results of the polls for one bridge.
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    /// Whether the other members may have other rules, because the bridge is defined in a file.
+    pub(super) may_differ: bool,
+    /// The last known filters of each member.
+    filters: BTreeMap<NodeId, Filters>,
+    /// The leader's answer to the latest poll.
+    pub(super) session: Option<SessionReport>,
+    /// The number of consecutive polls that found no runner.
+    pub(super) vacant_polls: u32,
+}
+
+impl Members {
+    pub(super) fn on_poll(&mut self, reports: Vec<(NodeId, MemberReport)>) {
+        self.session = None;
+        for (node, MemberReport { filters, session }) in reports {
+            self.filters.insert(node, filters);
+            self.session = session.or(self.session.take());
+        }
+        let is_vacant = self.session.as_ref().is_some_and(|session| session.runner.is_none());
+        self.vacant_polls = if is_vacant { self.vacant_polls.saturating_add(1) } else { 0 };
+    }
+
+    /// Discards the leader's answers, which a takeover outdates. Returns the filters that it has reported.
+    pub(super) fn on_takeover(&mut self) -> Vec<TopicFilter> {
+        self.vacant_polls = 0;
+        self.session
+            .take()
+            .into_iter()
+            .flat_map(|session| session.filters)
+            .map(|(filter, _)| filter)
+            .collect()
+    }
+
+    /// Why `own` must leave a session with the `subscribed` filters to another member: its `rules` lack a
+    /// filter that the other member has, or may have. A member that is down keeps its last known filters.
+    pub(super) fn reason_to_stand_by(
+        &self,
+        own: NodeId,
+        rules: &[Rule],
+        subscribed: &Filters,
+        directory: &Directory,
+    ) -> Option<String> {
+        if !self.may_differ {
+            return None;
+        }
+        let is_kept = |(filter, qos): &(TopicFilter, QoS)| {
+            rules.iter().any(|rule| rule.qos >= *qos && covers(rule.filter(), filter))
+        };
+        subscribed.iter().filter(|subscription| !is_kept(subscription)).find_map(|subscription| {
+            let (node, _) = directory.members().iter().find(|(node, member)| {
+                **node != own
+                    && member.standing != MemberState::Leaving
+                    && self.filters.get(node).is_none_or(|filters| filters.contains(subscription))
+            })?;
+            Some(format!(
+                "node {own} stands by, because its `out` lacks {:?} with QoS {}, which node {node} may still \
+                 have; make the files equal, start or remove node {node}, or use `quorate bridges set`",
+                subscription.0.as_str(),
+                subscription.1 as u8
+            ))
+        })
+    }
+}
