@@ -269,6 +269,7 @@ fn write_files(
     if let Some(listeners) = &settings.listeners {
         listeners.apply(&mut config, host, &mut files);
     }
+    settings.tables.apply(&mut config, &mut files)?;
     files.iter().try_for_each(|(file, text)| write(file, text))?;
     Ok(format!("# Node {node} of a cluster. `quorate config` prints every option.\n{config}"))
 }

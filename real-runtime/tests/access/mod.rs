@@ -2,6 +2,7 @@
 
 mod backup;
 mod cluster;
+mod definitions;
 mod listeners;
 mod password_cost;
 mod reload;

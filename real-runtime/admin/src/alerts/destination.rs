@@ -1,23 +1,25 @@
-//! The configured destinations of alert notifications.
+//! The destinations of alert notifications.
 
 use super::email::{EmailError, Mailer};
 use super::notification::{Origin, SendError};
 use super::webhook::{Format, Webhook, WebhookError};
 use quorate_common::admin_types::node::Alert;
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
+use quorate_common::config::definitions::{DestinationKind, DestinationOptions};
 use std::sync::Arc;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 /// A webhook or an SMTP server. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Destination {
+    pub(super) name: String,
     channel: Arc<Channel>,
     origin: Origin,
 }
 
 enum Channel {
     Webhook(Webhook),
-    Email(Mailer),
+    Email(Box<Mailer>),
 }
 
 /// The reason why a configured destination is unusable.
@@ -29,36 +31,34 @@ pub enum DestinationError {
     Email(#[from] EmailError),
 }
 
+/// Checks that a node with `config` can use the `destinations`. Opens no connection.
+///
+/// # Errors
+/// If an address or a file is unusable, or the host lacks the root certificates.
+pub fn check_destinations(
+    config: &Config,
+    destinations: &[DestinationOptions],
+) -> Result<(), DestinationError> {
+    let origin = Origin::new(config);
+    destinations.iter().try_for_each(|options| Destination::new("", options, &origin).map(drop))
+}
+
 impl Destination {
-    /// All destinations in the configuration. Opens no connection.
-    pub(super) fn all(config: &Config, extra: &ExtraOptions) -> Result<Vec<Self>, DestinationError> {
-        let origin = Origin::new(config);
-        let mut channels = Vec::new();
-        for (format, url) in [
-            (Format::Generic, &config.alerts.webhook),
-            (Format::Slack, &extra.webhooks.slack),
-            (Format::Discord, &extra.webhooks.discord),
-            (Format::Teams, &extra.webhooks.teams),
-            (Format::Ntfy, &extra.webhooks.ntfy),
-            (Format::Alertmanager, &extra.webhooks.alertmanager),
-        ] {
-            if let Some(url) = url {
-                channels.push(Channel::Webhook(Webhook::new(format, url)?));
-            }
-        }
-        if let Some(options) = &extra.email {
-            channels.push(Channel::Email(Mailer::new(options, &origin)?));
-        }
-        let destination = |channel| Destination { channel: Arc::new(channel), origin: origin.clone() };
-        Ok(channels.into_iter().map(destination).collect())
+    /// Opens no connection.
+    pub(super) fn new(
+        name: &str,
+        options: &DestinationOptions,
+        origin: &Origin,
+    ) -> Result<Self, DestinationError> {
+        let channel = match options {
+            DestinationOptions::Webhook(kind, url) => Channel::Webhook(Webhook::new(format(*kind), url)?),
+            DestinationOptions::Email(email) => Channel::Email(Box::new(Mailer::new(email, origin)?)),
+        };
+        Ok(Destination { name: name.to_owned(), channel: Arc::new(channel), origin: origin.clone() })
     }
 
-    /// The option or section that configures this destination.
-    pub(super) fn name(&self) -> &'static str {
-        match &*self.channel {
-            Channel::Webhook(webhook) => webhook.option(),
-            Channel::Email(_) => "email",
-        }
+    pub(super) fn is_email(&self) -> bool {
+        matches!(&*self.channel, Channel::Email(_))
     }
 
     /// Whether the destination resolves an active alert unless the alert is resent.
@@ -69,11 +69,23 @@ impl Destination {
     /// Starts one delivery attempt on a blocking thread. The attempt runs even before the result is
     /// awaited.
     pub(super) fn send(&self, alert: &Alert) -> impl Future<Output = Result<(), SendError<String>>> + use<> {
-        let (Destination { channel, origin }, alert) = (self.clone(), alert.clone());
+        let (Destination { channel, origin, .. }, alert) = (self.clone(), alert.clone());
         let attempt: JoinHandle<_> = spawn_blocking(move || match &*channel {
             Channel::Webhook(webhook) => webhook.send(&alert, &origin),
             Channel::Email(mailer) => mailer.send(&alert, &origin),
         });
         async { attempt.await.unwrap_or_else(|error| Err(SendError::Permanent(error.to_string()))) }
+    }
+}
+
+fn format(kind: DestinationKind) -> Format {
+    match kind {
+        DestinationKind::Webhook => Format::Generic,
+        DestinationKind::Slack => Format::Slack,
+        DestinationKind::Discord => Format::Discord,
+        DestinationKind::Teams => Format::Teams,
+        DestinationKind::Ntfy => Format::Ntfy,
+        DestinationKind::Alertmanager => Format::Alertmanager,
+        DestinationKind::Email => unreachable!("e-mail has no URL"),
     }
 }

@@ -10,9 +10,8 @@ use lettre::transport::smtp::{self, SmtpTransport};
 use lettre::{Message, Transport as _};
 use quorate_common::address::Host;
 use quorate_common::admin_types::node::Alert;
-use quorate_common::config::{EmailOptions, Encryption};
+use quorate_common::config::{self, EmailOptions, Encryption};
 use quorate_common::escape::plain;
-use quorate_common::text_file;
 use quorate_node::transport::tls::{TlsConfigError, trust};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -115,7 +114,7 @@ impl Mailer {
             builder = builder.hello_name(ClientId::Domain(name.clone()));
         }
         if let Some((user, path)) = user.as_ref().zip(password_file.as_ref()) {
-            let password = read("email.password_file", path, |text| {
+            let password = read(&self.options, "email.password_file", path, |text| {
                 text.lines()
                     .next()
                     .filter(|line| !line.is_empty())
@@ -133,7 +132,7 @@ impl Mailer {
             trust::system_roots().map_err(EmailError::NoRootCertificates)?;
             return builder.build().map_err(EmailError::Tls);
         };
-        let roots = read("email.ca", path, |text| {
+        let roots = read(&self.options, "email.ca", path, |text| {
             let roots = CertificateDer::pem_slice_iter(text.as_bytes()).collect::<Result<Vec<_>, _>>();
             roots.ok().filter(|roots| !roots.is_empty()).ok_or("it holds no valid PEM certificate")
         })?;
@@ -147,11 +146,12 @@ impl Mailer {
 
 /// Reads and parses the file that the option `key` names.
 fn read<T>(
+    options: &EmailOptions,
     key: &'static str,
     path: &Path,
     parse: impl Fn(&str) -> Result<T, &'static str>,
 ) -> Result<T, EmailError> {
-    text_file::read(path, FILE_BYTES_MAX)
+    config::Credentials::read(options.stored.as_ref(), path, FILE_BYTES_MAX)
         .and_then(|text| parse(&text).map_err(io::Error::other))
         .map_err(|source| EmailError::File { key, path: path.to_owned(), source })
 }

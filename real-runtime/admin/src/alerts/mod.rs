@@ -5,17 +5,21 @@
 //!   node, disk, certificate ─► rules: conditions ─► tracker: state changes ─► log, MQTT, delivery
 //! ```
 //! Each node evaluates the rules independently. A condition that all members observe, such as a
-//! node being down, is reported by the reachable node with the lowest ID.
+//! node being down, is reported by the reachable node with the lowest ID. If the reporter's file
+//! lacks a destination, another member relays the alert.
 
 mod delivery;
 mod destination;
 mod email;
 mod notification;
+mod notifiers;
+mod relay;
 mod rules;
 mod test_alert;
 mod watch;
 mod webhook;
 
-pub(crate) use test_alert::AlertTestReport;
-pub use test_alert::send_test_alert;
+pub use destination::check_destinations;
+pub(crate) use test_alert::test_destinations;
+pub use test_alert::{AlertTestReport, send_test_alert};
 pub use watch::watch;

@@ -8,6 +8,7 @@ use broker_core::time::Duration;
 use broker_core::view::NodeView;
 use broker_core::view::health::{GroupHealth, Health};
 use quorate_common::config::AlertOptions;
+use quorate_node::observability::alert_routing::TableDifference;
 use quorate_node::observability::alert_tracker::Condition;
 use quorate_node::os::host_stats::HostStats;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,6 +32,7 @@ pub(super) struct RuleInput {
     pub(super) damaged_segments: usize,
     /// The files and security settings in which the members differ.
     pub(super) member_differences: Vec<String>,
+    pub(super) table_differences: Vec<TableDifference>,
     pub(super) bridges: Vec<BridgeStatus>,
     /// Messages that bridges have dropped in the last minute.
     pub(super) bridge_drops: u64,
@@ -159,8 +161,8 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
         let problem = match (state, address) {
             (BridgeState::Standby | BridgeState::Connected, _) => continue,
             (BridgeState::Stopped, None) => format!(
-                "is not in this node's configuration and runs nowhere, but still queues messages; add its table, or run \
-                 `quorate sessions delete '$bridge/{name}'`"
+                "is not in this node's configuration and runs nowhere, but still queues messages; define it again, or run \
+                 `quorate bridges remove {name}`"
             ),
             (BridgeState::Stopped, Some(_)) => {
                 "runs on no node; `quorate bridges` shows the cause".to_owned()
@@ -191,6 +193,9 @@ pub(super) fn evaluate(own: NodeId, input: &RuleInput, options: &AlertOptions) -
             input.member_differences.join(" and in ")
         );
         add("settings_differ", String::new(), text, DIFFERENCE_ALERT_DELAY, true);
+    }
+    for TableDifference { about, text } in &input.table_differences {
+        add("settings_differ", about.clone(), text.clone(), DIFFERENCE_ALERT_DELAY, true);
     }
     if input.failed_logins > u64::from(options.failed_logins_a_minute_max) {
         let text = format!(

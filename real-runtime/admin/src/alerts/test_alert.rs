@@ -1,30 +1,33 @@
 //! Sends a test alert, for `quorate alerts test` and its API route.
 
-use super::destination::{Destination, DestinationError};
-use super::notification::SendError;
+use super::destination::{Destination, DestinationError, check_destinations};
+use super::notification::{Origin, SendError};
+use broker_core::internal::admin::Settings;
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{Config, ExtraOptions};
+use quorate_node::access::definitions::{self, Effective};
 use quorate_node::util::clock;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// The outcome of a test alert.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AlertTestReport {
     /// One result for each configured destination.
     pub results: Vec<AlertTestResult>,
 }
 
 /// The outcome of a test alert at one destination.
-#[derive(Debug, Serialize, JsonSchema)]
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AlertTestResult {
-    /// The option or section that configures the destination, such as `webhooks.slack` or `email`.
-    pub destination: &'static str,
+    /// The name of the destination. In a file, its option or section, such as `webhooks.slack` or `email`.
+    pub destination: String,
     /// The cause of the failure, or null if the destination accepted the alert.
     pub error: Option<String>,
 }
 
-/// Sends a test alert to all destinations concurrently, without retries.
+/// Sends a test alert to the destinations of a configuration file.
 ///
 /// # Errors
 /// If a destination's configuration is unusable. Nothing is sent then.
@@ -32,6 +35,16 @@ pub async fn send_test_alert(
     config: &Config,
     extra: &ExtraOptions,
 ) -> Result<AlertTestReport, DestinationError> {
+    let file = DestinationOptions::in_file(config, extra);
+    check_destinations(config, &file)?;
+    Ok(test_destinations(config, definitions::destinations(&file, &Settings::default())).await)
+}
+
+/// Sends a test alert to all `destinations` concurrently, without retries.
+pub(crate) async fn test_destinations(
+    config: &Config,
+    destinations: Vec<Effective<DestinationOptions>>,
+) -> AlertTestReport {
     let alert = Alert {
         alert: "test".to_owned(),
         about: String::new(),
@@ -39,16 +52,24 @@ pub async fn send_test_alert(
         text: "this is a test alert; no action is needed".to_owned(),
         since_ms: clock::wall().as_millis(),
     };
-    let destinations = Destination::all(config, extra)?;
-    let attempts: Vec<_> =
-        destinations.iter().map(|destination| (destination.name(), destination.send(&alert))).collect();
+    let origin = Origin::new(config);
+    let start = |Effective { name, options, .. }| {
+        let destination = options.and_then(|options| {
+            Destination::new(&name, &options, &origin).map_err(|error| error.to_string())
+        });
+        (name, destination.map(|destination| destination.send(&alert)))
+    };
+    let attempts: Vec<_> = destinations.into_iter().map(start).collect();
     let mut results = Vec::new();
     for (destination, attempt) in attempts {
-        let error = attempt
-            .await
-            .err()
-            .map(|(SendError::Permanent(cause) | SendError::Temporary { cause, .. })| cause);
+        let error = match attempt {
+            Ok(attempt) => attempt
+                .await
+                .err()
+                .map(|(SendError::Permanent(cause) | SendError::Temporary { cause, .. })| cause),
+            Err(unusable) => Some(unusable),
+        };
         results.push(AlertTestResult { destination, error });
     }
-    Ok(AlertTestReport { results })
+    AlertTestReport { results }
 }

@@ -1,13 +1,16 @@
 //! Evaluates the alert rules periodically and sends the notifications.
 
-use super::delivery::Notifier;
-use super::destination::{Destination, DestinationError};
+use super::destination::{DestinationError, check_destinations};
+use super::notification::Origin;
+use super::notifiers::Notifiers;
 use super::rules::{RuleInput, evaluate};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::NodeId;
+use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::time::{Duration, Instant};
 use quorate_common::admin_types::node::{Alert, AlertState};
 use quorate_common::admin_types::to_json;
+use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{Config, ExtraOptions};
 use quorate_node::observability::alert_tracker::AlertHost;
 use quorate_node::os::host_stats::HostStats;
@@ -38,7 +41,8 @@ pub fn watch<H: AlertHost>(
 ) -> Result<impl AsyncFnOnce(Shared<H>, Vec<String>) + use<H>, DestinationError> {
     let own = config.cluster.as_ref().map_or(NodeId(1), |cluster| NodeId(cluster.node));
     let (options, data) = (config.alerts.clone(), config.data.clone());
-    let notifiers: Vec<_> = Destination::all(config, extra)?.into_iter().map(Notifier::new).collect();
+    check_destinations(config, &DestinationOptions::in_file(config, extra))?;
+    let mut notifiers = Notifiers::new(Origin::new(config));
     Ok(async move |node: Rc<RefCell<H>>, mut damaged_snapshots: Vec<String>| {
         let started = node.borrow().now();
         let mut refreshed = started;
@@ -47,6 +51,11 @@ pub fn watch<H: AlertHost>(
         loop {
             sleep(EVALUATION_INTERVAL).await;
             let mut node = node.borrow_mut();
+            let active: Vec<Alert> = node.alert_tracker().reported_by(own).collect();
+            notifiers.update(node.alert_destinations(), &active);
+            let routing = node.alert_routing();
+            routing.in_use = notifiers.names().collect_btree();
+            notifiers.relay(own, &routing.members);
             let (view, health) = node.alert_metrics();
             let now = node.now();
             let codes = [ReasonCode::BadUserNameOrPassword, ReasonCode::NotAuthorized];
@@ -62,6 +71,7 @@ pub fn watch<H: AlertHost>(
                 damaged_snapshots: damaged_snapshots.clone(),
                 damaged_segments: node.damaged_segments(),
                 member_differences: node.member_differences(),
+                table_differences: node.alert_routing().differences.clone(),
                 queue_drops: drops.in_last_minute(health.queue_drops.count, now),
                 host: HostStats::sample_disk(&data),
                 certificate: keys.next_expiry(),
@@ -75,13 +85,11 @@ pub fn watch<H: AlertHost>(
             for alert in &changes {
                 log_alert(alert);
                 node.announce(&format!("$SYS/alerts/{}", alert.alert), to_json(alert).to_string());
-                notifiers.iter().for_each(|notifier| notifier.notify(alert));
+                notifiers.notify(alert);
             }
             if now.saturating_since(refreshed) >= MINUTE {
                 refreshed = now;
-                for alert in node.alert_tracker().reported_by(own) {
-                    notifiers.iter().for_each(|notifier| notifier.refresh(&alert));
-                }
+                notifiers.refresh(&node.alert_tracker().reported_by(own).collect::<Vec<_>>());
             }
         }
     })
@@ -111,6 +119,8 @@ impl RecentCount {
         while self.0.get(1).is_some_and(|(at, _)| now.saturating_since(*at) >= MINUTE) {
             self.0.pop_front();
         }
+        // The total falls when a bridge is removed.
+        self.0.retain(|(_, before)| *before <= total);
         total - self.0.front().map_or(total, |(_, before)| *before)
     }
 }
@@ -128,5 +138,6 @@ mod tests {
             [at(5, 1), at(7, 9), at(45, 10), at(66, 10), at(67, 10), at(105, 10)],
             [1, 9, 10, 9, 1, 0]
         );
+        assert_eq!([at(110, 2), at(115, 3)], [0, 1], "a removed bridge takes its count along");
     }
 }

@@ -8,6 +8,9 @@
 mod acl;
 mod architecture;
 mod check;
+mod credentials;
+#[doc(hidden)]
+pub mod definitions;
 mod discovery;
 mod during_partition;
 mod extra;
@@ -33,6 +36,8 @@ pub use acl::{
 };
 pub use acl::{AclAccess, AclAction, AclRule};
 pub use architecture::ArchitectureOption;
+#[doc(hidden)]
+pub use credentials::Credentials;
 pub use discovery::{Discovery, ParseDiscoveryError};
 #[doc(hidden)]
 pub use extra::ExtraOptions;
@@ -47,7 +52,7 @@ pub use options::{markdown, template};
 pub use sections::alerts::AlertOptions;
 pub use sections::auth::AuthOptions;
 #[doc(hidden)]
-pub use sections::bridge::{BridgeOptions, bridge_configs};
+pub use sections::bridge::{BridgeOptions, bridge_configs, is_valid_name};
 pub use sections::cluster::{ClusterOptions, MemberOption};
 #[doc(hidden)]
 pub use sections::listener::{Authentication, ListenerOptions, LoginPolicy, Protocol};

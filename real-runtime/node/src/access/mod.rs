@@ -1,9 +1,10 @@
-//! The typed view of the replicated settings: users, access rules, bans, revoked certificates and
-//! run-time limits, and how they combine with a node's own files.
+//! The typed view of the replicated settings: users, access rules, bans, revoked certificates,
+//! run-time limits, bridges and alert destinations, and how they combine with a node's own files.
 //!
 //! The core replicates the settings as an opaque map. `docs/reference/backup-format.md` lists the keys.
 
 pub mod bans;
+pub mod definitions;
 pub mod limits;
 pub mod revocations;
 pub mod rules;

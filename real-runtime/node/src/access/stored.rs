@@ -18,7 +18,7 @@ pub(super) fn encode(value: &impl Serialize) -> Bytes {
 /// Decodes the value of `key`. A value of another version is logged and yields `None`, and the
 /// caller then denies the access that the value controls.
 pub(super) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Option<T> {
-    let value = bytes.strip_prefix(&[VERSION]).and_then(|json| serde_json::from_slice(json).ok());
+    let value = decode_silently(bytes);
     if value.is_none() {
         tracing::error!(
             name: "setting_unreadable", target: "auth",
@@ -26,4 +26,9 @@ pub(super) fn decode<T: DeserializeOwned>(key: &str, bytes: &[u8]) -> Option<T> 
         );
     }
     value
+}
+
+/// Like [`decode`], for a caller that reports the failure itself.
+pub(super) fn decode_silently<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    serde_json::from_slice(bytes.strip_prefix(&[VERSION])?).ok()
 }

@@ -3,7 +3,7 @@
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
 use super::users::{self, User, name_list};
-use super::{Entry, FileAccess, bans, limits, revocations};
+use super::{Entry, FileAccess, bans, definitions, limits, revocations};
 use broker_core::internal::admin::Settings;
 use broker_core::internal::base::collect::CollectBTree as _;
 use bytes::Bytes;
@@ -130,6 +130,14 @@ pub fn import(
         &removed,
     ));
     changed.retain(|(key, value)| settings.get(key) != value.as_ref());
+    for (prefix, note) in [
+        (definitions::BRIDGE_PREFIX, "these bridges of the backup now connect to their remote brokers"),
+        (definitions::DESTINATION_PREFIX, "alerts now go to these destinations of the backup"),
+    ] {
+        let names: Vec<String> =
+            changed.iter().filter_map(|(key, _)| key.strip_prefix(prefix)).map(str::to_owned).collect();
+        notes.extend(name_list(note, &names));
+    }
     (changed, notes)
 }
 

@@ -1,12 +1,19 @@
-//! The sockets of the node's bridges, each with a task of its own.
+//! The configuration of the node's bridges, and their sockets, each with a task of its own.
 
 use super::outbox::Outbox;
 use super::read_budget::ReadBudget;
 use super::{Node, SharedNode};
+use crate::access::definitions::{self, BRIDGE_PREFIX, Effective};
 use crate::transport::tls::bridge::describe_error;
 use crate::transport::{Stream, bridge_dialer};
-use broker_core::internal::bridge::{self, BridgePort, BridgeStatus, SocketCommand, SocketEvent, SocketId};
-use quorate_common::config::BridgeOptions;
+use broker_core::ids::NodeId;
+use broker_core::internal::bridge::{
+    self, BridgeEntry, BridgePort, BridgeStatus, MemberReport, SocketCommand, SocketEvent, SocketId,
+};
+use broker_core::limits::Limits;
+use bytes::Bytes;
+use quorate_common::config::{BridgeOptions, bridge_configs};
+use quorate_common::escape::plain;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::io;
@@ -22,7 +29,15 @@ const SUBSCRIPTION_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 pub(super) struct BridgeSockets {
-    options: Vec<Arc<BridgeOptions>>,
+    /// The tables in the node's file.
+    file: Vec<BridgeOptions>,
+    /// The replicated bridges, as stored.
+    replicated: Vec<(String, Bytes)>,
+    /// The limits with which the node started. `None` in a program that runs no bridges.
+    limits: Option<Limits>,
+    /// The bridges in effect, by the keys under which the core knows them.
+    options: BTreeMap<usize, Arc<BridgeOptions>>,
+    last_key: usize,
     sockets: BTreeMap<SocketId, Socket>,
     /// Whether a socket waits for the end of storage backpressure.
     is_stalled: bool,
@@ -36,10 +51,84 @@ struct Socket {
 }
 
 impl<S: Stream> Node<S> {
-    /// Sets the options of the bridges, in the order in which the core has them.
+    /// Sets the tables of the node's file, and runs them along with the replicated bridges.
     #[doc(hidden)]
-    pub fn set_bridges(&mut self, options: &[BridgeOptions]) {
-        self.bridges.options = options.iter().cloned().map(Arc::new).collect();
+    pub fn set_bridges(&mut self, file: &[BridgeOptions], limits: &Limits) {
+        (self.bridges.file, self.bridges.limits) = (file.to_vec(), Some(limits.clone()));
+        self.reconfigure_bridges();
+    }
+
+    /// The tables of the node's file, including those that the replicated settings override.
+    #[doc(hidden)]
+    pub fn file_bridges(&self) -> &[BridgeOptions] {
+        &self.bridges.file
+    }
+
+    /// The names of the bridges that this node can run.
+    #[doc(hidden)]
+    pub fn bridge_names(&self) -> Vec<String> {
+        self.bridges.options.values().map(|table| table.name.clone()).collect()
+    }
+
+    /// Answers another member's poll for these bridges.
+    #[doc(hidden)]
+    pub fn report_bridges(&mut self, names: &[String]) -> Vec<MemberReport> {
+        let port = BridgePort::of(&mut *self.broker);
+        names.iter().map(|name| port.as_ref().map(|port| port.report(name)).unwrap_or_default()).collect()
+    }
+
+    /// Passes the answers to a poll to the election of the bridge `name`.
+    #[doc(hidden)]
+    pub fn on_bridge_poll(&mut self, name: &str, reports: Vec<(NodeId, MemberReport)>) {
+        if let Some(mut port) = BridgePort::of(&mut *self.broker) {
+            port.on_poll(name, reports);
+        }
+    }
+
+    /// Called after each change of the replicated settings.
+    pub(super) fn apply_replicated_bridges(&mut self) {
+        let settings = self.settings();
+        let known = self.bridges.replicated.iter().map(|(key, value)| (key.as_str(), value));
+        if !settings.with_prefix(BRIDGE_PREFIX).eq(known) {
+            self.reconfigure_bridges();
+        }
+    }
+
+    /// Passes the bridges in effect to the core. An unchanged bridge keeps its key, and so its connection.
+    fn reconfigure_bridges(&mut self) {
+        let Some(limits) = self.bridges.limits.clone() else { return };
+        // A waiting command may refer to a key that is about to go.
+        self.execute_bridge_commands();
+        let settings = self.settings();
+        let bridges = &mut self.bridges;
+        bridges.replicated =
+            settings.with_prefix(BRIDGE_PREFIX).map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let (former, mut entries) = (std::mem::take(&mut bridges.options), Vec::new());
+        for Effective { name, options, .. } in definitions::bridges(&bridges.file, &settings) {
+            let converted = options.and_then(|table| {
+                let configs = bridge_configs(std::slice::from_ref(&table), &limits);
+                Ok((configs.map_err(|error| error.sentence)?.remove(0), table))
+            });
+            let (config, table) = match converted {
+                Ok(converted) => converted,
+                Err(why) => {
+                    tracing::error!(
+                        name: "bridge_unusable", target: "node",
+                        bridge = %plain(&name), "this node cannot run a bridge: {}", plain(&why)
+                    );
+                    continue;
+                }
+            };
+            let unchanged = former.iter().find_map(|(key, old)| (**old == table).then_some(*key));
+            bridges.last_key += usize::from(unchanged.is_none());
+            let key = unchanged.unwrap_or(bridges.last_key);
+            entries.push(BridgeEntry { key, config, may_differ: table.stored.is_none() });
+            bridges.options.insert(key, Arc::new(table));
+        }
+        if let Some(mut port) = BridgePort::of(&mut *self.broker) {
+            port.reconfigure(entries);
+        }
+        self.schedule_turn();
     }
 
     #[doc(hidden)]
@@ -60,7 +149,7 @@ impl<S: Stream> Node<S> {
 
     /// Executes the core's commands at the end of a turn.
     pub(super) fn execute_bridge_commands(&mut self) {
-        if self.bridges.options.is_empty() {
+        if self.bridges.options.is_empty() && self.bridges.sockets.is_empty() {
             return;
         }
         let Some((port, node)) = BridgePort::of(&mut *self.broker).zip(self.weak_self.upgrade()) else {
@@ -71,7 +160,7 @@ impl<S: Stream> Node<S> {
             match (command, sockets.get_mut(&id)) {
                 (SocketCommand::Dial { bridge, address }, _) => {
                     let task =
-                        spawn_local(run(node.clone(), id, options[bridge].clone(), address)).abort_handle();
+                        spawn_local(run(node.clone(), id, options[&bridge].clone(), address)).abort_handle();
                     sockets.insert(
                         id,
                         Socket {

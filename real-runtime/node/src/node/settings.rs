@@ -213,6 +213,8 @@ impl<S: Stream> Node<S> {
     /// Called in the first event-loop turn, and whenever the replicated settings have changed.
     pub(super) fn on_settings_changed(&mut self) {
         self.apply_access(Origin::Settings);
+        #[cfg(not(madsim))]
+        self.apply_replicated_bridges();
     }
 
     fn apply_access(&mut self, origin: Origin) {

@@ -1,11 +1,14 @@
 //! Tracks active alerts, and decides which state changes this node reports.
 
+use super::alert_routing::AlertRouting;
+use crate::access::definitions::Effective;
 use broker_core::ids::NodeId;
 use broker_core::internal::bridge::BridgeStatus;
 use broker_core::time::{Duration, Instant};
 use broker_core::view::NodeView;
 use broker_core::view::health::Health;
 use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_common::config::definitions::DestinationOptions;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a condition must be absent before its alert is resolved. This prevents repeated
@@ -29,6 +32,9 @@ pub trait AlertHost {
     fn now(&self) -> Instant;
     /// The alerts raised on this node.
     fn alert_tracker(&mut self) -> &mut AlertTracker;
+    fn alert_routing(&mut self) -> &mut AlertRouting;
+    /// The replicated destinations, and those of the node's file that they do not override.
+    fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>>;
     /// Publishes a message that originates from the node itself.
     fn announce(&mut self, topic: &str, text: String);
 }

@@ -4,8 +4,7 @@ use super::tls::bridge as tls;
 use super::{Net as _, Stream, TokioNet, connect_to_any};
 use broker_core::internal::base::password::Password;
 use quorate_common::address::{Address, Host};
-use quorate_common::config::BridgeOptions;
-use quorate_common::text_file;
+use quorate_common::config::{self, BridgeOptions};
 use std::path::Path;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
@@ -29,7 +28,8 @@ impl Credentials {
             .then(|| tls::connector(options))
             .transpose()
             .map_err(|error| error.to_string())?;
-        Ok(Credentials { password: options.password_file.as_deref().map(read_password).transpose()?, tls })
+        let password = options.password_file.as_deref().map(|path| read_password(options, path));
+        Ok(Credentials { password: password.transpose()?, tls })
     }
 }
 
@@ -58,9 +58,13 @@ pub(crate) async fn dial(
     Ok((Box::new(stream), credentials.password))
 }
 
-fn read_password(path: &Path) -> Result<Password, String> {
+fn read_password(options: &BridgeOptions, path: &Path) -> Result<Password, String> {
     let unusable = |why: String| format!("cannot use the `password_file` {}: {why}", path.display());
-    let text = text_file::read(path, PASSWORD_BYTES_MAX).map_err(|error| unusable(error.to_string()))?;
+    let text = config::Credentials::read(options.stored.as_ref(), path, PASSWORD_BYTES_MAX)
+        .map_err(|error| unusable(error.to_string()))?;
+    if text.len() as u64 > PASSWORD_BYTES_MAX {
+        return Err(unusable(format!("it exceeds {PASSWORD_BYTES_MAX} bytes")));
+    }
     let line = text.split(['\r', '\n']).next().filter(|line| !line.is_empty());
     line.map(|line| Password::new(line.to_owned()))
         .ok_or_else(|| unusable("put the password on its first line".to_owned()))

@@ -1,13 +1,12 @@
-//! `quorate alerts test`: sends a test alert to each destination in a configuration.
+//! `quorate alerts`: manages and tests the destinations of alerts.
 //!
-//! The command sends the alert itself, so a configuration can be tested before a node uses it.
+//! `quorate alerts test` sends the alert itself, so a configuration can be tested before a node uses it.
 
+use super::definitions::destinations;
 use crate::commands::args::{flag, value};
-use crate::commands::output::print_line;
 use crate::commands::runtime;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use quorate_admin::alerts::send_test_alert;
-use quorate_common::admin_types::to_json;
 use quorate_common::config::Source;
 use quorate_common::error::Failure;
 use std::path::PathBuf;
@@ -21,15 +20,21 @@ pub(in crate::commands) fn command() -> Command {
         .value_parser(value_parser!(PathBuf))
         .help("The node's configuration file; the node need not be running");
     let test = Command::new("test")
-        .about("Send a test alert to each configured webhook and by e-mail, and report each result")
+        .about("Send a test alert to each destination in a configuration file, and report each result")
         .arg(config)
         .arg(flag("json", "Print the results as JSON"));
-    Command::new("alerts").about("Test the delivery of alerts").subcommand_required(true).subcommand(test)
+    Command::new("alerts")
+        .about("Manage and test the destinations of alerts")
+        .subcommand_required(true)
+        .subcommands([destinations::command(), test])
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
-    let matches = matches.subcommand_matches("test").expect("`test` is the only subcommand");
+    let (action, matches) = matches.subcommand().expect("a subcommand is required");
+    if action == "destinations" {
+        return destinations::execute(matches);
+    }
     let path: PathBuf = value(matches, "config");
     let (config, extra) = Source::read(&path)?.checked_all()?;
     let report = runtime::current_thread()?
@@ -37,26 +42,10 @@ pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> 
         .map_err(|error| Failure::run(error.to_string()))?;
     if report.results.is_empty() {
         return Err(Failure::usage(format!(
-            "{} has no destination for alerts; set `alerts.webhook`, or add [webhooks] or [email]",
+            "{} has no destination for alerts; set `alerts.webhook`, or add [webhooks] or [email]. \
+             `quorate alerts destinations test` also tests those of the cluster",
             path.display()
         )));
     }
-    if matches.get_flag("json") {
-        print_line(&to_json(&report).to_string())?;
-    } else {
-        for result in &report.results {
-            let outcome = result
-                .error
-                .as_ref()
-                .map_or_else(|| "delivered".to_owned(), |error| format!("failed: {error}"));
-            print_line(&format!("{}: {outcome}", result.destination))?;
-        }
-    }
-    match report.results.iter().filter(|result| result.error.is_some()).count() {
-        0 => Ok(()),
-        failed => Err(Failure::run(format!(
-            "the test alert did not reach {failed} of {} destinations",
-            report.results.len()
-        ))),
-    }
+    destinations::print_test_report(matches, &report)
 }

@@ -4,5 +4,6 @@ pub(super) mod access;
 pub(super) mod alerts;
 pub(super) mod api;
 pub(super) mod confirm;
+mod definitions;
 pub(super) mod render;
 pub(super) mod traffic;

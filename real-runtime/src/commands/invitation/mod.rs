@@ -19,4 +19,5 @@ pub(super) mod error;
 mod listeners;
 pub(super) mod revocations;
 pub(super) mod settings;
+mod tables;
 pub(super) mod token;

@@ -20,6 +20,7 @@
 use super::error::BundleError;
 use super::listeners::InheritedListeners;
 use super::revocations;
+use super::tables::InheritedTables;
 use quorate_common::config::Config;
 use quorate_common::config::ExtraOptions;
 use serde::{Deserialize, Serialize};
@@ -38,6 +39,7 @@ const LOCAL: [&str; 17] = [
     "tls.key",
     "websocket.listen",
     "websocket.listen_tls",
+    // The webhook is sent in `Settings::tables`.
     "alerts",
     "log",
     "net",
@@ -77,6 +79,9 @@ pub(crate) struct Settings {
     /// The member's `[[listener]]` tables, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) listeners: Option<InheritedListeners>,
+    /// The bridges and alert destinations in the member's file. Older versions ignore them.
+    #[serde(default)]
+    pub(crate) tables: InheritedTables,
     /// Whether these settings are incomplete, because the member that sent them runs an older
     /// version and sends only its access rules.
     #[serde(skip)]
@@ -129,8 +134,15 @@ impl Settings {
                 && !files.values().any(|content| content.contains(revocations::BEGIN));
         let listeners = InheritedListeners::collect(&config, &extra.listener, read)?;
         let suits_old_versions = has_default_tls && listeners.is_none();
-        let json =
-            serde_json::to_string(&Settings { options, files, admin_token, listeners, is_partial: false });
+        let tables = InheritedTables::collect(&config, extra)?;
+        let json = serde_json::to_string(&Settings {
+            options,
+            files,
+            admin_token,
+            listeners,
+            tables,
+            is_partial: false,
+        });
         let json = json.map_err(BundleError::Json)?;
         Ok(format!("{JSON_PREFIX}{json}\n{}{legacy}", if suits_old_versions { "" } else { NEEDS_UPGRADE }))
     }
@@ -144,7 +156,15 @@ impl Settings {
             let options = text.parse().map_err(BundleError::DecodeToml)?;
             let files =
                 BTreeMap::from([CLIENT_CA, CLUSTER_CA].map(|key| (key.to_owned(), ca_pem.to_owned())));
-            return Ok(Settings { options, files, admin_token: None, listeners: None, is_partial: true });
+            let tables = InheritedTables::default();
+            return Ok(Settings {
+                options,
+                files,
+                admin_token: None,
+                listeners: None,
+                tables,
+                is_partial: true,
+            });
         };
         serde_json::from_str(json).map_err(BundleError::Json)
     }

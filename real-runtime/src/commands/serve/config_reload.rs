@@ -4,6 +4,7 @@
 use super::reload::{
     AccessFiles, apply_access_files, apply_certificates, apply_log_options, log_nothing_to_reload,
 };
+use super::table_reload::{self, AppliedTables};
 use super::{ServeArgs, load_config};
 use broker_core::internal::base::collect::CollectBTree as _;
 use quorate_admin::admin_api::{ReloadFiles, SharedGuard};
@@ -121,7 +122,11 @@ impl<S: Stream> Reloader<S> {
         report.errors.extend(apply_log_options(path, log).await.err().map(|error| error.to_string()));
         let args = self.args.clone();
         match read_blocking(move || load_config(&args)).await {
-            Ok((config, extra)) => report.changes = self.apply_options(&config, &extra, values, log),
+            Ok((config, extra)) => {
+                let tables =
+                    table_reload::apply(&self.node, &self.config, (&config, &extra), &mut report).await;
+                report.changes = self.apply_options(&config, &extra, values, log, tables);
+            }
             Err(error) if report.errors.contains(&error) => {}
             Err(error) => {
                 tracing::error!(
@@ -163,6 +168,7 @@ impl<S: Stream> Reloader<S> {
         extra: &ExtraOptions,
         values: &mut OptionValues,
         log: &LogOptions,
+        tables: AppliedTables,
     ) -> Vec<OptionChange> {
         let mut node = self.node.borrow_mut();
         node.replace_protection(config.protection.clone());
@@ -175,7 +181,7 @@ impl<S: Stream> Reloader<S> {
                 Some(_) => ReloadEffect::Applied,
                 None if option == "acl" => applied_if(*node.file_access().acl == *config.acl),
                 None if option.starts_with("log.") => applied_if(*log == config.log),
-                None => ReloadEffect::NeedsRestart,
+                None => tables.includes(&option).map_or(ReloadEffect::NeedsRestart, applied_if),
             };
             match effect {
                 ReloadEffect::Applied | ReloadEffect::Overridden => {

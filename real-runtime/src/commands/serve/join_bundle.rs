@@ -30,10 +30,12 @@ pub(super) fn source(
         let read = |path: &Path| {
             text_file::read(path, FILE_BYTES_MAX).map_err(|error| BundleError::read(path, error))
         };
-        let mut config = started_with.clone();
+        let (mut config, mut extra) = (started_with.clone(), extra.clone());
         if let Some(path) = &config_path {
-            config.acl =
-                Source::read(path).and_then(|source| source.parse()).map_err(BundleError::Config)?.acl;
+            let (current, tables) =
+                Source::read(path).and_then(|source| source.parse_all()).map_err(BundleError::Config)?;
+            (config.acl, config.alerts.webhook) = (current.acl, current.alerts.webhook);
+            (extra.bridge, extra.webhooks, extra.email) = (tables.bridge, tables.webhooks, tables.email);
             // Refuse if all access rules have disappeared since startup, as a reload on SIGHUP
             // does. An empty rule list would allow everything on the new node.
             if config.acl.is_empty() && !started_with.acl.is_empty() && !has_replicated_rules {

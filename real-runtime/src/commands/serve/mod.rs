@@ -12,6 +12,7 @@ mod open;
 mod probe_net;
 pub mod reload;
 mod startup;
+mod table_reload;
 mod writable;
 
 pub use args::ServeArgs;
@@ -28,6 +29,7 @@ use open::{Opened, open, random_u64};
 use quorate_admin::admin_api;
 use quorate_admin::discovery::{Announcement, announce_listener, discover};
 use quorate_common::address::Address;
+use quorate_common::config::definitions::DestinationOptions;
 use quorate_common::config::{
     ClusterOptions, Config, DurabilityOption, ExtraOptions, ListenerConfig, Listeners, Source,
 };
@@ -36,6 +38,7 @@ use quorate_common::secret::Secret;
 use quorate_node::access::users;
 use quorate_node::node::run::{NodeHandles, RunError};
 use quorate_node::node::{JoinBundleSource, Membership, Node, SharedNode, memory_monitor};
+use quorate_node::observability::alert_tracker::AlertHost as _;
 use quorate_node::observability::audit::Audit;
 use quorate_node::observability::log;
 use quorate_node::os::fd_budget::FdBudget;
@@ -244,7 +247,8 @@ async fn serve(
         keys.set_revoked_keys(revoked_keys);
     };
     node.borrow_mut().configure_access(config, configured.clone(), Box::new(apply_to_listeners));
-    node.borrow_mut().set_bridges(&extra.bridge);
+    node.borrow_mut().set_bridges(&extra.bridge, &config.limits);
+    node.borrow_mut().alert_routing().file = DestinationOptions::in_file(config, extra);
     if extra.admin.await_restore {
         await_restore::start(node.clone());
     }
@@ -319,7 +323,8 @@ async fn serve(
     Ok(())
 }
 
-/// Reloads users, access rules, certificates, tokens, limits and logging options on SIGHUP, and on request.
+/// Reloads users, access rules, certificates, tokens, limits, bridges, alert destinations and logging
+/// options on SIGHUP, and on request.
 fn reload_on_sighup<S: Stream>(
     (args, config, options): (&ServeArgs, &Config, OptionValues),
     listeners: &Listeners,

@@ -3,13 +3,13 @@
 use broker_core::FeatureLevel;
 use broker_core::ids::NodeId;
 use broker_core::internal::backlog::BacklogOptions;
-use broker_core::internal::bridge::{BridgeConfig, BridgePort};
+use broker_core::internal::bridge::BridgePort;
 use broker_core::membership::Directory;
 use broker_core::view::health::replacement_advice;
 use broker_core::wal::{DataId, ScannedWal, UnreadableSnapshot, WalOptions};
 use broker_core::{Broker as _, Setup, broker};
 use quorate_common::config::ExtraOptions;
-use quorate_common::config::{AclRule, ClusterOptions, Config, Listeners, bridge_configs};
+use quorate_common::config::{AclRule, ClusterOptions, Config, Listeners};
 use quorate_common::error::Failure;
 use quorate_node::auth::{Anonymous, PasswordGate, Passwords, SCRAM};
 use quorate_node::node::{AuthLimits, Authenticator, EventLoopLimits, Node, NodeParts, SharedNode};
@@ -51,7 +51,6 @@ pub(super) struct Loaded {
     identity: PendingIdentity,
     clock: Clock,
     backlog: BacklogOptions,
-    bridges: Vec<BridgeConfig>,
 }
 
 impl Loaded {
@@ -117,9 +116,7 @@ pub(super) fn load(config: &Config, extra: &ExtraOptions, identified: Identified
         quorate_common::config::replica_count::warn_if_ignored(cluster.replicas, directory);
         extra.sharding.warn_if_ignored(directory);
     }
-    let bridges =
-        bridge_configs(&extra.bridge, &config.limits).map_err(|error| Failure::usage(error.sentence))?;
-    Ok(Loaded { broker, scanned, identity, clock, bridges, backlog: extra.backlog.options(config) })
+    Ok(Loaded { broker, scanned, identity, clock, backlog: extra.backlog.options(config) })
 }
 
 /// Takes ownership of the data directory, starts the disk thread, and builds the node.
@@ -129,7 +126,7 @@ pub(super) fn open<S: Stream>(
     loaded: Loaded,
     passwords: Option<Passwords>,
 ) -> Result<Opened<S>, Failure> {
-    let Loaded { mut broker, mut scanned, identity, clock, backlog, bridges } = loaded;
+    let Loaded { mut broker, mut scanned, identity, clock, backlog } = loaded;
     broker.allow_anonymous(listeners.admit_anonymous(passwords.is_some()));
     broker.bind_client_ids(config.client_ids());
     broker.accept_wide_subscriptions(config.wide_subscriptions);
@@ -139,7 +136,7 @@ pub(super) fn open<S: Stream>(
     }
     identity.write(scanned.disk_mut())?;
     let mut wal = scanned.repair().map_err(|error| data_failure(config, &error))?;
-    BridgePort::of(&mut broker).expect("a node has a port").configure(bridges, wal.data_id());
+    BridgePort::of(&mut broker).expect("a node has a port").configure(Vec::new(), wal.data_id());
     if let Some(port) = broker.segment_port() {
         port.connect(backlog, wal.recover_message_segments().map_err(|error| data_failure(config, &error))?);
     }

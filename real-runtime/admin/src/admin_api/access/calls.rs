@@ -117,22 +117,9 @@ fn security_digests(server: &Server) -> BTreeMap<String, String> {
         ("`client_id_prefixes`", to_json(&prefixes)),
         ("`wide_subscriptions`", config.wide_subscriptions.into()),
     ];
-    // A member with other rules would change the bridge's subscriptions when it takes over.
-    let bridges = server.extra.bridge.iter().map(|bridge| {
-        let rules = (
-            &bridge.out,
-            &bridge.r#in,
-            bridge.qos,
-            &bridge.local_prefix,
-            &bridge.remote_prefix,
-            &bridge.client_id,
-        );
-        (format!("the rules or `client_id` of the bridge {}", bridge.name), to_json(&rules).to_string())
-    });
     digests
         .into_iter()
         .map(|(name, value)| (name.to_owned(), value.to_string()))
-        .chain(bridges)
         .chain(listener_digests(server))
         .collect_btree()
 }

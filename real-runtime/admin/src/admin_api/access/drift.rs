@@ -37,7 +37,7 @@ fn differences(members: impl IntoIterator<Item = (NodeId, BTreeMap<String, Strin
     settings.into_iter().filter(|(_, groups)| groups.len() > 1).map(describe).collect()
 }
 
-fn node_list(nodes: &[NodeId]) -> String {
+pub(in crate::admin_api) fn node_list(nodes: &[NodeId]) -> String {
     let ids: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, ids.join(", "))
 }

@@ -1,9 +1,11 @@
 //! The parts of access administration that involve other members: calls on all of them, the
-//! deletion of removed users' sessions, the comparison of their files, and the sharing of their
-//! password caches.
+//! deletion of removed users' sessions, the comparison of their files, the polls for bridges, and
+//! the sharing of their password caches.
 
+pub(super) mod bridge_polls;
 pub(crate) mod calls;
-mod drift;
+pub(super) mod drift;
+pub(super) mod file_tables;
 pub(super) mod password_tags;
 mod sealed;
 pub(super) mod session_cleanup;
@@ -15,9 +17,13 @@ use tokio::task::spawn_local;
 /// Registers the member calls, and spawns the background tasks.
 pub(super) fn start(server: &Rc<Server>) {
     calls::register(server);
+    file_tables::register(server);
+    bridge_polls::register(server);
     spawn_local(session_cleanup::follow_password_file(server.clone()));
     spawn_local(session_cleanup::resume_purges(server.clone()));
     if server.config.cluster.is_some() {
         spawn_local(drift::watch(server.clone()));
+        spawn_local(file_tables::watch(server.clone()));
+        spawn_local(bridge_polls::run(server.clone()));
     }
 }

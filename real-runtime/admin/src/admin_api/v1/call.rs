@@ -3,7 +3,7 @@
 use crate::admin_api::cluster::Cluster;
 use crate::admin_api::state::Server;
 use quorate_common::admin_types::v1::Role;
-use quorate_common::config::{Config, ExtraOptions};
+use quorate_common::config::Config;
 use quorate_node::production::{ProductionNet, ProductionNode};
 use serde_json::{Map, Value};
 use std::cell::RefCell;
@@ -35,11 +35,6 @@ impl Call {
     /// The configuration with which the node started.
     pub(super) fn config(&self) -> &Config {
         &self.server.config
-    }
-
-    /// The further sections of that configuration.
-    pub(super) fn extra_options(&self) -> &ExtraOptions {
-        &self.server.extra
     }
 
     /// Adds the fields of the object `details` to the request's record in the audit log and the

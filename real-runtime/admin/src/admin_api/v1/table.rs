@@ -55,6 +55,13 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::DELETE, "/revocations", "Withdraw a revocation", handlers::access::revocations::remove),
         Route::new(Method::GET, "/limits", "List the limits that can change at run time", handlers::access::limits::list),
         Route::new(Method::PUT, "/limits", "Set or unset a limit for all nodes", handlers::access::limits::set),
+        Route::new(Method::GET, "/bridge", "Get the options of a bridge, without its credentials", handlers::access::definitions::show_bridge)
+            .admin_only(),
+        Route::new(Method::PUT, "/bridge", "Add or replace a bridge on all nodes", handlers::access::definitions::set_bridge),
+        Route::new(Method::DELETE, "/bridge", "Remove a bridge, and delete its session", handlers::access::definitions::remove_bridge),
+        Route::new(Method::GET, "/alerts/destinations", "List the destinations of alerts", handlers::access::definitions::list_destinations),
+        Route::new(Method::PUT, "/alerts/destination", "Add or replace a destination on all nodes", handlers::access::definitions::set_destination),
+        Route::new(Method::DELETE, "/alerts/destination", "Remove a replicated destination", handlers::access::definitions::remove_destination),
         Route::new(Method::POST, "/config/reload", "Make every member reload its files", handlers::access::reload::reload),
         Route::new(Method::GET, "/backup/settings", "Export users and rules for `quorate backup`", handlers::access::transfer::export)
             .admin_only(),

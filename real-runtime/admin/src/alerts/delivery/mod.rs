@@ -36,7 +36,7 @@ impl Notifier {
             spawn_local(self.clone().deliver_all());
         }
         if !queue.push(key(alert), alert.clone(), Instant::now()) {
-            let destination = self.destination.name();
+            let destination = &self.destination.name;
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
                 alert = alert.alert, "dropped an alert notification: the queue is full; check that `{destination}` is reachable"
@@ -55,6 +55,12 @@ impl Notifier {
         if was_queued { self.enqueued.notify_one() } else { self.notify(alert) }
     }
 
+    /// Gives up the undelivered notifications, because the destination is gone.
+    pub(super) fn discard_queue(&self) {
+        self.queue.replace(Queue::new());
+        self.enqueued.notify_one();
+    }
+
     async fn deliver_all(self: Rc<Self>) {
         loop {
             let Some(delivery) = self.queue.borrow().next() else { return };
@@ -70,14 +76,14 @@ impl Notifier {
 
     async fn attempt(&self, delivery: &Delivery<Alert>) {
         let sent = self.destination.send(&delivery.body).await;
-        let (mut queue, destination) = (self.queue.borrow_mut(), self.destination.name());
+        let (mut queue, destination) = (self.queue.borrow_mut(), &self.destination.name);
         let cause = match sent {
             Ok(()) => return queue.remove(delivery),
             Err(SendError::Permanent(cause)) => cause,
             Err(SendError::Temporary { cause, retry_after }) => {
                 if let Some(pause) = queue.retry(delivery, retry_after, Instant::now()) {
                     let again_in_s = pause.as_secs();
-                    if destination == "email" {
+                    if self.destination.is_email() {
                         tracing::warn!(
                             name: "email_fails", target: "alerts",
                             again_in_s, "cannot send an alert by e-mail: {cause}; retrying"
@@ -109,15 +115,18 @@ fn key(alert: &Alert) -> String {
 #[cfg(test)]
 mod tests {
     use super::{Alert, Destination, Notifier, Rc};
+    use crate::alerts::notification::Origin;
     use crate::alerts::webhook::tests::server;
     use quorate_common::config::Source;
+    use quorate_common::config::definitions::DestinationOptions;
     use std::path::Path;
     use std::time::Duration;
     use tokio::runtime::LocalRuntime;
 
     fn notifier(config: String) -> Rc<Notifier> {
         let (config, extra) = Source::from_text(Path::new("q.toml"), config).checked_all().expect("valid");
-        Notifier::new(Destination::all(&config, &extra).expect("usable").remove(0))
+        let options = DestinationOptions::in_file(&config, &extra).remove(0);
+        Notifier::new(Destination::new("test", &options, &Origin::new(&config)).expect("usable"))
     }
 
     fn alert(name: &str) -> Alert {

@@ -46,11 +46,6 @@ impl Webhook {
         Ok(Webhook { url, format })
     }
 
-    /// The option that holds the URL.
-    pub(super) fn option(&self) -> &'static str {
-        self.format.option()
-    }
-
     /// Makes one attempt to post `alert`. Blocks the thread.
     pub(super) fn send(&self, alert: &Alert, origin: &Origin) -> Result<(), SendError<String>> {
         let request = self.format.request(alert, origin, SystemTime::now());

@@ -5,6 +5,7 @@ pub mod access;
 pub mod balancing;
 pub mod bridges;
 pub mod clients;
+pub mod definitions;
 pub mod messages;
 pub mod monitoring;
 pub mod sessions;

@@ -1,6 +1,7 @@
 //! The `[[bridge]]` tables: connections to other brokers.
 
 use crate::address::{Address, Host};
+use crate::config::credentials::Credentials;
 use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use broker_core::TopicName;
@@ -19,7 +20,7 @@ section! {
     name = "bridge";
 
     /// Forwards messages to and from another MQTT broker (docs/guide/bridges.md). Repeat the table for each
-    /// bridge. Give all members of a cluster the same tables; one member at a time runs each bridge.
+    /// bridge. In a cluster, prefer `quorate bridges set`, which applies to all members.
     #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
     #[serde(default, deny_unknown_fields)]
     pub struct BridgeOptions {
@@ -104,6 +105,11 @@ section! {
         /// The remote broker's packet size limit, if it announces none. Larger messages are dropped.
         pub(crate) packet_bytes_max: u32 = PACKET_BYTES_MAX,
     }
+    other_fields {
+        /// The contents of the files, for a table that is not in a node's file. The paths are then placeholders.
+        #[serde(skip)]
+        pub stored: Option<Credentials> = None,
+    }
 }
 
 /// The value of `protocol`.
@@ -130,6 +136,12 @@ pub enum RuleOption {
 
 /// An invalid key of one table, with the problem and its remedy.
 type Problem = (&'static str, String);
+
+/// Whether `name` can name a bridge or an alert destination.
+pub fn is_valid_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
 
 /// Validates all tables, and converts them for the core.
 pub fn bridge_configs(tables: &[BridgeOptions], limits: &Limits) -> Result<Vec<BridgeConfig>, InvalidOption> {
@@ -174,8 +186,7 @@ impl BridgeOptions {
         let require = |is_valid: bool, key, problem: &str| {
             is_valid.then_some(()).ok_or_else(|| (key, problem.to_owned()))
         };
-        let is_name = (1..=NAME_BYTES_MAX).contains(&self.name.len())
-            && self.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+        let is_name = is_valid_name(&self.name);
         require(is_name, "name", "is missing or invalid; use 1 to 64 letters, digits, '-', '_' and '.'")?;
         require(
             earlier.iter().all(|other| other.name != self.name),

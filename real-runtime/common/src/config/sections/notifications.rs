@@ -1,6 +1,7 @@
 //! The `[webhooks]` and `[email]` sections: the destinations of alert notifications.
 
 use crate::address::Address;
+use crate::config::credentials::Credentials;
 use crate::config::invalid_option::{InvalidOption, invalid};
 use crate::config::schema::section;
 use crate::config::webhook_url::WebhookUrl;
@@ -76,6 +77,11 @@ section! {
         #[example = "[\"admin@lab.example\"]"]
         pub to: Vec<String>,
     }
+    other_fields {
+        /// The contents of the files, for a section that is not in a node's file. The paths are then placeholders.
+        #[serde(skip)]
+        pub stored: Option<Credentials>,
+    }
 }
 
 /// The value of `email.encryption`.
@@ -99,18 +105,21 @@ impl WebhookOptions {
             ("webhooks.ntfy", ntfy),
             ("webhooks.alertmanager", alertmanager),
         ] {
-            let Some(url) = url else { continue };
-            let url =
-                WebhookUrl::from_named_option(key, url).map_err(|error| invalid(key, error.to_string()))?;
-            let remedy = match key {
-                "webhooks.ntfy" if url.uri().path() == "/" => "the topic",
-                "webhooks.alertmanager" if !url.uri().path().ends_with("/api/v2/alerts") => "/api/v2/alerts",
-                _ => continue,
-            };
-            return Err(invalid(key, format!("`{key}` is incomplete; end the URL's path with {remedy}")));
+            url.as_ref().map_or(Ok(()), |url| check_webhook(key, url))?;
         }
         Ok(())
     }
+}
+
+/// Validates the `url` of the webhook option `key`.
+pub(in crate::config) fn check_webhook(key: &'static str, url: &str) -> Result<(), InvalidOption> {
+    let url = WebhookUrl::from_named_option(key, url).map_err(|error| invalid(key, error.to_string()))?;
+    let remedy = match key {
+        "webhooks.ntfy" if url.uri().path() == "/" => "the topic",
+        "webhooks.alertmanager" if !url.uri().path().ends_with("/api/v2/alerts") => "/api/v2/alerts",
+        _ => return Ok(()),
+    };
+    Err(invalid(key, format!("`{key}` is incomplete; end the URL's path with {remedy}")))
 }
 
 impl EmailOptions {

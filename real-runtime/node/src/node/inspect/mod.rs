@@ -6,6 +6,10 @@ mod trace_buffers;
 
 use super::Node;
 #[cfg(not(madsim))]
+use crate::access::definitions::{self, Effective};
+#[cfg(not(madsim))]
+use crate::observability::alert_routing::AlertRouting;
+#[cfg(not(madsim))]
 use crate::observability::alert_tracker::{AlertHost, AlertTracker};
 use crate::observability::log::{Line, recent};
 use crate::observability::node_metrics::NodeMetrics;
@@ -21,6 +25,8 @@ use quorate_common::admin_types::node::{
     Alert, Client, Events, Latencies, LogEvent, NodeStatus, Page, Report, SessionHome, SessionPart, Topics,
 };
 use quorate_common::admin_types::{Verbatim, to_json};
+#[cfg(not(madsim))]
+use quorate_common::config::definitions::DestinationOptions;
 use request::{ApiRequest, RequestError};
 use serde_json::Value;
 use std::path::PathBuf;
@@ -34,6 +40,8 @@ pub(super) struct InspectState {
     traces: Traces,
     #[cfg(not(madsim))]
     alerts: AlertTracker,
+    #[cfg(not(madsim))]
+    alert_routing: AlertRouting,
 }
 
 impl<S: Stream> Node<S> {
@@ -198,6 +206,14 @@ impl<S: Stream> AlertHost for Node<S> {
 
     fn alert_tracker(&mut self) -> &mut AlertTracker {
         &mut self.inspect_state.alerts
+    }
+
+    fn alert_routing(&mut self) -> &mut AlertRouting {
+        &mut self.inspect_state.alert_routing
+    }
+
+    fn alert_destinations(&self) -> Vec<Effective<DestinationOptions>> {
+        definitions::destinations(&self.inspect_state.alert_routing.file, &self.settings())
     }
 
     fn announce(&mut self, topic: &str, text: String) {

@@ -8,7 +8,7 @@ use super::crl::Revocations;
 use super::error::{InvalidCertificate, TlsConfigError};
 use super::pem::certificates;
 use rustls::RootCertStore;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::Arc;
@@ -34,9 +34,17 @@ impl TrustAnchors {
     /// Loads the CA certificates in the file at `path`, except those that are revoked or are no CA, and those
     /// that such a certificate has issued, directly or indirectly.
     pub(super) fn load(path: &Path, revocations: &Revocations) -> Result<Self, TlsConfigError> {
-        let certificates = certificates(path)?;
+        Self::new(&certificates(path)?, path, revocations)
+    }
+
+    /// Like [`Self::load`], for the `certificates` of the file at `path`.
+    pub(super) fn new(
+        certificates: &[CertificateDer<'_>],
+        path: &Path,
+        revocations: &Revocations,
+    ) -> Result<Self, TlsConfigError> {
         let mut trusted = Vec::new();
-        for der in &certificates {
+        for der in certificates {
             let unreadable =
                 |error: InvalidCertificate| TlsConfigError::UnusableCa(path.to_owned(), error.into());
             if !certificate::may_be_ca(der).map_err(unreadable)? {

@@ -4,7 +4,7 @@ use super::anchors::TrustAnchors;
 use super::crl::Revocations;
 use super::error::TlsConfigError;
 use super::handshake_errors::describe_certificate_error;
-use super::pem::{certificates, certified_key, private_key};
+use super::pem::{self, certified_key};
 use super::{certificate, connect, provider, trust, version_1};
 use crate::transport::Stream;
 use quorate_common::address::Address;
@@ -26,12 +26,21 @@ use tokio_rustls::{TlsConnector, client};
 /// # Errors
 /// If a file is unusable.
 pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConfigError> {
+    let certificates = |path| match &options.stored {
+        Some(stored) => pem::parse_certificates(stored.file(path), path),
+        None => pem::certificates(path),
+    };
+    let private_key = |path| match &options.stored {
+        Some(stored) => pem::parse_private_key(stored.file(path), path),
+        None => pem::private_key(path),
+    };
     let builder = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
         .map_err(TlsConfigError::setup)?;
     let builder = match &options.ca {
         Some(path) => {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(PrivateCaVerifier::new(path)?))
+            let verifier = PrivateCaVerifier::new(certificates(path)?, path)?;
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
         None => {
             let mut roots = RootCertStore::empty();
@@ -89,13 +98,9 @@ struct PrivateCaVerifier {
 }
 
 impl PrivateCaVerifier {
-    fn new(ca: &Path) -> Result<Self, TlsConfigError> {
-        let roots = TrustAnchors::load(ca, &Revocations::default())?.roots;
-        Ok(PrivateCaVerifier {
-            roots,
-            pinned: certificates(ca)?,
-            algorithms: provider().signature_verification_algorithms,
-        })
+    fn new(pinned: Vec<CertificateDer<'static>>, ca: &Path) -> Result<Self, TlsConfigError> {
+        let roots = TrustAnchors::new(&pinned, ca, &Revocations::default())?.roots;
+        Ok(PrivateCaVerifier { roots, pinned, algorithms: provider().signature_verification_algorithms })
     }
 }
 

@@ -35,7 +35,14 @@ pub(super) fn certified_key(
 }
 
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
-    let text = pem(path)?;
+    parse_certificates(&pem(path)?, path)
+}
+
+/// Parses the `text` of the file at `path`.
+pub(super) fn parse_certificates(
+    text: &str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsConfigError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),
@@ -53,6 +60,11 @@ pub(super) fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsConf
             %file, "the private key file is world-readable; restrict it with `chmod 600`"
         );
     }
+    parse_private_key(&text, path)
+}
+
+/// Parses the `text` of the file at `path`.
+pub(super) fn parse_private_key(text: &str, path: &Path) -> Result<PrivateKeyDer<'static>, TlsConfigError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         if text.contains("ENCRYPTED") {
             TlsConfigError::EncryptedKey(path.to_owned())

@@ -5,5 +5,5 @@ pub(in crate::commands) mod bans;
 pub(in crate::commands) mod limits;
 pub(in crate::commands) mod reload;
 pub(in crate::commands) mod revocations;
-mod shared;
+pub(super) mod shared;
 pub(in crate::commands) mod users;

@@ -10,27 +10,35 @@ use quorate_common::escape::plain;
 use serde::Serialize;
 
 /// A command with subcommands, the connection options and `--json`.
-pub(super) fn group(name: &'static str, about: &'static str) -> Command {
+pub(in crate::commands::admin) fn group(name: &'static str, about: &'static str) -> Command {
     Command::new(name).about(about).subcommand_required(true).args(connection_args()).arg(json_arg())
 }
 
 /// A required positional argument.
-pub(super) fn positional(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub(in crate::commands::admin) fn positional(
+    name: &'static str,
+    value_name: &'static str,
+    help: &'static str,
+) -> Arg {
     Arg::new(name).value_name(value_name).required(true).help(help)
 }
 
 /// A `--name VALUE` option.
-pub(super) fn option(name: &'static str, value_name: &'static str, help: &'static str) -> Arg {
+pub(in crate::commands::admin) fn option(
+    name: &'static str,
+    value_name: &'static str,
+    help: &'static str,
+) -> Arg {
     Arg::new(name).long(name).value_name(value_name).help(help)
 }
 
 /// The API's name for a variant of an enum.
-pub(super) fn name_of(variant: impl Serialize) -> String {
+pub(in crate::commands::admin) fn name_of(variant: impl Serialize) -> String {
     to_json(&variant).as_str().unwrap_or_default().to_owned()
 }
 
 /// Prints `summary` and the warnings of a change.
-pub(super) fn print_change(
+pub(in crate::commands::admin) fn print_change(
     matches: &ArgMatches,
     changed: &SettingsChanged,
     summary: &str,
@@ -39,7 +47,7 @@ pub(super) fn print_change(
 }
 
 /// One line for each warning.
-pub(super) fn notes(warnings: &[impl AsRef<str>]) -> String {
+pub(in crate::commands::admin) fn notes(warnings: &[impl AsRef<str>]) -> String {
     let lines: Vec<String> = warnings.iter().map(|text| format!("note: {}", plain(text.as_ref()))).collect();
     lines.join("\n")
 }

@@ -1,6 +1,7 @@
-//! `quorate bridges`: shows the state and backlog of each bridge.
+//! `quorate bridges`: shows the state and backlog of each bridge. Its subcommands define bridges.
 
 use crate::commands::admin::api::{Api, connection_args};
+use crate::commands::admin::definitions;
 use crate::commands::admin::render::{json_arg, print_result, table};
 use clap::{ArgMatches, Command};
 use quorate_common::admin_types::v1::bridges::Bridge;
@@ -9,13 +10,24 @@ use quorate_common::error::Failure;
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {
     Command::new("bridges")
-        .about("Show the state and backlog of each bridge")
+        .about("Show the state and backlog of each bridge, or set and remove bridges")
         .args(connection_args())
         .arg(json_arg())
+        .subcommands(definitions::bridges::commands())
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
+    match matches.subcommand() {
+        Some(("set", matches)) => definitions::bridges::set(matches),
+        Some(("show", matches)) => definitions::bridges::show(matches),
+        Some(("remove", matches)) => definitions::bridges::remove(matches),
+        Some((action, _)) => unreachable!("`bridges {action}` is defined but not dispatched"),
+        None => list(matches),
+    }
+}
+
+fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let row = |bridge: &Bridge| {
         [

@@ -1,8 +1,10 @@
-//! The routes for users, access rules, bans, revoked certificates, limits and reloads.
+//! The routes for users, access rules, bans, revoked certificates, limits, reloads, and the definitions
+//! of bridges and alert destinations.
 
 pub(in crate::admin_api::v1) mod acl;
 pub(in crate::admin_api::v1) mod bans;
 mod commit;
+pub(in crate::admin_api::v1) mod definitions;
 pub(in crate::admin_api::v1) mod limits;
 pub(in crate::admin_api::v1) mod reload;
 pub(in crate::admin_api::v1) mod revocations;

@@ -1,0 +1,62 @@
+//! Polls the members for the election of each bridge's runner.
+
+use crate::admin_api::state::Server;
+use broker_core::internal::bridge::MemberReport;
+use quorate_node::node::Node;
+use quorate_node::node::member_calls::{MemberCall, UNKNOWN_CALL};
+use serde::{Deserialize, Serialize};
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// The pause between two polls, and the time limit for a response.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Asks for a member's report on each of these bridges.
+#[derive(Serialize, Deserialize)]
+struct ReportBridges(Vec<String>);
+
+/// Returns once a member's replicas show that its bridges queue their messages, or after a few seconds.
+#[derive(Serialize, Deserialize)]
+pub(in crate::admin_api) struct AwaitBridgeSubscriptions;
+
+impl MemberCall for ReportBridges {
+    const NAME: &'static str = "report_bridges";
+    type Response = Vec<MemberReport>;
+}
+
+impl MemberCall for AwaitBridgeSubscriptions {
+    const NAME: &'static str = "await_bridge_subscriptions";
+    type Response = ();
+}
+
+pub(super) fn register(server: &Server) {
+    let calls = server.cluster.node().borrow().member_calls();
+    let node = server.cluster.node().clone();
+    calls.register(async move |ReportBridges(names)| Ok(node.borrow_mut().report_bridges(&names)));
+    let node = server.cluster.node().clone();
+    calls.register(async move |AwaitBridgeSubscriptions| {
+        Node::await_bridge_subscriptions(&node).await;
+        Ok(())
+    });
+}
+
+/// Polls while this node has a bridge.
+pub(super) async fn run(server: Rc<Server>) {
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let request = ReportBridges(server.cluster.node().borrow().bridge_names());
+        if request.0.is_empty() {
+            continue;
+        }
+        let responses = server.cluster.call_all_within(&request, POLL_INTERVAL).await;
+        for (index, name) in request.0.iter().enumerate() {
+            let reports = responses.iter().filter_map(|(node, response)| match response {
+                Ok(reports) => Some((*node, reports.get(index)?.clone())),
+                // An older version would never answer, so it must not keep this node standing by.
+                Err(error) => error.contains(UNKNOWN_CALL).then(|| (*node, MemberReport::default())),
+            });
+            server.cluster.node().borrow_mut().on_bridge_poll(name, reports.collect());
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Keeps one notifier for each destination, while the destinations change.
+
+use super::delivery::Notifier;
+use super::destination::Destination;
+use super::notification::Origin;
+use super::relay::Relay;
+use broker_core::ids::NodeId;
+use quorate_common::admin_types::node::Alert;
+use quorate_common::admin_types::v1::access::SettingSource;
+use quorate_common::config::definitions::DestinationOptions;
+use quorate_common::escape::plain;
+use quorate_node::access::definitions::Effective;
+use quorate_node::observability::alert_routing::MemberAlerts;
+use std::rc::Rc;
+
+pub(super) struct Notifiers {
+    origin: Origin,
+    entries: Vec<Entry>,
+}
+
+struct Entry {
+    destination: Effective<DestinationOptions>,
+    /// `None` if the destination is unusable.
+    notifier: Option<Rc<Notifier>>,
+    relay: Relay,
+}
+
+impl Notifiers {
+    pub(super) fn new(origin: Origin) -> Self {
+        Notifiers { origin, entries: Vec::new() }
+    }
+
+    /// Applies the current `destinations`. A new or changed one is notified of the `active` alerts, and a
+    /// former one gets no further attempts. An unusable one is set up again in each call.
+    pub(super) fn update(&mut self, destinations: Vec<Effective<DestinationOptions>>, active: &[Alert]) {
+        let mut former = std::mem::take(&mut self.entries);
+        for destination in destinations {
+            let Effective { name, options, .. } = &destination;
+            let is_same =
+                |old: &mut Entry| (&old.destination.name, &old.destination.options) == (name, options);
+            let (notifier, relay) = match former.extract_if(.., is_same).next() {
+                Some(Entry { notifier: Some(notifier), relay, .. }) => (Some(notifier), relay),
+                old => {
+                    let notifier = self.open(&destination);
+                    match &notifier {
+                        Ok(notifier) => active.iter().for_each(|alert| notifier.notify(alert)),
+                        Err(why) if old.is_none() => tracing::error!(
+                            name: "destination_unusable", target: "alerts",
+                            destination = %plain(name), "this node cannot use an alert destination: {}", plain(why)
+                        ),
+                        Err(_) => {}
+                    }
+                    (notifier.ok(), Relay::default())
+                }
+            };
+            self.entries.push(Entry { destination, notifier, relay });
+        }
+        former.iter().filter_map(|old| old.notifier.as_ref()).for_each(|notifier| notifier.discard_queue());
+    }
+
+    fn open(
+        &self,
+        Effective { name, options, .. }: &Effective<DestinationOptions>,
+    ) -> Result<Rc<Notifier>, String> {
+        let destination = Destination::new(name, options.as_ref()?, &self.origin);
+        destination.map(Notifier::new).map_err(|error| error.to_string())
+    }
+
+    /// The names of the usable destinations.
+    pub(super) fn names(&self) -> impl Iterator<Item = String> {
+        self.entries
+            .iter()
+            .filter(|entry| entry.notifier.is_some())
+            .map(|entry| entry.destination.name.clone())
+    }
+
+    pub(super) fn notify(&self, alert: &Alert) {
+        self.entries
+            .iter()
+            .filter_map(|entry| entry.notifier.as_ref())
+            .for_each(|notifier| notifier.notify(alert));
+    }
+
+    /// Relays the alerts of those `members` that lack a destination of this node's file.
+    pub(super) fn relay(&mut self, own: NodeId, members: &[(NodeId, Option<MemberAlerts>)]) {
+        for Entry { destination, notifier, relay } in &mut self.entries {
+            let Some(notifier) = notifier else { continue };
+            if destination.source == SettingSource::File || !relay.is_empty() {
+                relay.update(own, &destination.name, members).iter().for_each(|alert| notifier.notify(alert));
+            }
+        }
+    }
+
+    /// Resends the `active` alerts and the relayed ones to the destinations that would let them expire.
+    pub(super) fn refresh(&self, active: &[Alert]) {
+        for Entry { notifier, relay, .. } in &self.entries {
+            let Some(notifier) = notifier else { continue };
+            active.iter().chain(relay.active()).for_each(|alert| notifier.refresh(alert));
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Sends the alerts of members whose files lack a destination. Among the responding members that have the
+//! destination, the one with the lowest ID does so.
+
+use broker_core::ids::NodeId;
+use quorate_common::admin_types::node::{Alert, AlertState};
+use quorate_node::observability::alert_routing::MemberAlerts;
+
+/// The active alerts that this node has relayed to one destination, each with its reporter.
+#[derive(Default)]
+pub(super) struct Relay(Vec<(NodeId, Alert)>);
+
+impl Relay {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn active(&self) -> impl Iterator<Item = &Alert> {
+        self.0.iter().map(|(_, alert)| alert)
+    }
+
+    /// Takes the latest poll of the `members`, and returns the notifications for `destination`.
+    pub(super) fn update(
+        &mut self,
+        own: NodeId,
+        destination: &str,
+        members: &[(NodeId, Option<MemberAlerts>)],
+    ) -> Vec<Alert> {
+        let responding = || members.iter().filter_map(|(node, member)| Some((*node, member.as_ref()?)));
+        let first = responding().find(|(_, member)| member.destinations.contains(destination));
+        let (mut former, mut changes) = (std::mem::take(&mut self.0), Vec::new());
+        for (node, member) in responding() {
+            for alert in &member.reported {
+                let is_same = |other: &Alert| (&other.alert, &other.about) == (&alert.alert, &alert.about);
+                let was_relayed = former.extract_if(.., |(_, other)| is_same(other)).count() > 0;
+                if member.destinations.contains(destination) || self.active().any(is_same) {
+                    continue;
+                }
+                if was_relayed || first.is_some_and(|(first, _)| first == own) {
+                    changes.extend((!was_relayed).then(|| alert.clone()));
+                    self.0.push((node, alert.clone()));
+                }
+            }
+        }
+        for (reporter, alert) in former {
+            if members.iter().any(|(node, member)| *node == reporter && member.is_none()) {
+                self.0.push((reporter, alert));
+            } else {
+                let text = format!("resolved: {}", alert.text);
+                changes.push(Alert { state: AlertState::Resolved, text, ..alert });
+            }
+        }
+        changes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Alert, AlertState, MemberAlerts, NodeId, Relay};
+
+    #[test]
+    fn one_member_relays_an_alert_until_its_reporter_resolves_it_or_has_the_destination() {
+        let mut relays = [Relay::default(), Relay::default()];
+        // Node 1 lacks the destination. Each member is down, or reports the alert, or does not.
+        let mut poll = |reports: [Option<bool>; 3]| {
+            let member = |(node, reports): (u32, Option<bool>)| {
+                let destinations = (node > 1).then(|| "email".to_owned()).into_iter().collect();
+                let reported = |reports: bool| reports.then(Alert::default).into_iter().collect();
+                (
+                    NodeId(node),
+                    reports.map(|reports| MemberAlerts { destinations, reported: reported(reports) }),
+                )
+            };
+            let members: Vec<_> = (1..).zip(reports).map(member).collect();
+            assert!(relays[1].update(NodeId(3), "email", &members).is_empty(), "node 2 is the relay");
+            relays[0].update(NodeId(2), "email", &members).iter().map(|alert| alert.state).collect::<Vec<_>>()
+        };
+        let (yes, no) = (Some(true), Some(false));
+        assert_eq!(poll([no, no, yes]), []);
+        assert_eq!(poll([yes, no, no]), [AlertState::Active]);
+        assert_eq!([poll([yes, no, no]), poll([None, no, no])], [[], []]);
+        assert_eq!(poll([no, no, no]), [AlertState::Resolved]);
+        assert_eq!(poll([yes, no, no]), [AlertState::Active]);
+        assert_eq!([poll([None, yes, no]), poll([no, no, no])], [[], []], "node 2 resolves it as its own");
+    }
+}

@@ -1,0 +1,43 @@
+//! Builds the options of a table from a file and from flags.
+
+use clap::{Arg, ArgMatches};
+use quorate_common::config::definitions::OptionMap;
+use quorate_common::config::{Config, ExtraOptions, Source};
+use quorate_common::error::Failure;
+use serde_json::Value;
+use std::path::{Path, PathBuf};
+
+/// The `--from-file FILE` option.
+pub(super) fn from_file_arg(help: &'static str) -> Arg {
+    Arg::new("from-file")
+        .long("from-file")
+        .value_name("FILE")
+        .value_parser(clap::value_parser!(PathBuf))
+        .help(help)
+}
+
+/// The file that has the table: that of `--from-file`, or else that of `--config`, unless the flags
+/// `are_complete`.
+pub(super) fn source_path(matches: &ArgMatches, are_complete: bool) -> Option<&Path> {
+    let config = matches.get_one::<PathBuf>("config").filter(|_| !are_complete);
+    matches.get_one::<PathBuf>("from-file").or(config).map(PathBuf::as_path)
+}
+
+pub(super) fn read_source(path: &Path) -> Result<(Config, ExtraOptions), Failure> {
+    Source::read(path)?.parse_all()
+}
+
+/// Sets the options of those `flags` that are given. A flag is named like its option, with hyphens.
+pub(super) fn apply_flags(options: &mut OptionMap, matches: &ArgMatches, flags: &[&str]) {
+    for flag in flags {
+        options.extend(
+            matches.get_one::<String>(flag).map(|value| (flag.replace('-', "_"), value.clone().into())),
+        );
+    }
+}
+
+/// Sets the list `option` to the values of the repeatable `flag`, if it is given.
+pub(super) fn apply_list(options: &mut OptionMap, matches: &ArgMatches, flag: &str, option: &str) {
+    let values = matches.get_many::<String>(flag).map(|values| values.cloned().collect::<Value>());
+    options.extend(values.map(|values| (option.to_owned(), values)));
+}
