@@ -1,6 +1,7 @@
 //! `quorate join`: creates the directory of a new member, adds the member to the cluster, and runs
 //! it.
 
+mod current_members;
 mod in_place;
 
 use crate::commands::args::{flag, value};
@@ -18,7 +19,7 @@ use broker_core::ids::NodeId;
 use broker_core::internal::base::collect::CollectBTree as _;
 use broker_core::membership::{Change, Directory, Member};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use quorate_common::address::Host;
+use quorate_common::address::{Address, Host};
 use quorate_common::config::{Config, Source};
 use quorate_common::error::Failure;
 use quorate_common::secret::Secret;
@@ -78,6 +79,14 @@ pub(super) fn command() -> Command {
                 .help("Replace this member, for example after a disk failure"),
         )
         .arg(
+            Arg::new("via")
+                .long("via")
+                .value_name("HOST")
+                .value_parser(value_parser!(Host))
+                .conflicts_with("config")
+                .help("A member's host, if no member runs at a founder's address"),
+        )
+        .arg(
             Arg::new("config")
                 .long("config")
                 .value_name("FILE")
@@ -102,7 +111,7 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
         };
     }
     let args = JoinArgs { token: value(matches, "token"), folder: value(matches, "folder") };
-    run_replacing(matches.get_one::<u32>("replace").copied(), &args)
+    run_replacing(matches.get_one::<u32>("replace").copied(), matches.get_one("via"), &args)
 }
 
 /// Joins the cluster, and then serves until shutdown.
@@ -111,11 +120,11 @@ pub(super) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
 /// If the token is invalid or expired, no member responds, the directory already contains a node,
 /// the cluster already has a member at this address, or the node cannot start.
 pub fn run(args: &JoinArgs) -> Result<(), Failure> {
-    run_replacing(None, args)
+    run_replacing(None, None, args)
 }
 
-/// Like [`run`], but the new member replaces the member `old`, if given.
-fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
+/// Like [`run`], but the new member replaces the member `old`, and first contacts the host `via`, if given.
+fn run_replacing(old: Option<u32>, via: Option<&Host>, args: &JoinArgs) -> Result<(), Failure> {
     let text = match args.token.as_str() {
         "-" => io::read_to_string(io::stdin().lock())
             .map_err(|error| Failure::run(format!("cannot read the token from standard input: {error}")))?,
@@ -141,7 +150,7 @@ fn run_replacing(old: Option<u32>, args: &JoinArgs) -> Result<(), Failure> {
         write(file, text)?;
     }
     let runtime = runtime::current_thread()?;
-    let node = join_cluster(&runtime, &token, &host, old.map(NodeId));
+    let node = join_cluster(&runtime, &token, &host, old.map(NodeId), via);
     // Do not wait for a DNS lookup that may still be running.
     runtime.shutdown_background();
     let node = node?;
@@ -184,13 +193,21 @@ fn join_cluster(
     token: &Token,
     host: &Host,
     old: Option<NodeId>,
+    via: Option<&Host>,
 ) -> Result<NodeId, Failure> {
     let tasks = LocalSet::new();
     // The real node ID is not known yet, but the configuration needs one. This placeholder is never
     // sent to a member.
     let provisional = token.members.iter().map(|(node, _)| *node).max().unwrap_or(0).saturating_add(1);
     let config = checked(template(token, host, provisional, ""))?;
-    let (bundle, settings) = tasks.block_on(runtime, fetch_bundle(token, &config))?;
+    let founders = token.members.iter().map(|(_, address)| address.clone());
+    let contacts: Vec<Address> =
+        via.map(|via| via.at(token.ports.members)).into_iter().chain(founders).collect();
+    let (bundle, settings) = tasks.block_on(runtime, fetch_bundle(token, &contacts, &config))?;
+    let config = checked(write_files(token, host, provisional, &bundle, &settings)?)?;
+    let members = tasks.block_on(runtime, current_members::fetch(token, &contacts, &config))?;
+    let provisional = members.iter().map(|(node, _)| node.saturating_add(1)).fold(provisional, u32::max);
+    let token = &Token { members, ..token.clone() };
     let configure = |node: u32| write_files(token, host, node, &bundle, &settings);
     let mut client = client_from_config(&checked(configure(provisional)?)?, Path::new(CONFIG_FILE))?;
     let directory = tasks.block_on(runtime, client.directory())?;
@@ -309,17 +326,21 @@ fn checked(text: String) -> Result<Config, Failure> {
 
 /// Fetches the cluster's secrets and settings from a member, authenticating with the token. During
 /// a rolling upgrade, prefers a member that sends its complete settings.
-async fn fetch_bundle(token: &Token, config: &Config) -> Result<(JoinBundle, Settings), Failure> {
+async fn fetch_bundle(
+    token: &Token,
+    contacts: &[Address],
+    config: &Config,
+) -> Result<(JoinBundle, Settings), Failure> {
     let net = SecureNet::new(TokioNet, Keys::load(config)?);
     let secret = Secret::from_bytes(token.key.clone());
     let identity =
         Identity { cluster: token.cluster.clone(), node: INVITED, life: token.expires_at_s, secret };
     let (mut errors, mut partial) = (Vec::new(), None);
-    for (node, address) in &token.members {
+    for address in contacts {
         let resolved = match net.look_up(address).await {
             Ok(resolved) => resolved,
             Err(error) => {
-                errors.push(format!("node {node} at {address}: {error}"));
+                errors.push(format!("{address}: {error}"));
                 continue;
             }
         };
@@ -331,20 +352,20 @@ async fn fetch_bundle(token: &Token, config: &Config) -> Result<(JoinBundle, Set
                         Ok(settings) if settings.is_partial => partial = partial.or(Some((bundle, settings))),
                         Ok(settings) => return Ok((bundle, settings)),
                         Err(why) => {
-                            errors.push(format!("node {node} at {address}: {why}"));
+                            errors.push(format!("{address}: {why}"));
                         }
                     }
                 }
-                Ok(_) => errors.push(format!(
-                    "node {node} at {address}: the member did not send a join bundle; see its log"
-                )),
-                Err(why) => errors.push(format!("node {node} at {address}: {why}")),
+                Ok(_) => {
+                    errors.push(format!("{address}: the member did not send a join bundle; see its log"))
+                }
+                Err(why) => errors.push(format!("{address}: {why}")),
             }
         }
     }
     partial.ok_or_else(|| {
         Failure::run(format!(
-            "no member accepted the invitation ({}); fix the cause and try again",
+            "no member accepted the invitation ({}); fix the cause and try again, or name a member with --via",
             errors.join("; ")
         ))
     })

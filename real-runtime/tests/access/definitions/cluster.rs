@@ -36,7 +36,7 @@ fn start(lab: &Lab, nodes: &[usize]) -> BTreeMap<usize, Running> {
 #[test]
 fn definitions_reach_all_members_once_the_cluster_has_raised_its_level() {
     let (lab, webhook) = (Lab::new(), Webhook::start());
-    let mut central = Central::start(&lab, "");
+    let central = Central::start(&lab, "");
     let bridge = format!("bridges set central --address {} --out lab/# --config 1.toml", central.address);
     let destination = format!("alerts destinations set chat --webhook {} --config 1.toml", webhook.url);
     configure(&lab, &[""; 3]);
@@ -69,7 +69,7 @@ fn members_with_different_files_lose_no_message_and_no_alert() {
         return;
     }
     let (lab, webhook) = (Lab::new(), Webhook::start());
-    let mut central = Central::start(&lab, "");
+    let central = Central::start(&lab, "");
     let (wide, hook) = (table(&central, "lab/#"), format!("[alerts]\nwebhook = '{}'\n", webhook.url));
     let narrow = table(&central, "lab/b");
     configure(&lab, &["", &wide, &hook]);
@@ -96,7 +96,7 @@ fn a_member_without_a_replica_runs_the_bridge_of_its_file() {
         return;
     }
     let lab = Lab::new();
-    let mut central = Central::start(&lab, "");
+    let central = Central::start(&lab, "");
     configure(&lab, &["replicas = 1\n"; 2]);
     let _nodes = start(&lab, &[1, 2]);
     // Only one of the two nodes has the session's shard.
@@ -127,7 +127,7 @@ fn replace_all_founders(uses_files: bool) {
     }
     let (lab, webhook) = (Lab::new(), Webhook::start());
     lab.with_password("passwd --stdin passwords north", "SECRET");
-    let mut central = Central::start(&lab, "password_file = 'passwords'\nallow_anonymous = true");
+    let central = Central::start(&lab, "password_file = 'passwords'\nallow_anonymous = true");
     let login = format!("user = 'north'\npassword_file = '{}'", lab.0.path().join("input").display());
     let tables = format!("{}{login}\n[alerts]\nwebhook = '{}'\n", table(&central, "lab/#"), webhook.url);
     let pid = std::process::id();
@@ -155,8 +155,10 @@ fn replace_all_founders(uses_files: bool) {
 
     for (old, new) in [(1, 4), (2, 5), (3, 6)] {
         nodes.remove(&old).expect("a founder").kill();
-        let token = lab.succeed(&format!("invite lab {}", host(old)));
-        let join = format!("join --folder lab/node-{new} --replace {old} {}", token.trim());
+        // One run reuses the founders' addresses. In the other, none is left for the last join.
+        let token = lab.succeed(&format!("invite lab {}", host(if uses_files { old } else { new })));
+        let via = if uses_files || old < 3 { String::new() } else { format!(" --via {}", host(4)) };
+        let join = format!("join --folder lab/node-{new} --replace {old} {}{via}", token.trim());
         nodes.entry(new).or_insert(Running::start(&mut lab.command(&join))).line("cluster ready");
         eventually(|| {
             let members = lab.run(&format!("members --config {}", config(new))).stdout;

@@ -62,25 +62,24 @@ impl Webhook {
 struct Central {
     _node: Running,
     address: SocketAddr,
-    subscriber: Client,
 }
 
 impl Central {
     fn start(lab: &Lab, more: &str) -> Self {
         lab.write("0.toml", &format!("listen = ['127.0.0.1:0']\ndata = 'data-0'\n{more}"));
         let (_node, address) = lab.serve(0);
-        let mut subscriber = Client::connect(address, "database", false, None).0;
-        subscriber.subscribe("lab/#");
-        Central { _node, address, subscriber }
+        Client::connect(address, "database", false, None).0.subscribe("lab/#");
+        Central { _node, address }
     }
 
     /// Waits for `payload` on `lab/a`. Earlier messages may be repeated before it.
-    fn await_message(&mut self, payload: &str) {
-        while self.subscriber.message("lab/a") != payload {}
+    fn await_message(&self, payload: &str) {
+        let mut subscriber = Client::connect(self.address, "database", false, None).0;
+        while subscriber.message("lab/a") != payload {}
     }
 
     /// Publishes at the node with the file `config`, and waits for the message.
-    fn expect_forwarding(&mut self, lab: &Lab, config: &str, payload: &str) {
+    fn expect_forwarding(&self, lab: &Lab, config: &str, payload: &str) {
         eventually(|| {
             lab.run(&format!("publish lab/a {payload} --qos 1 --config {config}")).status.success()
         });

@@ -15,7 +15,7 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
     let (lab, webhook, tls) = (Lab::new(), Webhook::start(), free_address());
     lab.succeed("certs certs central,127.0.0.1 north");
     lab.with_password("passwd --stdin passwords north", "SECRET");
-    let mut central = Central::start(
+    let central = Central::start(
         &lab,
         &format!(
             "password_file = 'passwords'\nallow_anonymous = true\n[tls]\nlisten = ['{tls}']\n\
@@ -92,7 +92,7 @@ fn definitions_need_no_files_survive_a_restore_and_show_no_credentials() {
 #[test]
 fn tables_reload_and_move_into_the_settings() {
     let (lab, webhook) = (Lab::new(), Webhook::start());
-    let mut central = Central::start(&lab, "");
+    let central = Central::start(&lab, "");
     let table = |address| format!("[[bridge]]\nname = 'central'\naddress = '{address}'\nout = ['lab/#']\n");
     let (offline, online) = (table(free_address()), table(central.address));
     let hook = format!("[alerts]\nwebhook = '{}'\n", webhook.url);
