@@ -140,7 +140,9 @@ fn replace_all_founders(uses_files: bool) {
         let replace = |text: String, (usual, port): &(_, _)| {
             text.replace(&format!(":{usual}\""), &format!(":{port}\""))
         };
-        let text = ports.iter().fold(lab.read(&config(node)), replace);
+        // A replacement moves one replica a second.
+        let text = lab.read(&config(node)).replace("[cluster]\n", "[cluster]\nshards = 2\n");
+        let text = ports.iter().fold(text, replace);
         lab.write(&config(node), &(text + if uses_files { &tables } else { "" }));
     }
     let mut nodes: BTreeMap<usize, Running> = (1..=3).map(|node| (node, serve(node))).collect();
