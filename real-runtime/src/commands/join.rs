@@ -357,7 +357,7 @@ async fn fetch_bundle(
                     }
                 }
                 Ok(_) => {
-                    errors.push(format!("{address}: the member did not send a join bundle; see its log"))
+                    errors.push(format!("{address}: the member did not send a join bundle; see its log"));
                 }
                 Err(why) => errors.push(format!("{address}: {why}")),
             }
