@@ -1,6 +1,7 @@
 //! A bridge against a scripted remote broker. The simulator covers bridges between two sites.
 
 mod blocked;
+mod reconfigure;
 mod retained;
 mod state;
 

@@ -39,7 +39,7 @@ impl Notifier {
             let Some(dropped) = queue.push(key(alert, recipient), alert.clone(), Instant::now()) else {
                 continue;
             };
-            let destination = self.destination.name();
+            let destination = &self.destination.name;
             tracing::error!(
                 name: "alert_not_posted", target: "alerts",
                 alert = dropped.body.alert, recipient = dropped.key.recipient,
@@ -59,6 +59,12 @@ impl Notifier {
         if was_queued { self.enqueued.notify_one() } else { self.notify(alert) }
     }
 
+    /// Gives up the undelivered notifications, because the destination is gone.
+    pub(super) fn discard_queue(&self) {
+        self.queue.replace(Queue::new());
+        self.enqueued.notify_one();
+    }
+
     async fn deliver_all(self: Rc<Self>) {
         loop {
             let Some(delivery) = self.queue.borrow().next() else { return };
@@ -74,14 +80,14 @@ impl Notifier {
 
     async fn attempt(&self, delivery: &Delivery<Alert>) {
         let sent = self.destination.send(&delivery.body, delivery.key.recipient.clone()).await;
-        let (mut queue, destination) = (self.queue.borrow_mut(), self.destination.name());
+        let (mut queue, destination) = (self.queue.borrow_mut(), &self.destination.name);
         let cause = match sent {
             Ok(()) => return queue.remove(delivery),
             Err(SendError::Permanent(cause)) => cause,
             Err(SendError::Temporary { cause, retry_after }) => {
                 if let Some(pause) = queue.retry(delivery, retry_after, Instant::now()) {
                     let again_in_s = pause.as_secs();
-                    if destination == "email" {
+                    if self.destination.is_email() {
                         tracing::warn!(
                             name: "email_fails", target: "alerts",
                             again_in_s, "cannot send an alert by e-mail: {cause}; retrying"
@@ -112,9 +118,11 @@ fn key(alert: &Alert, recipient: Option<String>) -> Key {
 #[cfg(test)]
 mod tests {
     use super::{Alert, Destination, Notifier, Rc};
+    use crate::alerts::notification::Origin;
     use crate::alerts::webhook::tests::server;
     use quorate_common::admin_types::node::AlertState;
     use quorate_common::config::Source;
+    use quorate_common::config::definitions::DestinationOptions;
     use std::io::{BufRead as _, BufReader, Write as _};
     use std::net::{SocketAddr, TcpListener};
     use std::path::Path;
@@ -125,7 +133,8 @@ mod tests {
 
     fn notifier(config: String) -> Rc<Notifier> {
         let (config, extra) = Source::from_text(Path::new("q.toml"), config).checked_all().expect("valid");
-        Notifier::new(Destination::all(&config, &extra).expect("usable").remove(0))
+        let options = DestinationOptions::in_file(&config, &extra).remove(0);
+        Notifier::new(Destination::new("test", &options, &Origin::new(&config)).expect("usable"))
     }
 
     fn alert(name: &str) -> Alert {

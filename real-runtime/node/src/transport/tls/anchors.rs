@@ -36,9 +36,17 @@ impl TrustAnchors {
     /// Loads the CA certificates in the file at `path`, except those that are revoked or are no CA, and those
     /// that such a certificate has issued, directly or indirectly.
     pub(super) fn load(path: &Path, revocations: &Revocations) -> Result<Self, TlsConfigError> {
-        let certificates = pem::certificates(path)?;
+        Self::new(&pem::certificates(path)?, path, revocations)
+    }
+
+    /// Like [`Self::load`], for the `certificates` of the file at `path`.
+    pub(super) fn new(
+        certificates: &[CertificateDer<'static>],
+        path: &Path,
+        revocations: &Revocations,
+    ) -> Result<Self, TlsConfigError> {
         let mut trusted = Vec::new();
-        for der in &certificates {
+        for der in certificates {
             let unreadable =
                 |error: InvalidCertificate| TlsConfigError::UnusableCa(path.to_owned(), error.into());
             if !certificate::may_be_ca(der).map_err(unreadable)? {

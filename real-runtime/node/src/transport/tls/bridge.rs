@@ -2,7 +2,7 @@
 
 use super::error::TlsConfigError;
 use super::handshake_errors::describe_certificate_error;
-use super::pem::{certificates, certified_key, private_key};
+use super::pem::{self, certified_key};
 use super::server_verifier::ServerVerifier;
 use super::{connect, trust};
 use crate::transport::Stream;
@@ -18,11 +18,19 @@ use tokio_rustls::{TlsConnector, client};
 /// # Errors
 /// If a file is unusable.
 pub(crate) fn connector(options: &BridgeOptions) -> Result<TlsConnector, TlsConfigError> {
-    let builder = options
-        .ca
-        .as_deref()
-        .map_or_else(trust::system_verifier, ServerVerifier::for_bridge)?
-        .into_config()?;
+    let certificates = |path| match &options.stored {
+        Some(stored) => pem::parse_certificates(stored.file(path), path),
+        None => pem::certificates(path),
+    };
+    let private_key = |path| match &options.stored {
+        Some(stored) => pem::parse_private_key(stored.file(path), path),
+        None => pem::private_key(path),
+    };
+    let verifier = match &options.ca {
+        Some(path) => ServerVerifier::for_bridge(&certificates(path)?, path)?,
+        None => trust::system_verifier()?,
+    };
+    let builder = verifier.into_config()?;
     let mut config = match options.certificate.as_ref().zip(options.key.as_ref()) {
         Some((certificate, key)) => builder.with_client_cert_resolver(certified_key(
             &certificates(certificate)?,

@@ -27,9 +27,10 @@ impl ServerVerifier {
         ServerVerifier { paths, is_lenient: false }
     }
 
-    /// A verifier for a bridge with the CA file `ca`. It is lenient, and accepts X.509 version 1.
-    pub(super) fn for_bridge(ca: &Path) -> Result<Self, TlsConfigError> {
-        let paths = PathValidator::new(TrustAnchors::load(ca, &Revocations::default())?, Arc::default());
+    /// A verifier for a bridge with the `cas` of the file at `path`. It is lenient, and accepts X.509 version 1.
+    pub(super) fn for_bridge(cas: &[CertificateDer<'static>], path: &Path) -> Result<Self, TlsConfigError> {
+        let paths =
+            PathValidator::new(TrustAnchors::new(cas, path, &Revocations::default())?, Arc::default());
         Ok(ServerVerifier { paths: PathValidator { accepts_version_1: true, ..paths }, is_lenient: true })
     }
 

@@ -1,7 +1,8 @@
-//! `quorate bridges`: shows the state and backlog of each bridge.
+//! `quorate bridges`: shows the state and backlog of each bridge. Its subcommands define bridges.
 
 use super::set_aside;
 use crate::commands::admin::api::{Api, connection_args};
+use crate::commands::admin::definitions;
 use crate::commands::admin::render::{json_arg, print_result, table};
 use clap::{ArgMatches, Command};
 use quorate_common::admin_types::v1::bridges::Bridge;
@@ -10,19 +11,28 @@ use quorate_common::error::Failure;
 /// Defines the subcommand.
 pub(in crate::commands) fn command() -> Command {
     Command::new("bridges")
-        .about("Show the state and backlog of each bridge")
+        .about("Show the state and backlog of each bridge, or set and remove bridges")
         .args(connection_args())
         .arg(json_arg())
+        .subcommands(definitions::bridges::commands())
         .subcommands(set_aside::commands())
 }
 
 /// Runs the subcommand with its parsed arguments.
 pub(in crate::commands) fn execute(matches: &ArgMatches) -> Result<(), Failure> {
     match matches.subcommand() {
-        Some(("set-aside", matches)) => return set_aside::list(matches),
-        Some((name, matches)) => return set_aside::remove(matches, name == "resend"),
-        None => {}
+        Some(("set", matches)) => definitions::bridges::set(matches),
+        Some(("show", matches)) => definitions::bridges::show(matches),
+        Some(("remove", matches)) => definitions::bridges::remove(matches),
+        Some(("set-aside", matches)) => set_aside::list(matches),
+        Some(("resend", matches)) => set_aside::remove(matches, true),
+        Some(("discard", matches)) => set_aside::remove(matches, false),
+        Some((action, _)) => unreachable!("`bridges {action}` is defined but not dispatched"),
+        None => list(matches),
     }
+}
+
+fn list(matches: &ArgMatches) -> Result<(), Failure> {
     let optional = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let row = |bridge: &Bridge| {
         [

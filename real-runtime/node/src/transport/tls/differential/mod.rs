@@ -161,7 +161,7 @@ fn our_verdict(folder: &Path, peer: Peer, encoded: &Encoded, now: i64) -> Result
     let server_verifier = match peer {
         Peer::Client => return Ok(verifier()?.accepting_version_1().verify(&encoded.sent, now)?),
         Peer::DialledMember => verifier()?.for_dialling(),
-        Peer::RemoteBroker => ServerVerifier::for_bridge(path)?,
+        Peer::RemoteBroker => ServerVerifier::for_bridge(&certificates(path)?, path)?,
     };
     server_verifier.verify_server_cert(&encoded.sent[0], &encoded.sent[1..], &HOST.try_into()?, &[], now)?;
     Ok(())
