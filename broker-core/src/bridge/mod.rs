@@ -129,6 +129,13 @@ impl Bridges {
         if let Some(entries) = self.pending.take() {
             apply(&mut self.runners, entries, &Rng::from_seed(self.seed), cx);
         }
+        if !self.runners.is_empty() && buggify!(ReconfigureBridge) {
+            for runner in &mut self.runners {
+                let rng = Rng::from_seed(self.seed).fork(&runner.config.name);
+                let old = std::mem::replace(runner, Runner::new(runner.index, runner.config.clone(), rng));
+                runner.succeed(old, cx);
+            }
+        }
         for (number, response) in self.responses.drain(..) {
             self.runners.iter_mut().for_each(|runner| runner.on_response(number, &response, cx));
         }

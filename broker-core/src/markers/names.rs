@@ -265,5 +265,7 @@ named_enum! {
         ConnectStorm = "connect-storm",
         /// A shard evicts the cached pages of its message segments.
         EvictPages = "evict-pages",
+        /// A running bridge restarts, as it does when its settings change.
+        ReconfigureBridge = "reconfigure-bridge",
     }
 }

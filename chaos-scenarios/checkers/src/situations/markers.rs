@@ -49,7 +49,7 @@ impl Source {
                 | Marker::UnloggedDelegationDeclined
                 | Marker::UnloggedRetryDeduplicated,
             )
-            | Source::Buggify(BuggifyPoint::DeclineDelegation) => 2,
+            | Source::Buggify(BuggifyPoint::DeclineDelegation | BuggifyPoint::ReconfigureBridge) => 2,
             Source::Marker(_) | Source::Buggify(_) => 10,
         }
     }

@@ -5,7 +5,7 @@ use crate::families::builder::{NOTHING, ScenarioBuilder};
 use crate::generator::cluster::{blackout, longer_than_a_lease_ms, outage};
 use broker_core::ids::NodeId;
 use sim::history::{ClientNo, Qos, Version};
-use sim::scenario::{Direction, FaultKind, NodeSpec, Scenario, Weights};
+use sim::scenario::{BuggifyPoint, Direction, FaultKind, NodeSpec, Scenario, Weights};
 
 pub(super) static FAMILY: ScenarioFamily = ScenarioFamily::new(
     "bridged-sites",
@@ -63,6 +63,10 @@ fn make(seed: u64) -> Scenario {
                 add_site_fault(&mut builder, site, from_ms);
             }
         }
+    }
+    if builder.rng.chance(2, 3) {
+        let (point, one_in) = (BuggifyPoint::ReconfigureBridge, *builder.rng.pick(&[500, 2_000]));
+        builder.fault(500, SAFETY_MS, FaultKind::Buggify { point, node: None, one_in });
     }
     builder.ends(SAFETY_MS)
 }
