@@ -1,17 +1,22 @@
-//! Families, the swarm generator, the checkers and the `chaos` command. This crate decides which
-//! invariants are checked, on which runs.
+//! Scenarios, checkers and engines for testing the broker under faults, and the `chaos` command.
 //!
-//! A [`sim::scenario::Scenario`] comes from a seed and from a [`families::ScenarioFamily`], the
-//! [`generator`] or a [`scenario_file`]. The simulator runs it and records a history. [`model::Model`]
-//! reads the history, the [`checkers`] judge it, and [`situations`] counts which situations the run
-//! reached. A [`campaign`] does this for many seeds.
+//! | module | job |
+//! |---|---|
+//! | [`generate`] | makes a [`sim::scenario::Scenario`] from a seed or a file |
+//! | [`check`] | simulates one scenario, and checks the invariants on its history |
+//! | [`explain`] | shrinks a failed run, and writes its report and timeline |
+//! | [`run`] | runs campaigns of many seeds, in the simulator or on another engine |
+//! | [`study`] | measures and compares architectures and deployments |
+//!
+//! Each module imports only from those above it in this table.
 //!
 //! # Example
 //!
-//! [`trial::run`] does all of this for one scenario family and one seed:
+//! [`check::trial::run`] simulates and checks one seed of a scenario family:
 //!
 //! ```
-//! use chaos_scenarios::{families, trial};
+//! use chaos_scenarios::check::trial;
+//! use chaos_scenarios::generate::families;
 //!
 //! let family = families::find("lost-pubrel").expect("the scenario exists");
 //! let trial = trial::run(family, 7);
@@ -19,36 +24,12 @@
 //! assert_eq!(trial.ending(), trial::Ending::Holds, "{:?}", trial.causes());
 //! ```
 
-pub mod campaign;
-pub mod case;
-pub mod compare;
+pub mod check;
 mod compat;
-pub mod deployment;
-#[doc(hidden)]
-pub mod diagnosis;
-pub mod diagram;
-pub mod engines;
-mod experiment;
-pub mod failover;
-pub mod families;
-#[doc(hidden)]
-pub mod fault_free;
-pub mod generator;
-pub mod regressions;
-pub mod report;
-pub mod scenario_file;
-pub mod seeded_bugs;
-pub mod shrink;
-#[doc(hidden)]
+pub mod explain;
+pub mod generate;
+pub mod run;
 pub mod study;
-pub mod trial;
-pub mod why;
-mod wire;
-
-#[doc(hidden)]
-pub use chaos_checkers::latency;
-#[doc(inline)]
-pub use chaos_checkers::{architectures, checkers, coverage, model, situations};
 
 #[doc(hidden)]
 pub use crate::compat::modules::*;

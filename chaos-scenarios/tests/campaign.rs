@@ -6,11 +6,11 @@
 //! buggify point has its minimum reach.
 
 use crate::length::{is_full, short_or_full};
-use chaos_scenarios::architectures;
-use chaos_scenarios::campaign::{self, Summary, Task};
-use chaos_scenarios::families;
-use chaos_scenarios::situations;
-use chaos_scenarios::trial::Ending;
+use chaos_scenarios::check::architectures;
+use chaos_scenarios::check::situations;
+use chaos_scenarios::check::trial::Ending;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::run::campaign::{self, Summary, Task};
 use sim::scenario::FaultKind;
 use std::io::{self, Write as _};
 use std::num::NonZeroUsize;

@@ -4,9 +4,9 @@
 mod relay;
 
 use crate::length::{is_full, short_or_full};
-use chaos_scenarios::families::{ScenarioFamily, cluster};
-use chaos_scenarios::situations;
-use chaos_scenarios::trial::{self, Ending, Trial};
+use chaos_scenarios::check::situations;
+use chaos_scenarios::check::trial::{self, Ending, Trial};
+use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
 use relay::Relayed;
 use sim::scenario::{FaultKind, Scenario};
 use sim::{RunOptions, TraceHash};

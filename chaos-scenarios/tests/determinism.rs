@@ -2,7 +2,9 @@
 //! on any number of threads.
 
 use crate::length::short_or_full;
-use chaos_scenarios::{campaign, families, trial};
+use chaos_scenarios::check::trial;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::run::campaign;
 use std::process::Command;
 
 #[test]

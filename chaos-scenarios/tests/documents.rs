@@ -6,11 +6,11 @@ mod exemptions;
 mod promised;
 mod study;
 
-use chaos_scenarios::architectures;
-use chaos_scenarios::checkers;
+use chaos_scenarios::check::architectures;
+use chaos_scenarios::check::checkers;
 
-use chaos_scenarios::diagram;
-use chaos_scenarios::families;
+use chaos_scenarios::explain::diagram;
+use chaos_scenarios::generate::families;
 
 use sim::scenario::FaultKind;
 use std::collections::BTreeMap;

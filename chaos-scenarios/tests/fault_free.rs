@@ -2,8 +2,8 @@
 
 use crate::length::short_or_full;
 use broker_core::FeatureLevel;
-use chaos_scenarios::architectures;
-use chaos_scenarios::fault_free::{Check, compare_with_single_node};
+use chaos_scenarios::check::architectures;
+use chaos_scenarios::check::fault_free::{Check, compare_with_single_node};
 use sim::{Opener, Production};
 use std::ops::Range;
 

@@ -3,9 +3,9 @@
 
 use broker_core::event::Event;
 use broker_core::ids::NodeId;
-use chaos_scenarios::families;
-use chaos_scenarios::model::Model;
-use chaos_scenarios::trial::{self, Ending};
+use chaos_scenarios::check::model::Model;
+use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::generate::families;
 use sim::history::{History, What};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@
 #[path = "support/engine.rs"]
 mod engine;
 
-use chaos_scenarios::engines::Engine;
+use chaos_scenarios::run::engines::Engine;
 
 /// A scenario makes millions of small allocations, which mimalloc serves faster than the system allocator.
 #[global_allocator]

@@ -1,8 +1,8 @@
 //! The scenario files in `regressions/`. Each must hold in the production code. `ci/regressions` checks
 //! that each fails with the seeded bug that it names.
 
-use chaos_scenarios::scenario_file::ScenarioFile;
-use chaos_scenarios::trial::{self, Ending};
+use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::generate::scenario_file::ScenarioFile;
 use std::fs;
 use std::path::{Path, PathBuf};
 

@@ -4,7 +4,7 @@
 mod engine;
 
 use crate::length::short_or_full;
-use chaos_scenarios::engines::Engine;
+use chaos_scenarios::run::engines::Engine;
 
 #[test]
 fn cluster_seeds_hold() {

@@ -6,7 +6,7 @@ use broker_core::TopicName;
 use broker_core::ids::ShardId;
 use broker_core::internal::architecture::ownership::FoundingKey;
 use broker_core::membership::Placement;
-use chaos_scenarios::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, free_net, host_of};
+use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, free_net, host_of};
 use std::collections::BTreeMap;
 use std::env;
 use std::fmt::Write as _;

@@ -3,7 +3,7 @@
 //! Where one is not installed the tests that need it are skipped with a message, except in CI,
 //! where that is a failure.
 
-use chaos_scenarios::engines::loopback;
+use chaos_scenarios::run::engines::loopback;
 use std::env;
 use std::ffi::OsStr;
 use std::io::{self, Write as _};

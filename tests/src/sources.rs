@@ -53,8 +53,7 @@ pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in entries {
         let path = entry.expect("it can be read").path();
-        // A link leads to a folder that is read where it is.
-        if path.is_dir() && !path.is_symlink() {
+        if path.is_dir() {
             if path.file_name().is_some_and(|name| name != "target") {
                 files.extend(rust_files(&path));
             }

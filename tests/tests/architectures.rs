@@ -6,7 +6,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
-use chaos_scenarios::architectures;
+use chaos_scenarios::check::architectures;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tests::cluster::{Cluster, Settings};

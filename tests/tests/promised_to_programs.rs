@@ -9,8 +9,8 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, Version};
 use broker_core::ids::PacketId;
-use chaos_scenarios::engines::loopback::{free_net, host_of};
-use chaos_scenarios::engines::torture::Recipe;
+use chaos_scenarios::run::engines::loopback::{free_net, host_of};
+use chaos_scenarios::run::engines::torture::Recipe;
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

@@ -1,11 +1,11 @@
 //! Scenarios of the simulator, played by real processes on this machine: sockets, disks, signals
 //! and time are real.
 
-use chaos_scenarios::engines::Engine;
-use chaos_scenarios::engines::conformance::{SCRIPTS, difference, promised};
-use chaos_scenarios::engines::process::{self, AbortOn, ProcessOptions};
-use chaos_scenarios::families::ScenarioFamily;
-use chaos_scenarios::trial;
+use chaos_scenarios::check::trial;
+use chaos_scenarios::generate::families::ScenarioFamily;
+use chaos_scenarios::run::engines::Engine;
+use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference, promised};
+use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
 use sim::history::{History, What};
 use std::thread;
 use tests::broker::quorate_binary;

@@ -5,7 +5,7 @@ use broker_core::auth::Password;
 use broker_core::codec::packet::{Connect, Publish};
 use broker_core::codec::{Packet, QoS, Version};
 use broker_core::ids::PacketId;
-use chaos_scenarios::engines::loopback::{CLIENTS_PORT, free_net, host_of};
+use chaos_scenarios::run::engines::loopback::{CLIENTS_PORT, free_net, host_of};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,9 +1,11 @@
 //! The page that explains a failure, as a browser shows it.
 
-use chaos_scenarios::case::Case;
-use chaos_scenarios::report::Report;
-use chaos_scenarios::seeded_bugs::SeededBug;
-use chaos_scenarios::{families, shrink, trial};
+use chaos_scenarios::check::case::Case;
+use chaos_scenarios::check::trial;
+use chaos_scenarios::explain::report::Report;
+use chaos_scenarios::explain::shrink;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::generate::seeded_bugs::SeededBug;
 use sim::RunOptions;
 use std::fs::{self, File};
 use std::io::BufReader;

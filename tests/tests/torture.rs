@@ -1,9 +1,9 @@
 //! Our own broker as one that is not ours: what `chaos torture` finds in it, and what it says of a
 //! broker that does not do what it should.
 
-use chaos_scenarios::engines::torture::{Recipe, torture, turn};
-use chaos_scenarios::families;
-use chaos_scenarios::trial::Trial;
+use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::run::engines::torture::{Recipe, torture, turn};
 use sim::history::{Packet, Qos, Version, What};
 use std::collections::BTreeSet;
 use std::path::Path;

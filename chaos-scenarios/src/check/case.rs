@@ -1,12 +1,12 @@
 //! One run as data: a scenario, a seeded bug, and the family that decides which invariants apply.
 //!
 //! `run.json` stores the complete scenario, so the run stays reproducible when its family or a default
-//! changes. [`crate::scenario_file`] is the short format for people.
+//! changes. [`crate::generate::scenario_file`] is the short format for people.
 
-use crate::families::{self, ScenarioFamily};
-use crate::scenario_file::ScenarioFile;
-use crate::seeded_bugs::SeededBug;
-use crate::trial::{self, Trial};
+use crate::check::trial::{self, Trial};
+use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::scenario_file::ScenarioFile;
+use crate::generate::seeded_bugs::SeededBug;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
 use sim::{Outcome, RunOptions};

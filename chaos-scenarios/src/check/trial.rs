@@ -1,15 +1,15 @@
 //! One run, with its judgement.
 
 #[doc(hidden)]
-pub use crate::compat::trial::*;
+pub use crate::compat::names::trial::*;
 
-use crate::checkers::{self, CONVERGES, Verdict, Violation, state};
-use crate::coverage::Coverage;
-use crate::diagnosis::{self, Diagnosis};
-use crate::families::ScenarioFamily;
-use crate::model::Model;
-use crate::situations;
+use crate::check::diagnosis::{self, Diagnosis};
+use crate::generate::families::ScenarioFamily;
 use broker_core::time::Instant;
+use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
+use chaos_checkers::coverage::Coverage;
+use chaos_checkers::model::Model;
+use chaos_checkers::situations;
 use serde::{Deserialize, Serialize};
 use sim::scenario::Scenario;
 use sim::{ObservedRun, Opener, Outcome, Production, RunOptions, TraceHash};
@@ -244,7 +244,7 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
     }
     let mut coverage = Coverage::of(scenario, &outcome.history);
     if scenario.bridge_count() == 0 {
-        crate::latency::sample(&model, &mut coverage);
+        chaos_checkers::latency::sample(&model, &mut coverage);
     }
     Trial {
         story: story.name,

@@ -1,6 +1,6 @@
 //! Draws a sequence diagram of the messages between clients and nodes, as observed at each core's interface.
 
-use crate::wire::Framing;
+use crate::explain::wire::Framing;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::ownership::describe_frame;

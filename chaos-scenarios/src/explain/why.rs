@@ -1,7 +1,7 @@
 //! Finds the moment that decided a failure of the broker. [`failure_chances`] describes the method.
 
-use crate::case::Case;
-use crate::trial;
+use crate::check::case::Case;
+use crate::check::trial;
 use broker_core::time::Instant;
 use sans_io_sim::search::{self, decisive_window, failure_chances};
 use sim::RunOptions;

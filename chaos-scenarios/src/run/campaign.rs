@@ -14,10 +14,10 @@ pub mod result_file;
 
 pub use summary::Summary;
 
-use crate::families::{self, ScenarioFamily};
-use crate::regressions;
-use crate::situations;
-use crate::trial::{self, Ending, Trial};
+use crate::check::trial::{self, Ending, Trial};
+use crate::generate::families::{self, ScenarioFamily};
+use crate::run::regressions;
+use chaos_checkers::situations;
 use sans_io_sim::search::{Runner, Schedule, Target};
 use std::collections::{BTreeMap, BTreeSet};
 

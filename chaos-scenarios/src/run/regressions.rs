@@ -30,7 +30,7 @@ struct File {
 /// If the file, which is compiled into the program, is invalid.
 pub fn all() -> Vec<Regression> {
     let file: File =
-        toml::from_str(include_str!("../regressions.toml")).expect("regressions.toml is well formed");
+        toml::from_str(include_str!("../../regressions.toml")).expect("regressions.toml is well formed");
     file.regression
 }
 
@@ -39,7 +39,7 @@ mod tests {
     #[test]
     fn every_regression_names_a_known_family() {
         for regression in super::all() {
-            assert!(crate::families::find(&regression.story).is_some(), "{}", regression.story);
+            assert!(crate::generate::families::find(&regression.story).is_some(), "{}", regression.story);
             assert!(!regression.why.is_empty());
         }
     }

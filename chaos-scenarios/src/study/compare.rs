@@ -6,17 +6,17 @@ mod charts;
 mod measure;
 mod scenario;
 
-pub use crate::experiment::{Chart, FaultClass, Percentiles};
+pub use crate::study::experiment::{Chart, FaultClass, Percentiles};
 #[doc(hidden)]
-pub use crate::experiment::{Estimated, Table, Variant, json_lines};
+pub use crate::study::experiment::{Estimated, Table, Variant, json_lines};
 pub use charts::charts;
 #[doc(hidden)]
 pub use charts::tables;
 pub(crate) use charts::tabulated_settings;
 pub use measure::{Figures, Measured};
 
-use crate::architectures::{self, Architecture};
-use crate::experiment::{calibrated_costs, run_seeds};
+use crate::study::experiment::{calibrated_costs, run_seeds};
+use chaos_checkers::architectures::{self, Architecture};
 use serde::{Deserialize, Serialize};
 use sim::measure::Operations;
 use std::collections::BTreeSet;
@@ -181,7 +181,7 @@ impl Setting {
 
 /// Stores an architecture by its name, because the indexes change when an architecture is added.
 mod by_name {
-    use crate::experiment::Variant;
+    use crate::study::experiment::Variant;
     use serde::de::Error as _;
     use serde::{Deserialize as _, Deserializer, Serializer};
 
@@ -196,7 +196,7 @@ mod by_name {
 }
 
 #[doc(hidden)]
-pub use crate::compat::compare::*;
+pub use crate::compat::names::compare::*;
 
 #[cfg(test)]
 mod tests {

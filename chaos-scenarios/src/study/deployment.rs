@@ -15,11 +15,11 @@ pub use comparison::{Comparison, Request};
 pub use file::{Clients, Deployment, Session};
 pub use plot::plot;
 
-use crate::architectures::{self, Architecture};
-use crate::experiment::{
+use crate::study::experiment::{
     Estimated, Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Tally, Variant, calibrated_costs,
     percent, round, run_seeds,
 };
+use chaos_checkers::architectures::{self, Architecture};
 use serde::{Deserialize, Serialize};
 use sim::measure::Operations;
 

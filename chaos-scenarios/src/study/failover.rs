@@ -1,9 +1,9 @@
 //! Measures failover times after a shard leader crashes or shuts down. All times are simulated.
 
-use crate::model::{Model, Published};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
+use chaos_checkers::model::{Model, Published};
 use sim::history::{FaultId, NodeDown, Qos, What};
 use sim::scenario::{Architecture, FaultKind};
 use std::collections::{BTreeMap, BTreeSet};
@@ -108,7 +108,8 @@ pub fn percentile(times: &[Duration], percent: usize) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::{Duration, Failover, Model, NodeDown, failovers_after, percentile, planned_stops};
-    use crate::{families, trial};
+    use crate::check::trial;
+    use crate::generate::families;
 
     #[test]
     fn percentiles_use_the_nearest_rank() {

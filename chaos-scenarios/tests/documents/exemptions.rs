@@ -1,6 +1,6 @@
 //! Reads the exemptions of each checker from the doc comment above its definition.
 
-use chaos_scenarios::checkers;
+use chaos_scenarios::check::checkers;
 use std::fmt::Write as _;
 use std::path::Path;
 

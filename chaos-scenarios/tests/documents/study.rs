@@ -1,13 +1,13 @@
 //! Ties the text of the report to its data, and the data to the product.
 
-use chaos_scenarios::compare::{self, FaultClass, Row};
-use chaos_scenarios::study;
+use chaos_scenarios::study::compare::{self, FaultClass, Row};
+use chaos_scenarios::study::docs_report;
 use std::path::Path;
 
 #[test]
 fn pages_show_the_data_and_the_data_supports_each_claim() {
     let (files, refuted) =
-        study::render(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).expect("the data is complete");
+        docs_report::render(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).expect("the data is complete");
     assert_eq!(refuted, [""; 0]);
     for (path, expected) in files {
         if std::env::var_os("UPDATE_DOCS").is_some() {

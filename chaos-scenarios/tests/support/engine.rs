@@ -1,9 +1,9 @@
 //! The tests for every engine except the simulator. Each run has a process of its own.
 
-use chaos_scenarios::campaign::{self, Task};
-use chaos_scenarios::engines::conformance::{SCRIPTS, difference};
-use chaos_scenarios::engines::{Engine, subprocess};
-use chaos_scenarios::families::{ScenarioFamily, cluster};
+use chaos_scenarios::generate::families::{ScenarioFamily, cluster};
+use chaos_scenarios::run::campaign::{self, Task};
+use chaos_scenarios::run::engines::conformance::{SCRIPTS, difference};
+use chaos_scenarios::run::engines::{Engine, subprocess};
 use std::path::Path;
 
 /// The `chaos` of this build.

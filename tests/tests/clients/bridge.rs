@@ -7,7 +7,7 @@ use broker_core::codec::packet::{
 };
 use broker_core::codec::{Packet, QoS, ReasonCode, Version};
 use broker_core::ids::PacketId;
-use chaos_scenarios::engines::loopback::{free_net, host_of};
+use chaos_scenarios::run::engines::loopback::{free_net, host_of};
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{IpAddr, SocketAddr};

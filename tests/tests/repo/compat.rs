@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use tests::sources::{first_words, is_compat_export, read, relative, root, sources};
 
 /// The directory and the name of each crate that has a `compat` module.
-const CRATES: [(&str, &str); 4] = [
+const CRATES: [(&str, &str); 5] = [
     ("broker-core", "broker_core"),
+    ("chaos-scenarios", "chaos_scenarios"),
     ("real-runtime", "real_runtime"),
     ("real-runtime/common", "quorate_common"),
     ("real-runtime/node", "quorate_node"),
@@ -77,7 +78,11 @@ fn forbidden_paths(dir: &str, name: &str) -> Vec<(String, String)> {
     let in_crate = |path: String| (format!("{dir}/src/"), format!("::{path}::"));
     let mut forbidden = vec![in_crate("compat".to_owned())];
 
-    for module in source("compat/modules.rs").lines().filter_map(|line| word_after(line, "pub mod ")) {
+    let modules = source("compat/modules.rs");
+    let renamed = modules.lines().filter_map(|line| word_after(line, "pub mod "));
+    let lists = modules.lines().filter_map(|line| line.strip_prefix("pub use crate::")?.split_once('{'));
+    let moved = lists.flat_map(|(_, list)| first_words(list)).map(str::trim);
+    for module in renamed.chain(moved) {
         forbidden.extend([anywhere(format!("{name}::{module}")), in_crate(format!("crate::{module}"))]);
     }
     for rest in source("lib.rs").split("#[doc(hidden)]\n").skip(1) {

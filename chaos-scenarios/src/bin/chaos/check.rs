@@ -1,9 +1,9 @@
 //! `chaos check`, and the checks of fault-free runs within `chaos run` and `chaos replay`.
 
 use super::print::{note, print};
-use chaos_scenarios::architectures::{self, Architecture};
-use chaos_scenarios::fault_free::{Check, Kind, Report};
-use chaos_scenarios::trial::{Ending, Trial};
+use chaos_scenarios::check::architectures::{self, Architecture};
+use chaos_scenarios::check::fault_free::{Check, Kind, Report};
+use chaos_scenarios::check::trial::{Ending, Trial};
 
 use clap::{Arg, ArgMatches, value_parser};
 use std::process::Command;

@@ -1,10 +1,10 @@
 //! The command line of `chaos`.
 
-use chaos_scenarios::architectures;
-use chaos_scenarios::compare::Variant;
-use chaos_scenarios::engines::{Engine, subprocess};
-use chaos_scenarios::seeded_bugs::SeededBug;
-use chaos_scenarios::study::Part;
+use chaos_scenarios::check::architectures;
+use chaos_scenarios::generate::seeded_bugs::SeededBug;
+use chaos_scenarios::run::engines::{Engine, subprocess};
+use chaos_scenarios::study::compare::Variant;
+use chaos_scenarios::study::docs_report::Part;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgAction, Command, value_parser};
 use clap_complete::Shell;

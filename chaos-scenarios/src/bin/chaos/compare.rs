@@ -1,9 +1,9 @@
 //! `chaos compare` and `chaos study`.
 
 use super::print::print;
-use chaos_scenarios::compare::{self, Estimated, Extent, Row, Table, Variant};
-use chaos_scenarios::deployment::{self, Comparison, Deployment, Request};
-use chaos_scenarios::study::{self, Part};
+use chaos_scenarios::study::compare::{self, Estimated, Extent, Row, Table, Variant};
+use chaos_scenarios::study::deployment::{self, Comparison, Deployment, Request};
+use chaos_scenarios::study::docs_report::{self, Part};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
@@ -71,7 +71,7 @@ pub(crate) fn study(options: &ArgMatches) -> Result<u8, String> {
             ProgressStyle::with_template("{spinner} {msg}: {pos} runs").expect("the template is well formed"),
         );
         bar.set_message(part.name);
-        let result = study::run(part, Path::new("."), super::jobs(options)?, &mut || bar.inc(1));
+        let result = docs_report::run(part, Path::new("."), super::jobs(options)?, &mut || bar.inc(1));
         let runs = bar.position();
         bar.finish_and_clear();
         result?;

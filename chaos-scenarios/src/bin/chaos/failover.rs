@@ -2,9 +2,10 @@
 
 use super::print::print;
 use broker_core::time::Duration;
-use chaos_scenarios::failover::{Failover, failovers_after, percentile};
-use chaos_scenarios::model::Model;
-use chaos_scenarios::{families, trial};
+use chaos_scenarios::check::model::Model;
+use chaos_scenarios::check::trial;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::study::failover::{Failover, failovers_after, percentile};
 use clap::ArgMatches;
 use sim::history::NodeDown;
 use std::fmt::Write as _;

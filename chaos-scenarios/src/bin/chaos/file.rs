@@ -1,11 +1,11 @@
 //! Arguments that name a scenario file or a `run.json`.
 
 use super::print::note;
-use chaos_scenarios::case::Case;
-use chaos_scenarios::engines::Engine;
-use chaos_scenarios::engines::conformance::SCRIPTS;
-use chaos_scenarios::families::{self, ScenarioFamily};
-use chaos_scenarios::scenario_file::ScenarioFile;
+use chaos_scenarios::check::case::Case;
+use chaos_scenarios::generate::families::{self, ScenarioFamily};
+use chaos_scenarios::generate::scenario_file::ScenarioFile;
+use chaos_scenarios::run::engines::Engine;
+use chaos_scenarios::run::engines::conformance::SCRIPTS;
 use std::path::Path;
 
 /// Whether `name` is a path rather than the name of a built-in scenario.

@@ -4,7 +4,7 @@ use super::outline::{one_line, outline};
 use super::print::{ignore_broken_pipe, print};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
-use chaos_scenarios::case::Case;
+use chaos_scenarios::check::case::Case;
 use clap::ArgMatches;
 use sim::history::{NodeDown, Record, What};
 use sim::{Outcome, RunOptions};

@@ -21,14 +21,14 @@ mod torture;
 mod why;
 mod worker;
 
-use chaos_scenarios::case::Case;
-use chaos_scenarios::engines::conformance::SCRIPTS;
+use chaos_scenarios::check::case::Case;
+use chaos_scenarios::check::trial::Ending;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::generate::seeded_bugs::SeededBug;
+use chaos_scenarios::run::engines::conformance::SCRIPTS;
 #[cfg(not(madsim))]
-use chaos_scenarios::engines::process::{self, AbortOn, ProcessOptions};
-use chaos_scenarios::engines::{Engine, subprocess};
-use chaos_scenarios::families;
-use chaos_scenarios::seeded_bugs::SeededBug;
-use chaos_scenarios::trial::Ending;
+use chaos_scenarios::run::engines::process::{self, AbortOn, ProcessOptions};
+use chaos_scenarios::run::engines::{Engine, subprocess};
 use clap::ArgMatches;
 use clap_complete::Shell;
 use sim::Outcome;

@@ -2,10 +2,10 @@
 
 use super::part::unverified_note;
 use super::summary::{Origin, report};
-use chaos_scenarios::campaign::Summary;
-use chaos_scenarios::campaign::manifest::{Manifest, Part, shell_word};
-use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
-use chaos_scenarios::engines::Engine;
+use chaos_scenarios::run::campaign::Summary;
+use chaos_scenarios::run::campaign::manifest::{Manifest, Part, shell_word};
+use chaos_scenarios::run::campaign::result_file::{Provenance, ResultFile};
+use chaos_scenarios::run::engines::Engine;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,11 +1,11 @@
 //! The part of a campaign that one `chaos run` makes: its number, manifest and checkpoints.
 
 use super::print::note;
-use chaos_scenarios::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
-use chaos_scenarios::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
-use chaos_scenarios::campaign::result_file::Provenance;
-use chaos_scenarios::campaign::{Summary, Task};
-use chaos_scenarios::trial::Trial;
+use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
+use chaos_scenarios::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
+use chaos_scenarios::run::campaign::result_file::Provenance;
+use chaos_scenarios::run::campaign::{Summary, Task};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use std::path::Path;
@@ -114,9 +114,9 @@ fn manifest(options: &ArgMatches, uses_seeds: bool) -> std::io::Result<Manifest>
         }
     }
     #[cfg(not(madsim))]
-    if manifest.option("engine") == Some(chaos_scenarios::engines::Engine::Process.name()) {
+    if manifest.option("engine") == Some(chaos_scenarios::run::engines::Engine::Process.name()) {
         let process_options =
-            super::process_options(options, chaos_scenarios::engines::process::AbortOn::Nothing);
+            super::process_options(options, chaos_scenarios::run::engines::process::AbortOn::Nothing);
         manifest.broker_build = Some(hash_file(&process_options.map_err(std::io::Error::other)?.quorate)?);
     }
     Ok(manifest)

@@ -2,11 +2,11 @@
 
 use super::print::print;
 use super::{case, engine, file};
-use chaos_scenarios::case::{Case, commit};
-use chaos_scenarios::engines::{Engine, subprocess};
-use chaos_scenarios::report::{self, Report};
-use chaos_scenarios::scenario_file::shell_argument;
-use chaos_scenarios::trial;
+use chaos_scenarios::check::case::{Case, commit};
+use chaos_scenarios::check::trial;
+use chaos_scenarios::explain::report::{self, Report};
+use chaos_scenarios::generate::scenario_file::shell_argument;
+use chaos_scenarios::run::engines::{Engine, subprocess};
 use clap::ArgMatches;
 use sim::{Outcome, RunOptions, TraceEvent, TraceHash};
 

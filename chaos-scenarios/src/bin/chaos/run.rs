@@ -4,12 +4,12 @@ use super::interrupt;
 use super::part::Recorder;
 use super::progress::{Progress, bar, timed_bar};
 use super::summary::{self, Origin};
-use chaos_scenarios::campaign::{self, Summary, Task};
-use chaos_scenarios::case::Case;
+use chaos_scenarios::check::case::Case;
+use chaos_scenarios::check::trial::{self, Ending, Trial};
+use chaos_scenarios::run::campaign::{self, Summary, Task};
 #[cfg(not(madsim))]
-use chaos_scenarios::engines::process::{self, AbortOn};
-use chaos_scenarios::engines::{Engine, subprocess};
-use chaos_scenarios::trial::{self, Ending, Trial};
+use chaos_scenarios::run::engines::process::{self, AbortOn};
+use chaos_scenarios::run::engines::{Engine, subprocess};
 use clap::ArgMatches;
 use clap::parser::ValueSource;
 use indicatif::ProgressBar;

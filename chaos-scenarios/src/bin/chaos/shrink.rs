@@ -2,11 +2,11 @@
 
 use super::print::{note, print};
 use super::{case, interrupt, jobs};
-use chaos_scenarios::case::{Case, commit};
-use chaos_scenarios::report::Report;
-use chaos_scenarios::scenario_file::{shell_argument, to_toml};
-use chaos_scenarios::shrink::{Shrunk, Size, shrink_while};
-use chaos_scenarios::trial::{self, Ending};
+use chaos_scenarios::check::case::{Case, commit};
+use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::explain::report::Report;
+use chaos_scenarios::explain::shrink::{Shrunk, Size, shrink_while};
+use chaos_scenarios::generate::scenario_file::{shell_argument, to_toml};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use sim::RunOptions;

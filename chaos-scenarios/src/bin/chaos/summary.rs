@@ -1,12 +1,12 @@
 //! Reports the results of a campaign in all requested forms.
 
 use super::print::print;
-use chaos_scenarios::campaign::Summary;
-use chaos_scenarios::campaign::result_file::{Provenance, ResultFile};
-use chaos_scenarios::coverage::{Coverage, PHASES};
-use chaos_scenarios::engines::Engine;
-use chaos_scenarios::latency::Distribution;
-use chaos_scenarios::trial::Trial;
+use chaos_scenarios::check::coverage::{Coverage, PHASES};
+use chaos_scenarios::check::latency::Distribution;
+use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::run::campaign::Summary;
+use chaos_scenarios::run::campaign::result_file::{Provenance, ResultFile};
+use chaos_scenarios::run::engines::Engine;
 use clap::ArgMatches;
 use console::style;
 use quick_xml::Writer;

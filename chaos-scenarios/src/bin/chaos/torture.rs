@@ -1,10 +1,10 @@
 //! `chaos torture`.
 
 use super::print::print;
-use chaos_scenarios::engines::torture::{Attempt, Recipe, torture as attempt, turn};
-use chaos_scenarios::families::ScenarioFamily;
-use chaos_scenarios::report::history;
-use chaos_scenarios::trial::Ending;
+use chaos_scenarios::check::trial::Ending;
+use chaos_scenarios::explain::report::history;
+use chaos_scenarios::generate::families::ScenarioFamily;
+use chaos_scenarios::run::engines::torture::{Attempt, Recipe, torture as attempt, turn};
 use clap::ArgMatches;
 use indicatif::{ProgressBar, ProgressStyle};
 use std::collections::BTreeMap;

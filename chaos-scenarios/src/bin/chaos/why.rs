@@ -3,7 +3,7 @@
 use super::print::print;
 use super::{case, jobs};
 use broker_core::time::Instant;
-use chaos_scenarios::why::{Chance, Why, decisive, why as measure};
+use chaos_scenarios::explain::why::{Chance, Why, decisive, why as measure};
 use clap::ArgMatches;
 use indicatif::ProgressBar;
 use sim::RunOptions;

@@ -1,8 +1,8 @@
 //! `chaos perform`: the hidden subcommand that executes one run for a parent process.
 
 use super::engine;
-use chaos_scenarios::engines::Engine;
-use chaos_scenarios::engines::subprocess::RunReport;
+use chaos_scenarios::run::engines::Engine;
+use chaos_scenarios::run::engines::subprocess::RunReport;
 use clap::ArgMatches;
 use rustix::time::{ClockId, clock_gettime};
 use std::io::Write as _;

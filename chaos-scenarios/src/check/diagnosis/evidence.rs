@@ -2,7 +2,6 @@
 //!
 //! The `order` of a step is its position among all probes. It separates steps that have the same time.
 
-use crate::model::Model;
 use broker_core::auth::Permissions;
 use broker_core::ids::{ConnId, Incarnation, Index, NodeId, PacketId, ShardId};
 use broker_core::internal::message::Message;
@@ -13,6 +12,7 @@ use broker_core::internal::shard::{
 };
 use broker_core::membership::Placement;
 use broker_core::time::{Instant, WallTime};
+use chaos_checkers::model::Model;
 use sim::ProbeRecord;
 use sim::history::Tag;
 use std::collections::BTreeMap;

@@ -24,10 +24,10 @@ mod writes;
 
 pub(crate) use gateways::disagreement::is_disagreement;
 
-use crate::checkers::Violation;
-use crate::model::Model;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;
+use chaos_checkers::checkers::Violation;
+use chaos_checkers::model::Model;
 use evidence::Evidence;
 use gateways::{disagreement, leaders};
 use sim::history::Tag;

@@ -7,11 +7,11 @@
 use super::describe::{Time, operation};
 use super::evidence::{Evidence, Hop};
 use super::requests::current_leader;
-use crate::checkers::Violation;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Op, Producer};
 use broker_core::time::{Duration, Instant};
+use chaos_checkers::checkers::Violation;
 
 /// The exchange of a frame that is younger than this may still be in progress.
 const IN_FLIGHT: Duration = Duration::from_secs(1);

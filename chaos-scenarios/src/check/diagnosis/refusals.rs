@@ -3,11 +3,11 @@
 use super::describe::Time;
 use super::evidence::{Applied, Connection, Evidence, Hop};
 use super::{requests, retained};
-use crate::checkers::Violation;
 use broker_core::ids::PacketId;
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Op, Verdict};
 use broker_core::time::Instant;
+use chaos_checkers::checkers::Violation;
 use sim::history::{Packet, What};
 
 /// Explains the refusal or the close in `violation`. The evidence ends at the time of the violation.

@@ -2,11 +2,11 @@
 
 use super::describe::{Time, operation, variant};
 use super::evidence::{Applied, Evidence, Hop};
-use crate::checkers::Violation;
 use broker_core::ids::ShardId;
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Attachment, GatewayId, Op, Producer, ShardState, Verdict};
 use broker_core::time::{Duration, Instant};
+use chaos_checkers::checkers::Violation;
 use std::collections::BTreeSet;
 
 /// A request that is unanswered for longer than this is not merely in flight.

@@ -4,11 +4,11 @@ use super::describe::{Time, millis_between, seconds};
 use super::evidence::{Applied, Connection, Evidence, Hop, is};
 use super::gateways::disagreement;
 use super::requests;
-use crate::checkers::Violation;
 use broker_core::ids::{ConnId, ShardId};
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Effect, GatewayId, Op, PeerOp, ShardState};
 use broker_core::time::Instant;
+use chaos_checkers::checkers::Violation;
 use sim::history::{Tag, What};
 use std::ops::Range;
 

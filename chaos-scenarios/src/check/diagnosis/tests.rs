@@ -1,15 +1,15 @@
 //! Diagnoses runs in which the nodes lose or damage one kind of frame.
 
 use super::{Diagnosis, QUESTIONS};
-use crate::checkers;
-use crate::families;
-use crate::trial::{self, Ending, Trial};
+use crate::check::trial::{self, Ending, Trial};
+use crate::generate::families;
 use broker_core::ids::NodeId;
 use broker_core::internal::architecture::ownership::describe_frame;
 use broker_core::time::Instant;
 use broker_core::wal::Recovered;
 use broker_core::{Broker, FeatureLevel, Input, Output, Setup};
 use bytes::Bytes;
+use chaos_checkers::checkers;
 use sim::history::{Qos, Subscription, Version};
 use sim::scenario::{Action, ClientSpec, PublishSpec, Scenario, When};
 use sim::{Opener, Production, RunOptions};

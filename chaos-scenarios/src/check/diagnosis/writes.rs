@@ -3,13 +3,13 @@
 use super::describe::{Time, carrier, millis_between, seconds};
 use super::evidence::{Applied, Evidence, Transfer, is};
 use super::sessions;
-use crate::checkers::Violation;
 use broker_core::auth::Action;
 use broker_core::ids::{ConnId, ShardId};
 use broker_core::internal::gateway::outbound::window::PacketIdRange;
 use broker_core::internal::message::Message;
 use broker_core::internal::probe::Probe;
 use broker_core::time::{Instant, WallTime};
+use chaos_checkers::checkers::Violation;
 use sim::history::{Packet, Tag, What};
 use std::collections::{BTreeMap, BTreeSet};
 

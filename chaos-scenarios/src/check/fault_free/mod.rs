@@ -12,10 +12,10 @@ mod testbed;
 #[doc(hidden)]
 pub use differential::compare_with_single_node;
 
-use crate::architectures::{self, Architecture};
-use crate::checkers::Violation;
-use crate::trial::{Trial, ViolatedInvariant};
+use crate::check::trial::{Trial, ViolatedInvariant};
 use broker_core::time::Instant;
+use chaos_checkers::architectures::{self, Architecture};
+use chaos_checkers::checkers::Violation;
 use std::fmt;
 use std::process::Command;
 

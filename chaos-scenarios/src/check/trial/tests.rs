@@ -1,12 +1,12 @@
 //! Tests the ranking of a run's causes, and its coverage.
 
 use super::{Ending, Trial, ViolatedInvariant};
-use crate::case::Case;
-use crate::checkers::{ALL, CONVERGES, Violation};
-use crate::coverage::Coverage;
-use crate::families;
-use crate::seeded_bugs::SeededBug;
+use crate::check::case::Case;
+use crate::generate::families;
+use crate::generate::seeded_bugs::SeededBug;
 use broker_core::time::Instant;
+use chaos_checkers::checkers::{ALL, CONVERGES, Violation};
+use chaos_checkers::coverage::Coverage;
 use sim::RunOptions;
 
 fn number(name: &str) -> u8 {

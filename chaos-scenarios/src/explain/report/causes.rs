@@ -1,8 +1,8 @@
 //! Selects the few records that explain a finding to a reader.
 
-use crate::model::{Model, RecordIndex};
-use crate::trial::Trial;
+use crate::check::trial::Trial;
 use broker_core::event::Event;
+use chaos_checkers::model::{Model, RecordIndex};
 use sim::history::{ClientNo, Packet, Tag, What};
 
 /// How many records are selected at most.

@@ -4,10 +4,10 @@
 mod causes;
 mod timeline;
 
-use crate::diagnosis::Diagnosis;
-use crate::model::Model;
-use crate::trial::{Ending, Trial};
+use crate::check::diagnosis::Diagnosis;
+use crate::check::trial::{Ending, Trial};
 use broker_core::time::Instant;
+use chaos_checkers::model::Model;
 use sim::Outcome;
 use sim::history::What;
 use sim::scenario::{Architecture, FaultKind, Scenario, When};

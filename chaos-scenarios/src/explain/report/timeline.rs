@@ -1,12 +1,12 @@
 //! Draws a run as a page for a browser: what passed between clients and nodes, over time.
 
 use super::{Report, causes};
-use crate::model::{Model, RecordIndex};
-use crate::wire::Framing;
+use crate::explain::wire::Framing;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
 use broker_core::internal::architecture::{federated, ownership};
 use broker_core::time::Instant;
+use chaos_checkers::model::{Model, RecordIndex};
 use sans_io_sim::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;
 use sim::history::{ClientNo, NodeDown, Record, What};

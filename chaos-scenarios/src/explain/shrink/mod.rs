@@ -9,8 +9,8 @@ mod reductions;
 mod script;
 mod simplify;
 
-use crate::case::Case;
-use crate::trial::{self, Cause, Trial};
+use crate::check::case::Case;
+use crate::check::trial::{self, Cause, Trial};
 use reductions::{ItemKind, compact, earlier, gaps, with_shards};
 use sans_io_sim::search::{Budget, Reducer, Tried};
 

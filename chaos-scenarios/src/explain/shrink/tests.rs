@@ -1,7 +1,7 @@
 use super::{Shrunk, shrink, shrink_while, to_json};
-use crate::case::Case;
-use crate::families;
-use crate::seeded_bugs::SeededBug;
+use crate::check::case::Case;
+use crate::generate::families;
+use crate::generate::seeded_bugs::SeededBug;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 fn case(seed: u64, bug: SeededBug) -> Case {

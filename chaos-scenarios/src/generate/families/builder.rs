@@ -1,6 +1,6 @@
 //! The builder for the scenarios of named families: a scenario under construction and its random stream.
 
-use crate::generator::{LIVENESS_MS, cluster};
+use crate::generate::generator::{LIVENESS_MS, cluster};
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;

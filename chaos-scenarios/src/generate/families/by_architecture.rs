@@ -1,7 +1,7 @@
 //! The single-node scenario families, run on the architectures that have few or no families of their own.
 
 use super::{ScenarioFamily, federated};
-use crate::architectures;
+use chaos_checkers::architectures;
 use std::sync::LazyLock;
 
 /// The architectures that have families of their own: those for one node and those for clusters.

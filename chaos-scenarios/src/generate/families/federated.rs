@@ -3,8 +3,8 @@
 
 use super::ScenarioFamily;
 use super::builder::ScenarioBuilder;
-use crate::architectures;
 use broker_core::ids::NodeId;
+use chaos_checkers::architectures;
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, NodeSpec, PublishSpec, Scenario, Span};
 
@@ -125,9 +125,9 @@ fn three_nodes(name: &str, architecture: &str, seed: u64) -> ScenarioBuilder {
 
 #[cfg(test)]
 mod tests {
-    use crate::case::Case;
-    use crate::families::find;
-    use crate::seeded_bugs::SeededBug;
+    use crate::check::case::Case;
+    use crate::generate::families::find;
+    use crate::generate::seeded_bugs::SeededBug;
     use sim::RunOptions;
     use sim::history::{ClientNo, Packet, What};
     use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The general families, whose scenarios come from the random generator and target no particular bug.
 
 use super::ScenarioFamily;
-use crate::generator;
+use crate::generate::generator;
 
 pub(super) const SWARM: ScenarioFamily =
     ScenarioFamily::new("swarm", "random clients, limits and faults", "ours", generator::scenario);

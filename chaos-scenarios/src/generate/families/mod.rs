@@ -20,9 +20,9 @@ mod takeover_in_flight;
 mod will_and_takeover;
 mod will_at_node_death;
 
-use crate::architectures::{self, Architecture, Shortcoming};
-use crate::generator;
-use crate::seeded_bugs::SeededBug;
+use crate::generate::generator;
+use crate::generate::seeded_bugs::SeededBug;
+use chaos_checkers::architectures::{self, Architecture, Shortcoming};
 use sim::scenario::Scenario;
 use sim::{ObservedRun, RunOptions};
 use std::fmt::Debug;

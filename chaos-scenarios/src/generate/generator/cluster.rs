@@ -195,7 +195,7 @@ mod tests {
 
     #[test]
     fn seeds_reach_every_fault_between_nodes_and_clusters_of_three_to_seven() {
-        let all: Vec<Scenario> = (0..400).map(crate::generator::cluster_scenario).collect();
+        let all: Vec<Scenario> = (0..400).map(crate::generate::generator::cluster_scenario).collect();
         let kinds: BTreeSet<&str> =
             all.iter().flat_map(|scenario| scenario.faults.iter().map(|fault| fault.kind.name())).collect();
         for kind in super::faults::NAMES.iter().chain(&super::members::NAMES) {

@@ -6,8 +6,8 @@
 //! # Example
 //!
 //! ```
-//! use chaos_scenarios::scenario_file::ScenarioFile;
-//! use chaos_scenarios::trial::{self, Ending};
+//! use chaos_scenarios::generate::scenario_file::ScenarioFile;
+//! use chaos_scenarios::check::trial::{self, Ending};
 //!
 //! let text = r#"
 //!     client = [{ name = "sensor", publish = "plant/a" }, { name = "display", subscribe = "plant/#" }]
@@ -32,8 +32,8 @@ mod tests;
 mod topology;
 mod values;
 
-use crate::families::{ScenarioFamily, Template as _};
-use crate::seeded_bugs::SeededBug;
+use crate::generate::families::{ScenarioFamily, Template as _};
+use crate::generate::seeded_bugs::SeededBug;
 use broker_core::Durability;
 use diagnostic::{Diagnostic, excerpt};
 use document::Document;

@@ -3,9 +3,9 @@
 use super::faults::{Targets, kinds, visit_kind};
 use super::values::{ClientRef, NodeRef, SubscriptionWith};
 use super::{Document, Fields, ScenarioFile, shell_argument, steps, to_toml};
-use crate::families::{self, ScenarioFamily};
-use crate::seeded_bugs::SeededBug;
-use crate::trial::{self, Ending};
+use crate::check::trial::{self, Ending};
+use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::seeded_bugs::SeededBug;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Qos, Subscription};
@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 const EXAMPLES: [&str; 3] = [
-    include_str!("../../scenarios/power-loss.toml"),
-    include_str!("../../scenarios/offline-queue.toml"),
-    include_str!("../../scenarios/partition.toml"),
+    include_str!("../../../scenarios/power-loss.toml"),
+    include_str!("../../../scenarios/offline-queue.toml"),
+    include_str!("../../../scenarios/partition.toml"),
 ];
 
 fn parse(text: &str) -> Result<ScenarioFile, String> {

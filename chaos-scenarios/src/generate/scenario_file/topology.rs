@@ -5,10 +5,10 @@ use super::fields::{Choice, Codec, Fields, Item};
 use super::limits::{NODES_MAX, SEGMENT_BYTES_MAX};
 use super::numbers::{BYTES, COUNT, MICROS, MILLIS, POSITIVE, Range};
 use super::values::{Flag, List, Optional, Text, are_distinct};
-use crate::architectures;
 use broker_core::ids::NodeId;
 use broker_core::limits::{GroupLimits, Limits};
 use broker_core::{Availability, Durability, Federation, Forward, RoutingPolicy, SHARDS_MAX};
+use chaos_checkers::architectures;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario, Topology};
 
 const DURABILITIES: [(&str, Durability); 2] = [("sync", Durability::Sync), ("async", Durability::Async)];

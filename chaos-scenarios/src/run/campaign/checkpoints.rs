@@ -6,8 +6,8 @@
 
 use super::manifest::{Manifest, hash_text};
 use super::{Summary, Task, result_file, run_while};
-use crate::fault_free::Check;
-use crate::trial::{Ending, Trial};
+use crate::check::fault_free::Check;
+use crate::check::trial::{Ending, Trial};
 use serde::{Deserialize, Serialize};
 use sim::TraceHash;
 use std::collections::BTreeMap;
@@ -189,7 +189,9 @@ fn has_scenarios_of(summary: &Summary, tasks: &[Task]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{campaign, families, trial};
+    use crate::check::trial;
+    use crate::generate::families;
+    use crate::run::campaign;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     fn tasks() -> Vec<Task> {

@@ -4,7 +4,7 @@
 use super::checkpoints::{Checkpoints, PIECE_RUNS};
 use super::manifest::Manifest;
 use super::{Summary, Task};
-use crate::trial::{self, Trial};
+use crate::check::trial::{self, Trial};
 use std::io;
 use std::path::Path;
 

@@ -5,7 +5,7 @@
 
 use super::Summary;
 use super::manifest::{Manifest, Part, hash_text};
-use crate::trial::Ending;
+use crate::check::trial::Ending;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::fs::File;

@@ -1,9 +1,9 @@
 //! The results of a campaign.
 
-use crate::coverage::Coverage;
-use crate::latency::Distribution;
-use crate::situations;
-use crate::trial::{Ending, Trial};
+use crate::check::trial::{Ending, Trial};
+use chaos_checkers::coverage::Coverage;
+use chaos_checkers::latency::Distribution;
+use chaos_checkers::situations;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -176,10 +176,10 @@ impl Summary {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::campaign::{self, Task};
-    use crate::checkers::Violation;
-    use crate::families;
-    use crate::trial::ViolatedInvariant;
+    use crate::check::trial::ViolatedInvariant;
+    use crate::generate::families;
+    use crate::run::campaign::{self, Task};
+    use chaos_checkers::checkers::Violation;
 
     #[test]
     fn the_last_line_names_the_first_failure() {

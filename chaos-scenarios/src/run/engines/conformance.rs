@@ -1,7 +1,7 @@
 //! Checks that the engines agree. The faults of these scripts have fixed times, so every engine must produce
 //! the same client-visible behaviour wherever the protocol specifies it.
 
-use crate::families::ScenarioFamily;
+use crate::generate::families::ScenarioFamily;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, History, Packet, Qos, Subscription, Tag, Version, What};

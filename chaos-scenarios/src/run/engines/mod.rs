@@ -29,8 +29,8 @@ pub mod torture;
 #[cfg(not(madsim))]
 mod turmoil;
 
-use crate::families::ScenarioFamily;
-use crate::trial::Trial;
+use crate::check::trial::Trial;
+use crate::generate::families::ScenarioFamily;
 use sim::scenario::Scenario;
 use sim::{Outcome, Production, RunOptions};
 
@@ -127,4 +127,4 @@ impl Engine {
 }
 
 #[doc(hidden)]
-pub use crate::compat::engines::*;
+pub use crate::compat::names::engines::*;

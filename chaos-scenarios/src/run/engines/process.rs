@@ -21,8 +21,8 @@ use super::clients::connect_client;
 use super::loopback::{self, free_net};
 use super::run_context::{RunContext, SharedRunContext};
 use super::tls::{Certificates, EncryptedNet, is_encrypted};
-use crate::campaign::Task;
-use crate::families;
+use crate::generate::families;
+use crate::run::campaign::Task;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -302,4 +302,4 @@ where
 }
 
 #[doc(hidden)]
-pub use crate::compat::process::*;
+pub use crate::compat::names::process::*;

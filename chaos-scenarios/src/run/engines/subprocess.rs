@@ -2,9 +2,9 @@
 
 use super::Engine;
 use super::conformance::promised;
-use crate::campaign::Task;
-use crate::families::ScenarioFamily;
-use crate::trial::{self, Trial};
+use crate::check::trial::{self, Trial};
+use crate::generate::families::ScenarioFamily;
+use crate::run::campaign::Task;
 use sim::Outcome;
 use sim::scenario::Scenario;
 use std::ffi::OsStr;
@@ -111,4 +111,4 @@ pub fn first_difference(first: &[String], second: &[String]) -> Option<String> {
 }
 
 #[doc(hidden)]
-pub use crate::compat::subprocess::*;
+pub use crate::compat::names::subprocess::*;

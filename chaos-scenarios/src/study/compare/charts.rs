@@ -1,7 +1,7 @@
 //! The questions that a comparison answers, and the settings that answer each.
 
 use super::{BASELINE, Choice, Row, Setting};
-use crate::experiment::{Chart, Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
+use crate::study::experiment::{Chart, Estimated, FaultClass, Metric, Question, Table, Variant, estimates};
 
 /// The columns of a table.
 type Cases = Vec<(String, Setting)>;

@@ -2,7 +2,7 @@
 
 use super::scenario::{self, BEGIN_MS, END_MS, FAULT_END_MS, FAULT_START_MS, PAUSE_MS, Work};
 use super::{BASELINE, Setting};
-use crate::experiment::{
+use crate::study::experiment::{
     Experiment, FaultClass, Metric, Observation, Percentiles, Sample, Tally, percent, round,
 };
 use broker_core::ids::NodeId;

@@ -1,7 +1,7 @@
 //! Builds the experiment of a setting: pairs of a publisher and a subscriber, spread over sites.
 
 use super::{Choice, Setting};
-use crate::experiment::{Experiment, FaultClass, Layout, READY_MS, Variant, periodic, qos};
+use crate::study::experiment::{Experiment, FaultClass, Layout, READY_MS, Variant, periodic, qos};
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Version};
 use sim::measure::Operations;

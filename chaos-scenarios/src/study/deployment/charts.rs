@@ -1,7 +1,7 @@
 //! The questions that a user has about a deployment.
 
 use super::{Comparison, Row};
-use crate::experiment::{Chart, Estimated, Metric, Question, Table, Variant, estimates};
+use crate::study::experiment::{Chart, Estimated, Metric, Question, Table, Variant, estimates};
 
 const QUESTIONS: [Question; 12] = [
     (

@@ -2,7 +2,7 @@
 
 use super::verdict::verdict;
 use super::{Case, Deployment, Row, memory, simulate};
-use crate::experiment::{Estimated, Variant, calibrated_costs, json_lines};
+use crate::study::experiment::{Estimated, Variant, calibrated_costs, json_lines};
 use serde::{Deserialize, Serialize};
 use sim::measure::Operations;
 

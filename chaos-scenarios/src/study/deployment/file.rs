@@ -1,7 +1,7 @@
 //! The deployment file format.
 
 use super::topics::Topic;
-use crate::experiment::FaultClass;
+use crate::study::experiment::FaultClass;
 use broker_core::{TopicFilter, TopicName};
 use serde::Deserialize;
 use std::collections::BTreeSet;

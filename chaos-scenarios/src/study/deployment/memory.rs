@@ -2,7 +2,7 @@
 
 use super::file::Deployment;
 use super::topics::Topic;
-use crate::experiment::Layout;
+use crate::study::experiment::Layout;
 use broker_core::internal::topic::SubscriptionTrie;
 use broker_core::{TopicFilter, TopicName};
 use rustix::process::{Resource, getrlimit};

@@ -1,8 +1,8 @@
 //! Plots the results of a deployment against its number of clients.
 
 use super::{Figures, Row};
-use crate::experiment::Variant;
-use crate::experiment::page::short;
+use crate::study::experiment::Variant;
+use crate::study::experiment::page::short;
 use quorate_common::chart::{Axis, Chart, Line, Medium, svg};
 use std::collections::{BTreeMap, BTreeSet};
 

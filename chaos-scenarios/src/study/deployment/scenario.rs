@@ -2,7 +2,7 @@
 
 use super::file::{Clients, Deployment};
 use super::topics::Topic;
-use crate::experiment::{Experiment, Layout, READY_MS, periodic, qos};
+use crate::study::experiment::{Experiment, Layout, READY_MS, periodic, qos};
 use broker_core::time::Instant;
 use sim::history::{Disconnect, Subscription, Version};
 use sim::scenario::{Action, Backoff, ClientSpec, Conduct, PublishSpec, Span, Workload};

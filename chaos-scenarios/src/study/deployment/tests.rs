@@ -1,7 +1,7 @@
 use super::{
     Case, Comparison, Deployment, Request, Row, architectures, charts, compare, memory, plot, simulate,
 };
-use crate::experiment::{Metric, Variant, calibrated_costs};
+use crate::study::experiment::{Metric, Variant, calibrated_costs};
 use std::collections::BTreeMap;
 
 const SMALL: &str = r#"

@@ -2,7 +2,9 @@
 
 use super::file::Deployment;
 use super::{memory, scenario};
-use crate::experiment::{Experiment, FaultClass, Layout, Metric, READY_MS, Sample, Variant, significant};
+use crate::study::experiment::{
+    Experiment, FaultClass, Layout, Metric, READY_MS, Sample, Variant, significant,
+};
 use broker_core::ids::NodeId;
 use sim::measure::Operations;
 use sim::scenario::FaultKind;

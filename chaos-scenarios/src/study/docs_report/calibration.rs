@@ -4,7 +4,7 @@
 //! message. The counts depend on batching, which depends on the costs, so the fit is iterated.
 
 use super::pairs::{Pairs, RealCase, RealNodes};
-use crate::experiment::{run_seeds, significant};
+use crate::study::experiment::{run_seeds, significant};
 use serde::Serialize;
 use sim::measure::Operations;
 

@@ -1,7 +1,7 @@
 //! Predicts the capacity of each architecture, its latency up to saturation, and the error against real nodes.
 
 use super::pairs::{Pairs, RealNodes, Speed};
-use crate::experiment::{Estimated, Metric, Sample, run_seeds};
+use crate::study::experiment::{Estimated, Metric, Sample, run_seeds};
 use serde::Serialize;
 use sim::measure::Operations;
 

@@ -2,7 +2,7 @@
 //!
 //! A query such as `comparison routes trouble=node-lost` names a file, an architecture, and other fields.
 
-use crate::experiment::{Estimate, Metric};
+use crate::study::experiment::{Estimate, Metric};
 use serde::Deserialize as _;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -65,7 +65,8 @@ pub(super) fn estimate(row: &Value, metric: Metric) -> Result<Estimate, String> 
 
 /// Formats a number for running text: two significant digits, or three from 100 on.
 pub(super) fn format_number(value: f64) -> String {
-    let mut text = crate::experiment::significant(value, if value.abs() < 99.5 { 2 } else { 3 }).to_string();
+    let mut text =
+        crate::study::experiment::significant(value, if value.abs() < 99.5 { 2 } else { 3 }).to_string();
     if value >= 999.5 {
         (1..text.len() - 2).rev().step_by(3).for_each(|index| text.insert(index, ','));
     }

@@ -2,7 +2,7 @@
 
 use super::data::{Data, estimate};
 use super::svg::{self, Bar, BarPanel, Curve};
-use crate::experiment::{Estimate, Metric, Variant};
+use crate::study::experiment::{Estimate, Metric, Variant};
 use serde::Deserialize;
 use serde_json::Value;
 

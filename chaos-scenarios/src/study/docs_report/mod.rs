@@ -12,9 +12,9 @@ mod svg;
 
 pub use pages::render;
 
-use crate::compare;
-use crate::deployment::{self, Case, Deployment, Request};
-use crate::experiment::{Variant, json_lines};
+use crate::study::compare;
+use crate::study::deployment::{self, Case, Deployment, Request};
+use crate::study::experiment::{Variant, json_lines};
 use data::{REPORT, read_json, write};
 use sim::measure::Operations;
 use std::path::Path;

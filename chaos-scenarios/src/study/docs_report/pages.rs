@@ -9,9 +9,9 @@
 
 use super::data::{self, Data, REPORT, format_number, read, read_json};
 use super::figure::Figure;
-use crate::compare;
-use crate::deployment::Comparison;
-use crate::experiment::Table;
+use crate::study::compare;
+use crate::study::deployment::Comparison;
+use crate::study::experiment::Table;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

@@ -1,7 +1,7 @@
 //! Simulates the workloads that `bench --calibrate` runs on real nodes: pairs of a publisher and a
 //! subscriber, with QoS 1, on nodes under CPU quotas.
 
-use crate::experiment::{Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Variant};
+use crate::study::experiment::{Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Variant};
 use broker_core::time::{Duration, Instant};
 use sans_io_sim::Rng;
 use serde::{Deserialize, Serialize};

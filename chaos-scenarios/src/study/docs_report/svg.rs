@@ -1,8 +1,8 @@
 //! Draws bars and curves with their confidence intervals.
 
 use super::data::format_number;
-use crate::experiment::Estimate;
-use crate::experiment::page::{axis, short};
+use crate::study::experiment::Estimate;
+use crate::study::experiment::page::{axis, short};
 use quorate_common::chart::{self, Axis, Chart, Line, Medium, escape};
 
 /// The layout of a bar chart, in SVG units.

@@ -1,8 +1,8 @@
 //! Places nodes and clients at sites, with the settings of a production node.
 
-use crate::architectures::{self, Architecture};
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
+use chaos_checkers::architectures::{self, Architecture};
 use sim::history::{ClientNo, Qos, Subscription, Version};
 use sim::measure::{CpuModel, Environment, Operations};
 use sim::scenario::{
@@ -17,7 +17,7 @@ const LIVENESS_MS: u64 = 300_000;
 
 /// The CPU time of each operation in microseconds, as `ci/study` fitted it to real nodes.
 pub(crate) fn calibrated_costs() -> Operations {
-    serde_json::from_str(include_str!("../../cpu-costs.json")).expect("`chaos study` wrote the file")
+    serde_json::from_str(include_str!("../../../cpu-costs.json")).expect("`chaos study` wrote the file")
 }
 
 /// An architecture, or one `ownership` cluster a site with bridges to the first site.

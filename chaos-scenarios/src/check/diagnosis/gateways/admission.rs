@@ -1,7 +1,7 @@
 //! Explains a publish that its gateway refused or dropped, and the acknowledgement that the client saw.
 
-use crate::diagnosis::describe::Time;
-use crate::diagnosis::evidence::{Evidence, is};
+use crate::check::diagnosis::describe::Time;
+use crate::check::diagnosis::evidence::{Evidence, is};
 use broker_core::codec::ReasonCode;
 use broker_core::ids::ConnId;
 use broker_core::internal::probe::Probe;
@@ -62,12 +62,12 @@ impl Acknowledgement {
 }
 
 /// A clause about the acknowledgement of a message that no shard has accepted. Empty without one.
-pub(in crate::diagnosis) fn answer(evidence: &Evidence<'_>, tag: Tag) -> String {
+pub(in crate::check::diagnosis) fn answer(evidence: &Evidence<'_>, tag: Tag) -> String {
     Acknowledgement::of(evidence, tag).map(|ack| format!("; {}", ack.describe())).unwrap_or_default()
 }
 
 /// Explains a message that reached no shard, if the gateway stopped the client's last attempt.
-pub(in crate::diagnosis) fn stopped(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
+pub(in crate::check::diagnosis) fn stopped(evidence: &Evidence<'_>, tag: Tag) -> Option<String> {
     let accepted = evidence.accepted.iter().rfind(|accepted| is(accepted.message, tag));
     let later = evidence.probes.get(accepted.map_or(0, |accepted| accepted.order)..)?;
     later.iter().rev().find_map(|record| match &record.probe {

@@ -3,14 +3,14 @@
 
 use super::frames;
 use super::leaders::{self, number_after};
-use crate::checkers::Violation;
-use crate::diagnosis::describe::{Time, variant};
-use crate::diagnosis::evidence::{Applied, Connection, Evidence, Hop};
-use crate::diagnosis::{Diagnosis, requests};
+use crate::check::diagnosis::describe::{Time, variant};
+use crate::check::diagnosis::evidence::{Applied, Connection, Evidence, Hop};
+use crate::check::diagnosis::{Diagnosis, requests};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{Attachment, Op, ShardState};
 use broker_core::time::Instant;
+use chaos_checkers::checkers::Violation;
 
 /// The maximum number of steps in a report.
 const STEPS_MAX: usize = 10;
@@ -77,7 +77,10 @@ pub(crate) fn is_disagreement(violation: &Violation) -> bool {
     Sides::parse(violation.statement()).is_some()
 }
 
-pub(in crate::diagnosis) fn explain(evidence: &Evidence<'_>, violation: &Violation) -> Option<Diagnosis> {
+pub(in crate::check::diagnosis) fn explain(
+    evidence: &Evidence<'_>,
+    violation: &Violation,
+) -> Option<Diagnosis> {
     let text = violation.statement();
     let Sides { gateway, shard, leader } = Sides::parse(text)?;
     if text.contains("does not know the leader") {
@@ -211,7 +214,7 @@ fn last_notice<'a>(evidence: &'a Evidence<'_>, session: Attachment) -> (Option<&
 
 /// Explains a leader that did not evict `connection` when the gateway reported it as open, although the
 /// leader had applied `entry`, which took the connection's session.
-pub(in crate::diagnosis) fn unreconciled(
+pub(in crate::check::diagnosis) fn unreconciled(
     evidence: &Evidence<'_>,
     connection: &Connection<'_>,
     entry: &Applied,

@@ -1,7 +1,7 @@
 //! Describes the fate of frames: arrived, lost, or discarded by the sender.
 
-use crate::diagnosis::describe::{Time, operation};
-use crate::diagnosis::evidence::Hop;
+use crate::check::diagnosis::describe::{Time, operation};
+use crate::check::diagnosis::evidence::Hop;
 
 /// The name of a frame, with its operation or its number.
 pub(super) fn name(hop: &Hop<'_>) -> String {

@@ -1,13 +1,13 @@
 //! Explains a node's wrong view of a group's leader from the announcements (`Leads`) that it handled.
 
 use super::frames;
-use crate::checkers::{HEALTH_LAG_MAX, Violation};
-use crate::diagnosis::Diagnosis;
-use crate::diagnosis::describe::Time;
-use crate::diagnosis::evidence::Evidence;
+use crate::check::diagnosis::Diagnosis;
+use crate::check::diagnosis::describe::Time;
+use crate::check::diagnosis::evidence::Evidence;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::probe::Probe;
 use broker_core::time::Instant;
+use chaos_checkers::checkers::{HEALTH_LAG_MAX, Violation};
 use sim::history::What;
 use std::str::FromStr;
 
@@ -78,13 +78,16 @@ fn updates(evidence: &Evidence<'_>, until: Instant) -> Vec<Update> {
 }
 
 /// A clause about the last decrease of any node's known term up to `until`. Empty without one.
-pub(in crate::diagnosis) fn earlier_regression(evidence: &Evidence<'_>, until: Instant) -> String {
+pub(in crate::check::diagnosis) fn earlier_regression(evidence: &Evidence<'_>, until: Instant) -> String {
     let last = updates(evidence, until).into_iter().rfind(Update::is_regression);
     last.map(|update| format!("; earlier, {}", update.describe_regression())).unwrap_or_default()
 }
 
 /// Explains a health report that names the wrong leader. `None` for other errors in a report.
-pub(in crate::diagnosis) fn misreported(evidence: &Evidence<'_>, violation: &Violation) -> Option<Diagnosis> {
+pub(in crate::check::diagnosis) fn misreported(
+    evidence: &Evidence<'_>,
+    violation: &Violation,
+) -> Option<Diagnosis> {
     let text = violation.statement();
     let (node, group) = (NodeId(number_after(text, "node ")?), ShardId(number_after(text, " led group ")?));
     let leader = number_after(text, ", but node ").map(NodeId);

@@ -5,7 +5,7 @@
 //! abruptly once, for example when a tree gains a level, so a third size must confirm the growth.
 
 use super::workload::{self, END_OF_PHASE};
-use crate::fault_free::Report;
+use crate::check::fault_free::Report;
 use sim::scenario::Architecture;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -41,7 +41,10 @@ type Phases = Vec<(String, Profile)>;
 
 /// Runs the workload, and returns the name of each phase. Half of the operations are sequential, which
 /// exposes scans in each turn. The others are concurrent, which exposes scans of pending requests.
-pub(in crate::fault_free) fn run_workload(architecture: Architecture, size: usize) -> Vec<&'static str> {
+pub(in crate::check::fault_free) fn run_workload(
+    architecture: Architecture,
+    size: usize,
+) -> Vec<&'static str> {
     let mut config = super::config(architecture);
     // A third node would run the same functions.
     config.nodes = config.nodes.min(2);
@@ -53,7 +56,7 @@ pub(in crate::fault_free) fn run_workload(architecture: Architecture, size: usiz
 ///
 /// # Errors
 /// If valgrind cannot run the command.
-pub(in crate::fault_free) fn check(
+pub(in crate::check::fault_free) fn check(
     workload: impl Fn(usize) -> Result<Command, String>,
 ) -> Result<Report, String> {
     compare(|size| profile(&workload(size)?))

@@ -1,7 +1,7 @@
 //! A workload in which each phase performs one kind of operation `size` times, on a state that is
 //! also proportional to `size`. So the work of each phase should grow linearly with `size`.
 
-use crate::fault_free::testbed::{Config, Observation, Testbed, Work};
+use crate::check::fault_free::testbed::{Config, Observation, Testbed, Work};
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{
     Ack, Connect, Disconnect, Packet, Publish, QoS, Subscribe, SubscribeFilter, SubscriptionOptions,

@@ -5,9 +5,8 @@
 
 use super::journal::MessageKey;
 use super::model::Model;
-use crate::checkers::CAUSE_SEPARATOR;
-use crate::diagnosis::describe_operation;
-use crate::fault_free::testbed::Testbed;
+use crate::check::diagnosis::describe_operation;
+use crate::check::fault_free::testbed::Testbed;
 use broker_core::codec::packet::Packet;
 use broker_core::ids::{ConnId, Index, ShardId};
 use broker_core::internal::inspect::StateView;
@@ -15,6 +14,7 @@ use broker_core::internal::markers::{self, BuggifyPoint, Hooks, Installed, Marke
 use broker_core::internal::probe::Probe;
 use broker_core::internal::shard::{GatewayId, Op, ShardState};
 use broker_core::{Broker, TopicFilter};
+use chaos_checkers::checkers::CAUSE_SEPARATOR;
 use std::any::Any;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,6 +1,6 @@
 //! One-line descriptions of packets, for transcripts and violation messages.
 
-use crate::fault_free::testbed::Observation;
+use crate::check::fault_free::testbed::Observation;
 use broker_core::codec::ReasonCode;
 use broker_core::codec::packet::{ConnAckProperties, Packet, Publish, RetainHandling, SubscribeFilter};
 use broker_core::time::Instant;

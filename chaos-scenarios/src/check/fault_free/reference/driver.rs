@@ -14,7 +14,7 @@ use super::queue::TOLERANCE_MS;
 use super::quota::{self, Quota};
 use super::script::{LOW_SUBSCRIPTIONS_MAX, Operation, Padding, Request, Script};
 use super::sessions::{Differences, Sessions, shared_filter};
-use crate::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
+use crate::check::fault_free::testbed::{Config, Observation, RESTART_MAX, Testbed};
 use broker_core::RoutingPolicy;
 use broker_core::codec::packet::{
     Connect, Packet, Publish, PublishProperties, QoS, SubscribeFilter, Version,

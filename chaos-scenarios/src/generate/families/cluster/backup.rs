@@ -3,10 +3,10 @@
 //! In half of the seeds the clients go on during the backup, as before a disaster. In the others they
 //! crash just before it, with open exchanges, as before a move.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generator::cluster::faults::ClusterFamilies;
-use crate::generator::cluster::outage;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::generator::cluster::faults::ClusterFamilies;
+use crate::generate::generator::cluster::outage;
 use broker_core::ids::NodeId;
 use sim::history::{ClientNo, Qos};
 use sim::scenario::{FaultKind, Scenario, Span, Weights};

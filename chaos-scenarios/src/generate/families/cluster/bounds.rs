@@ -3,9 +3,9 @@
 //! Small scenarios never reach these limits, however many seeds run. Configurable limits are set low here.
 //! For fixed limits, a small input is made to cause a lot of work.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::limits::GroupLimits;

@@ -1,8 +1,8 @@
 //! Two sites that a bridge connects, with clients and faults on both sides and faults between them.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generator::cluster::{blackout, longer_than_a_lease_ms, outage};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::generator::cluster::{blackout, longer_than_a_lease_ms, outage};
 use broker_core::ids::NodeId;
 use sim::history::{ClientNo, Qos, Version};
 use sim::scenario::{Direction, FaultKind, NodeSpec, Scenario, Weights};

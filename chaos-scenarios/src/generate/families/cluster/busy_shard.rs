@@ -1,7 +1,7 @@
 //! More than one log entry in a millisecond.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Action, Architecture, PublishSpec, Scenario, Span, Weights};
 

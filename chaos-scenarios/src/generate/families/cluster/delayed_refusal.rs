@@ -8,9 +8,9 @@
 //!   1700 ms   the duplicate is applied; the next unlogged publish must be refused too
 //! ```
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{SETTLED_MS, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 

@@ -1,8 +1,8 @@
 //! Faults after which a cluster must recover without an operator. The engine `process` runs these
 //! scenarios more often than the others.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 

@@ -1,8 +1,8 @@
 //! The queue of a forgotten session outgrows the small disks of one member or of all, beside a logger that
 //! keeps up.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Span};
 

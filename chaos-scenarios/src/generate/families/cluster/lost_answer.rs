@@ -1,9 +1,9 @@
 //! A subscriber's gateway acknowledges a publish to the publisher's gateway, and the link between them
 //! breaks. The leader does not change, so only a timeout reveals that the acknowledgement is lost.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
 pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(

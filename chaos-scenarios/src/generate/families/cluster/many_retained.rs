@@ -1,7 +1,7 @@
 //! More retained messages than one frame between nodes carries.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use broker_core::time::Instant;
 use sim::history::Qos;

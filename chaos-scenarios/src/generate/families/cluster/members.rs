@@ -1,8 +1,8 @@
 //! The members of the cluster change under traffic.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster::{self, members};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster::{self, members};
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Scenario};

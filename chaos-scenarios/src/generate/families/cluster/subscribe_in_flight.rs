@@ -1,7 +1,7 @@
 //! Clients subscribe while a message waits for its only subscriber gateway, which does not answer.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::scenario::{Architecture, FaultKind, Scenario};
 

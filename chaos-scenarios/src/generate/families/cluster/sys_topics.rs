@@ -1,7 +1,7 @@
 //! Nodes publish their status on `$SYS` topics.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::time::Instant;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};

@@ -1,8 +1,8 @@
 //! The replicas of one log have fast and slow disks, and power fails between a write and its sync.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use broker_core::ids::ShardId;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Span};

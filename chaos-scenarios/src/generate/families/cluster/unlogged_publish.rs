@@ -1,8 +1,8 @@
 //! Unlogged publishes: messages whose subscribers all have clean sessions. No log holds them, so the
 //! subscribers' gateways must have them before the acknowledgement, and must deduplicate retries.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::TopicName;
 use broker_core::membership::Placement;
 use sim::history::Qos;

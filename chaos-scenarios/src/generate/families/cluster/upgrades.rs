@@ -1,8 +1,8 @@
 //! All nodes start with an older release and are upgraded one by one, under load of every kind.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
-use crate::generator::cluster::{self, members, upgrades};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::generator::cluster::{self, members, upgrades};
 use sim::history::Qos;
 use sim::scenario::{Roams, Scenario, Weights};
 

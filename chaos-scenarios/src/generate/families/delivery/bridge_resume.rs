@@ -1,11 +1,11 @@
 //! A slow receiver with a small Receive Maximum comes back again and again to a long queue.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "bridge-resume",
     "a resumed session resends without end, forgets a PUBREL, or ignores Receive Maximum",
     "mosquitto#3275, mosquitto#2165, mosquitto#3002",

@@ -1,10 +1,10 @@
 //! Links that break every few milliseconds.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::{FaultKind, Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "flapping-link",
     "a flapping connection loses subscriptions or messages",
     "emqx PR#14248",

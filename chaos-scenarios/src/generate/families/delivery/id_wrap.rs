@@ -1,11 +1,11 @@
 //! A client receives more messages than there are packet identifiers.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Scenario, Span, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "id-wrap",
     "messages are lost or confused when packet identifiers wrap around",
     "emqx#16296, emqx#17897, tbmq#207",

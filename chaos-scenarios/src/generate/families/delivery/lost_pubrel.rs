@@ -1,11 +1,11 @@
 //! Links that stall in one direction and then break, in the middle of handshakes.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Direction, FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lost-pubrel",
     "PUBREL is lost, or a resend lacks DUP, without any crash",
     "bifromq#281",

@@ -1,11 +1,11 @@
 //! Clients pipeline SUBSCRIBE, PUBLISH to the same topic, and UNSUBSCRIBE, without waiting for answers.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{ScenarioBuilder, subscribe_to};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{ScenarioBuilder, subscribe_to};
 use sim::history::Qos;
 use sim::scenario::{Action, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "in-one-go",
     "a client misses its own publish that is pipelined after its SUBSCRIBE or before its UNSUBSCRIBE",
     "rmqtt's and mosquitto's own test suites",

@@ -1,11 +1,11 @@
 //! Two hundred QoS 2 messages are completed, and all of them must be delivered.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "pubcomp-without-delivery",
     "every publish is completed with PUBCOMP, and not every message is delivered",
     "vernemq#496",

@@ -1,11 +1,11 @@
 //! A publisher loses its connection, or the broker its node, at every point of the QoS 2 handshake.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "qos2-replay",
     "a QoS 2 message is lost or duplicated when its handshake is interrupted and replayed",
     "vernemq#2552",

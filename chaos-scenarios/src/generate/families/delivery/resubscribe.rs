@@ -1,11 +1,11 @@
 //! Subscriptions are replaced and removed under traffic.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use sim::history::Subscription;
 use sim::scenario::{Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "resubscribe",
     "replacing a subscription loses messages, or unsubscribing does not stop them",
     "ours",

@@ -1,10 +1,10 @@
 //! All members of a shared group stop, messages accumulate, and other clients take over.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::Scenario;
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-backlog",
     "the backlog of a shared subscription waits for absent members, although another member is idle",
     "vernemq#1958, vernemq#1434, vernemq#1869",

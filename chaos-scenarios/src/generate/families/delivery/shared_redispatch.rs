@@ -1,10 +1,10 @@
 //! Members of a shared group leave in every way while they hold messages.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::{Action, FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shared-redispatch",
     "a departed group member's unacknowledged messages are not redispatched as MQTT specifies",
     "emqx PR#9094, emqx PR#8527, vernemq#595",

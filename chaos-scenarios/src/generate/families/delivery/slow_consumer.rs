@@ -1,10 +1,10 @@
 //! Subscribers read slowly, or not at all, and the queues have limits.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::{FaultKind, Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "slow-consumer",
     "a slow consumer exceeds its limits, or its messages are dropped without a reported reason",
     "vernemq#390",

@@ -1,11 +1,11 @@
 //! A message is published the moment SUBACK arrives.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Scenario, When};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "suback-route",
     "SUBACK or CONNACK is sent before the route is live",
     "bifromq#281",

@@ -1,11 +1,11 @@
 //! Clients subscribe, again and again, to topics whose retained message is being replaced.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Subscription;
 use sim::scenario::{Action, Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribe-to-retained",
     "a new subscriber sees a gap or a duplicate between the retained message and the live ones",
     "ours",

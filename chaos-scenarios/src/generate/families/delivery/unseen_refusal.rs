@@ -1,20 +1,20 @@
 //! Publishes are refused while the disks are full, and the refusals do not reach their client. Space
 //! returns, the client goes on publishing, and then its connection breaks. It resends everything.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{EXACTLY_ONCE, NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{EXACTLY_ONCE, NODE, RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::{Direction, FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "unseen-refusal",
     "a refused message is resent, and is accepted behind later messages of its publisher",
     "ours",
     |seed| refuse(ScenarioBuilder::new("unseen-refusal", seed), &[NODE]),
 );
 
-pub(in crate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
     "unseen-refusal-of-members",
     "a message refused because of full member disks is resent, and is accepted behind later messages",
     "ours",

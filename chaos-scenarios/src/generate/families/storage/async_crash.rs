@@ -1,12 +1,12 @@
 //! The node crashes while it runs with asynchronous durability.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::Durability;
 use sim::history::Qos;
 use sim::scenario::Scenario;
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "async-crash",
     "with asynchronous durability, a crash does more damage than losing the latest writes",
     "ours",

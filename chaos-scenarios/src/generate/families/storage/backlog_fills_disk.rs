@@ -1,13 +1,13 @@
 //! Messages for an absent subscriber fill disks of a fixed capacity. Then the subscriber returns. The
 //! disks never grow, so the nodes must free the space themselves.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario, Span};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-disk",
     "a backlog fills the disk, and its subscriber cannot connect or its space never returns",
     "ours",
@@ -15,7 +15,7 @@ pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
 )
 .of_one_version();
 
-pub(in crate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const IN_CLUSTER: ScenarioFamily = ScenarioFamily::new(
     "backlog-fills-members",
     "a backlog fills the disks of some or all members, and the cluster deadlocks or a member stays full",
     "ours",

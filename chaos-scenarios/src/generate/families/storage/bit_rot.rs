@@ -1,11 +1,11 @@
 //! Bits flip on the disk while the node is down.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily =
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
     ScenarioFamily::new("bit-rot", "corruption in the middle of the log goes undetected", "ours", make)
         .may_forget();
 

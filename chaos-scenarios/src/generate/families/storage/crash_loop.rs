@@ -1,11 +1,11 @@
 //! The power fails again and again, a moment after each start.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{EXACTLY_ONCE, NODE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{EXACTLY_ONCE, NODE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Span};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "crash-loop",
     "repeated power losses shortly after each start lose data or revive stale log records",
     "ours",

@@ -1,11 +1,11 @@
 //! The disk is full, or its calls fail, for a while.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "disk-full",
     "a full or failing disk loses acknowledged data, or the node does not recover",
     "ours",

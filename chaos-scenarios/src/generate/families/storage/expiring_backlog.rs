@@ -1,10 +1,10 @@
 //! A backlog that expires behind lasting messages, and later messages that need its place.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
 use sim::scenario::{Action, PublishSpec, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiring-backlog",
     "expired messages keep a queue full, or take a message with them that has not expired or is in flight",
     "ours",

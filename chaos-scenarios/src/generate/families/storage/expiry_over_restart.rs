@@ -1,10 +1,10 @@
 //! Messages with short expiry intervals wait in queues while the node goes down.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::scenario::{FaultKind, Scenario, Span};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "expiry-over-restart",
     "across a restart, a message outlives its expiry interval or the interval does not decrease",
     "ours",

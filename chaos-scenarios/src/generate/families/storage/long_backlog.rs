@@ -1,7 +1,7 @@
 //! Queues that are long enough to be sealed into message segments.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
@@ -9,10 +9,10 @@ const NAME: &str = "long-backlog";
 const FINDS: &str =
     "a message segment is lost by a crash, a full disk, its compaction or a snapshot transfer";
 
-pub(in crate::families) const FAMILY: ScenarioFamily =
+pub(in crate::generate::families) const FAMILY: ScenarioFamily =
     ScenarioFamily::new(NAME, FINDS, "ours", |seed| with_backlog(ScenarioBuilder::new(NAME, seed)));
 
-pub(in crate::families) const LAGGING: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const LAGGING: ScenarioFamily = ScenarioFamily::new(
     "backlog-of-lagging-replica",
     "a replica leads without the segments of a snapshot that it has installed",
     "ours",

@@ -1,10 +1,10 @@
 //! Messages are queued for a client that is away, and the node goes down.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::Scenario;
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "queued-at-crash",
     "messages queued for offline clients are lost when the node goes down",
     "vernemq#1577, vernemq#1700",

@@ -1,12 +1,12 @@
 //! Retained messages are set and deleted, and the power fails.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::time::Instant;
 use sim::history::Qos;
 use sim::scenario::{Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-power-loss",
     "a replaced or deleted retained message reappears after a power loss",
     "ours",

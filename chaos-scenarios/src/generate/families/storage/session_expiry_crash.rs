@@ -1,11 +1,11 @@
 //! Sessions expire, or not quite, while the node is down or its wall clock jumps.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "session-expiry-crash",
     "a crash resets, shortens or forgets the expiry of sessions",
     "ours",

@@ -1,11 +1,11 @@
 //! The node shuts down gracefully under traffic, and restarts.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "shutdown",
     "a graceful shutdown loses or reorders acknowledged messages",
     "bifromq#55, bifromq#61",

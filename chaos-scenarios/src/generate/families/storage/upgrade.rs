@@ -1,12 +1,12 @@
 //! A node starts on an older release, and then continues with the current one on the same data.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NODE, NOTHING, ScenarioBuilder};
-use crate::generator::cluster::upgrades;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NODE, NOTHING, ScenarioBuilder};
+use crate::generate::generator::cluster::upgrades;
 use sim::history::Qos;
 use sim::scenario::{Scenario, Weights};
 
-pub(in crate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "upgrade",
     "a newer release misreads or loses data that an older release acknowledged",
     "ours",

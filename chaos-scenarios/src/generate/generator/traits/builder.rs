@@ -1,6 +1,6 @@
 //! The scenario under construction, with the helpers that traits share.
 
-use crate::generator::cluster;
+use crate::generate::generator::cluster;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::Instant;
@@ -56,7 +56,8 @@ impl<'a> Builder<'a> {
     /// Gives the clients time to drain the added messages after the heal.
     pub(super) fn finish(self) {
         let latency_us = self.scenario.topology.latency_us;
-        self.scenario.phases.liveness_ms += crate::generator::drain_ms(self.added_messages, latency_us);
+        self.scenario.phases.liveness_ms +=
+            crate::generate::generator::drain_ms(self.added_messages, latency_us);
     }
 
     /// The expected number of operations of all workloads.

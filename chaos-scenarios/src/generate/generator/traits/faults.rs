@@ -1,7 +1,7 @@
 //! Traits that add faults and administrative commands.
 
 use super::builder::Builder;
-use crate::generator::cluster::{self, members};
+use crate::generate::generator::cluster::{self, members};
 use broker_core::TopicName;
 use broker_core::membership::Placement;
 use broker_core::time::Instant;

@@ -6,7 +6,7 @@
 //! ones in each round. It runs after the other faults, when even QoS 0 must be delivered.
 
 use super::builder::Builder;
-use crate::generator::cluster;
+use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::membership::Placement;

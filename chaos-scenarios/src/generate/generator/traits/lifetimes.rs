@@ -1,7 +1,7 @@
 //! Traits that let sessions, wills, messages and leases reach their deadlines.
 
 use super::builder::Builder;
-use crate::generator::cluster;
+use crate::generate::generator::cluster;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Disconnect, Qos, Version};
 use sim::scenario::{Action, Backoff, FaultKind, PublishSpec, Span, WillSpec};

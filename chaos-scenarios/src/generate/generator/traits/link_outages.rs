@@ -6,7 +6,7 @@
 //! that none of them repairs the damage.
 
 use super::builder::Builder;
-use crate::generator::cluster;
+use crate::generate::generator::cluster;
 use broker_core::TopicName;
 use broker_core::ids::NodeId;
 use broker_core::membership::Placement;

@@ -1,7 +1,7 @@
 //! Tests of the swarm traits.
 
 use super::{Rng, TRAITS, drawn};
-use crate::generator::{cluster_scenario, scenario};
+use crate::generate::generator::{cluster_scenario, scenario};
 use sim::scenario::{Action, Fault, FaultKind, When};
 use std::collections::BTreeSet;
 

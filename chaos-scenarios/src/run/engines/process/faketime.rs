@@ -10,7 +10,7 @@ use std::{fs, io};
 const LIBRARY: &str = "/usr/$LIB/faketime/libfaketime.so.1";
 
 /// Whether libfaketime works on this host.
-pub(in crate::engines) fn is_available() -> bool {
+pub(in crate::run::engines) fn is_available() -> bool {
     const DAY: Duration = Duration::from_secs(86_400);
     static AVAILABLE: LazyLock<bool> = LazyLock::new(|| {
         let date = || {

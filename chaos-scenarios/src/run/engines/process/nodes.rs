@@ -4,7 +4,7 @@ use super::faketime::WallClock;
 use super::log_parser::{self, NotALogRecord};
 use super::reconnect_loop::ReconnectLoopDetector;
 use super::volume::Volume;
-use crate::engines::run_context::SharedRunContext;
+use crate::run::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use broker_core::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! Turns a scenario into valid configurations for real nodes.
 
-use crate::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
+use crate::run::engines::loopback::{CLIENTS_PORT, MEMBERS_PORT, host_of};
 use broker_core::ids::NodeId;
 use broker_core::{Durability, Forward, PartitionPolicy};
 use quorate_common::config::{

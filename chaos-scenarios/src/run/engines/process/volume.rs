@@ -11,7 +11,7 @@ use std::process::{Command, Stdio};
 pub(super) const DEFAULT_CAPACITY_BYTES: u64 = 32 << 20;
 
 /// Whether this process runs as root and so can probably mount file systems.
-pub(in crate::engines) fn can_mount() -> bool {
+pub(in crate::run::engines) fn can_mount() -> bool {
     // The `/proc` folder of a process belongs to the user that runs the process.
     fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0)
 }

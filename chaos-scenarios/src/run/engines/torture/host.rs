@@ -1,7 +1,7 @@
 //! A node of a third-party broker: its process, or the commands that control it.
 
 use super::recipe::{self, Placeholders, Recipe};
-use crate::engines::run_context::SharedRunContext;
+use crate::run::engines::run_context::SharedRunContext;
 use broker_core::ids::NodeId;
 use broker_core::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process_group};

@@ -54,14 +54,14 @@ pub struct Recipe {
 
 /// The recipes that are part of the program.
 const BUILT_IN: [(&str, &str); 8] = [
-    ("mosquitto", include_str!("../../../recipes/mosquitto.toml")),
-    ("mosquitto-careful", include_str!("../../../recipes/mosquitto-careful.toml")),
-    ("nats-cluster", include_str!("../../../recipes/nats-cluster.toml")),
-    ("quorate-cluster", include_str!("../../../recipes/quorate-cluster.toml")),
-    ("rmqtt", include_str!("../../../recipes/rmqtt.toml")),
-    ("rmqtt-cluster", include_str!("../../../recipes/rmqtt-cluster.toml")),
-    ("rmqtt-cluster-store", include_str!("../../../recipes/rmqtt-cluster-store.toml")),
-    ("rumqttd", include_str!("../../../recipes/rumqttd.toml")),
+    ("mosquitto", include_str!("../../../../recipes/mosquitto.toml")),
+    ("mosquitto-careful", include_str!("../../../../recipes/mosquitto-careful.toml")),
+    ("nats-cluster", include_str!("../../../../recipes/nats-cluster.toml")),
+    ("quorate-cluster", include_str!("../../../../recipes/quorate-cluster.toml")),
+    ("rmqtt", include_str!("../../../../recipes/rmqtt.toml")),
+    ("rmqtt-cluster", include_str!("../../../../recipes/rmqtt-cluster.toml")),
+    ("rmqtt-cluster-store", include_str!("../../../../recipes/rmqtt-cluster-store.toml")),
+    ("rumqttd", include_str!("../../../../recipes/rumqttd.toml")),
 ];
 
 /// Where Debian installs brokers. The search path of users other than root lacks these folders.

@@ -1,9 +1,9 @@
 //! The model of shared subscriptions: the choice of a member, and the queue of each group.
 
 use super::{Session, Sessions, copy_for};
-use crate::fault_free::reference::choices::Choices;
-use crate::fault_free::reference::journal::Note;
-use crate::fault_free::reference::queue::{Delivery, Message};
+use crate::check::fault_free::reference::choices::Choices;
+use crate::check::fault_free::reference::journal::Note;
+use crate::check::fault_free::reference::queue::{Delivery, Message};
 use broker_core::codec::packet::QoS;
 use bytestring::ByteString;
 use std::collections::BTreeSet;
@@ -81,7 +81,7 @@ impl Sessions {
     }
 
     /// Moves messages from the groups' queues to connected members, and ends the groups without members.
-    pub(in crate::fault_free::reference) fn refill(&mut self, choices: &mut Choices) {
+    pub(in crate::check::fault_free::reference) fn refill(&mut self, choices: &mut Choices) {
         let mut blocked = BTreeSet::new();
         for owed in std::mem::take(&mut self.waiting) {
             if !self.by_client.values().any(|session| session.subscriptions.contains_key(&owed.group)) {

@@ -1,10 +1,10 @@
 //! More clean sessions at one gateway than a session's queue has places. Each gets one command.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
 use sim::scenario::{Action, PublishSpec, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clean-crowd",
     "the clean sessions of a gateway share one queue limit, so a burst for many of them is dropped",
     "ours",

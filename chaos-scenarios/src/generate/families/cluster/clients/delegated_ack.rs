@@ -1,12 +1,12 @@
 //! All subscribers of a message are at one gateway, which acknowledges the publish on behalf of the leader.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use broker_core::ids::{NodeId, ShardId};
 use sim::scenario::{Architecture, FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "answered-by-the-hearer",
     "a subscriber's gateway acknowledges a publish for a deposed leader, and newer subscribers miss it",
     "ours",

@@ -1,20 +1,20 @@
 //! The node that a client is connected to dies, and the client continues its session on another
 //! node.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::Scenario;
 
-pub(in crate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const PUBLISHER: ScenarioFamily = ScenarioFamily::new(
     "publisher-gateway-dies",
     "a publish that is resent through another gateway is lost or duplicated",
     "vernemq#2552, bifromq#281",
     publisher,
 );
 
-pub(in crate::families::cluster) const SUBSCRIBER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const SUBSCRIBER: ScenarioFamily = ScenarioFamily::new(
     "subscriber-gateway-dies",
     "a session resumed on another node resends completed messages or loses pending ones",
     "vernemq#1744, mosquitto#3275",

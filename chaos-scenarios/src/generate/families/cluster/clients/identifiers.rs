@@ -1,11 +1,11 @@
 //! One shard sends a session more messages than it has packet identifiers for that session.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{EXACTLY_ONCE, RELIABLE, ScenarioBuilder};
-use crate::families::cluster::bounds::{inject_fault, of_one_shard};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{EXACTLY_ONCE, RELIABLE, ScenarioBuilder};
+use crate::generate::families::cluster::bounds::{inject_fault, of_one_shard};
 use sim::scenario::{Architecture, Scenario, Span};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "identifiers-come-around",
     "after packet identifiers wrap around, two messages share one, or an acknowledgement completes the wrong message",
     "emqx#16296, emqx#17897, tbmq#207",

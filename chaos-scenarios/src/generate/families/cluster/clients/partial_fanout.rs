@@ -1,10 +1,10 @@
 //! An unlogged publish reaches one of two subscriber gateways, and the other does not answer.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{EXACTLY_ONCE, ScenarioBuilder};
 use sim::scenario::{Architecture, FaultKind, Scenario, Span};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "heard-by-one-of-two",
     "an unlogged publish that one gateway delivered is delivered again when it is retried through the log",
     "ours",

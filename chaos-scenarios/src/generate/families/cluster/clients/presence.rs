@@ -1,15 +1,15 @@
 //! Devices with a retained will lose their node. Some return under another client identifier, and some stay
 //! away.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
+use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use broker_core::time::Instant;
 use sim::history::{ClientNo, Qos, Version};
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "changing-identifier",
     "a late will shows a device as offline that has returned under another client identifier",
     "ours",

@@ -1,11 +1,11 @@
 //! Messages are queued for clients that are away while nodes go down. Some of these nodes had the
 //! clients' connections, and others had not.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::Scenario;
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-queued-at-crash",
     "an offline queue is lost or unavailable when one node goes down",
     "vernemq#1577, vernemq#1700",

@@ -1,11 +1,11 @@
 //! A session resumes on another node while unlogged QoS 0 messages are in flight to its old gateway.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::history::Qos;
 use sim::scenario::{Roams, Scenario, Span, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "heard-from-connack",
     "after a session resumes on another node, QoS 0 messages go to its old gateway and are lost or reordered",
     "ours",

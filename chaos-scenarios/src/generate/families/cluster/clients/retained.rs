@@ -1,13 +1,13 @@
 //! Retained messages are set and deleted through failovers.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use broker_core::time::Instant;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "retained-failover",
     "after a failover a replaced or deleted retained message reappears, or nodes disagree on it",
     "ours",

@@ -1,11 +1,11 @@
 //! The members of a shared group are on different nodes. They leave in every way while they hold
 //! messages.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
 use sim::scenario::{Action, FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-shared",
     "a shared subscriber on a restarted node gets no messages, or two group members get the same one",
     "vernemq#595, emqx PR#9094, emqx PR#8527",

@@ -1,13 +1,13 @@
 //! Devices that wake, publish, and sleep once they have the acknowledgement. Their commands are queued or
 //! retained in other shards than their readings.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{SETTLED_MS, ScenarioBuilder, subscribe_to};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{SETTLED_MS, ScenarioBuilder, subscribe_to};
 use broker_core::ids::ShardId;
 use sim::history::Disconnect;
 use sim::scenario::{Action, FaultKind, Milestone, PublishSpec, Scenario, When};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "sleeping-devices",
     "an acknowledgement overtakes queued or retained messages, or a retained message overtakes its SUBACK",
     "ours",

@@ -1,12 +1,12 @@
 //! Clients have several SUBSCRIBEs pending, some of them answered, while other clients publish.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use sim::history::{ClientNo, Subscription};
 use sim::scenario::{Action, Architecture, FaultKind, Scenario, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribing-while-others-publish",
     "an unlogged publish that races with pending subscriptions is reordered, duplicated or lost",
     "ours",

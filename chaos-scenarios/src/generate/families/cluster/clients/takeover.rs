@@ -1,12 +1,12 @@
 //! Sessions are taken over between nodes while messages are in flight in both directions.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, SETTLED_MS, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, SETTLED_MS, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{CleanStart, FaultKind, Roams, Scenario, Span, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "takeover-between-nodes",
     "during a takeover a session has two owners or none, and in-flight messages are lost or duplicated",
     "rmqtt PR#477, vernemq#1744, emqx#18565",
@@ -49,7 +49,7 @@ fn make(seed: u64) -> Scenario {
     builder.ends(7_000)
 }
 
-pub(in crate::families::cluster) const IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const IN_A_ROW: ScenarioFamily = ScenarioFamily::new(
     "takeovers-in-a-row",
     "a delayed answer attaches a session to a stale connection, or the session expires while its client is connecting",
     "ours",
@@ -106,7 +106,7 @@ fn in_a_row(seed: u64) -> Scenario {
     builder.ends(BEGIN_MS + BURSTS * BURST_INTERVAL_MS + 2_000)
 }
 
-pub(in crate::families::cluster) const BEHIND_A_WILL: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const BEHIND_A_WILL: ScenarioFamily = ScenarioFamily::new(
     "takeover-behind-a-will",
     "a CONNECT that waits for a will is overtaken by a later CONNECT, and both connections stay open",
     "ours",

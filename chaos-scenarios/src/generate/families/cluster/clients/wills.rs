@@ -1,12 +1,12 @@
 //! Clients with a will lose their node. Some come back elsewhere in time, some too late, and some
 //! never.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "cluster-will",
     "after a node dies a will is missing, duplicated, or published although its client reconnected",
     "emqx#1668, emqx#18565, emqx PR#11868",

@@ -1,10 +1,10 @@
 //! Clients that subscribe to retained messages just before a link between members breaks.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use sim::scenario::{Architecture, FaultKind, Scenario, Span, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "subscribed-over-a-broken-link",
     "after a peer link breaks, a new subscriber misses the message that replaced a retained one",
     "ours",

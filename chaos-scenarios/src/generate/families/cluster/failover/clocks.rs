@@ -1,13 +1,13 @@
 //! The wall clocks of the nodes are wrong, each in its own way. They are corrected one after the
 //! other, and then all nodes lose power.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::ScenarioBuilder;
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::ScenarioBuilder;
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "clocks-apart",
     "after a power loss the new leader uses its own wrong wall clock, and everything expires early",
     "ours",

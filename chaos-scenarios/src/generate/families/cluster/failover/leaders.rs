@@ -1,26 +1,26 @@
 //! The leader of a shard dies or is cut off, with entries that it could not commit.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
 use broker_core::ids::ShardId;
 use sim::history::{ClientNo, Qos};
 use sim::scenario::{FaultKind, Scenario, Weights};
 
-pub(in crate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const UNCOMMITTED: ScenarioFamily = ScenarioFamily::new(
     "leader-dies",
     "a dead leader's uncommitted entries are acknowledged, or its committed entries are lost",
     "ours",
     uncommitted,
 );
 
-pub(in crate::families::cluster) const ISOLATED: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const ISOLATED: ScenarioFamily = ScenarioFamily::new(
     "owner-partitioned",
     "an isolated shard leader keeps acting as the leader",
     "emqx PR#17424, emqx PR#17382, emqx PR#17269",
     isolated,
 );
 
-pub(in crate::families::cluster) const KILLED: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const KILLED: ScenarioFamily = ScenarioFamily::new(
     "leader-killed",
     "failover after a leader's crash takes longer than an election",
     "ours",

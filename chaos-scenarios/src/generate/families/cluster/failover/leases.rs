@@ -1,28 +1,28 @@
 //! A node is unreachable for longer than its gateway lease. The shards drop the gateway without its
 //! knowledge.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{NOTHING, RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use sim::history::{ClientNo, Qos};
 use sim::scenario::{FaultKind, Scenario, Weights};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "lease-runs-out",
     "a gateway keeps serving after its lease expired, its requests are applied twice, or its clients are never detached",
     "ours",
     outage,
 );
 
-pub(in crate::families::cluster) const LONG_PAUSE: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const LONG_PAUSE: ScenarioFamily = ScenarioFamily::new(
     "long-sleep",
     "a node resumes after a long pause with stale clients and stale leadership",
     "ours",
     sleep,
 );
 
-pub(in crate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const WITHIN: ScenarioFamily = ScenarioFamily::new(
     "within-the-lease",
     "the shards drop a gateway whose lease is still valid, and the sessions of connected clients expire",
     "ours",

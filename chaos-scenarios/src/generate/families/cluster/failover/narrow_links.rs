@@ -1,19 +1,19 @@
 //! Cameras send large messages and bursts beside sensors, over links that are narrow until the end.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::{Action, FaultKind, PublishSpec, Scenario};
 
-pub(in crate::families::cluster) const ALL_LINKS: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const ALL_LINKS: ScenarioFamily = ScenarioFamily::new(
     "narrow-links",
     "a large message or a burst delays heartbeats and leases, is resent, and disconnects other clients",
     "ours",
     all_links,
 );
 
-pub(in crate::families::cluster) const ONE_MEMBER: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const ONE_MEMBER: ScenarioFamily = ScenarioFamily::new(
     "narrow-member",
     "a member whose links cannot carry the load keeps leading, and stalls the clients of the healthy members",
     "ours",

@@ -1,11 +1,11 @@
 //! The network is partitioned in various topologies, and heals.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "split-views",
     "nodes disagree on reachability under partitions, bridges, rings and one-way links, and violate an invariant",
     "emqx PR#17269, emqx PR#14248",

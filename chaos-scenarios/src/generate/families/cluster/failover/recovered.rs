@@ -1,20 +1,20 @@
 //! A replica's recovered state is observable only when it leads. So all nodes restart, and clients then read
 //! the earlier state.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const SNAPSHOT: ScenarioFamily = ScenarioFamily::new(
     "sessions-from-a-snapshot",
     "a session restored from a snapshot has lost its owner or its delivery state",
     "ours",
     snapshot,
 );
 
-pub(in crate::families::cluster) const LOG: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const LOG: ScenarioFamily = ScenarioFamily::new(
     "replaced-entries",
     "log entries that a later leader overwrote reappear after a restart and displace acknowledged ones",
     "ours",

@@ -1,12 +1,12 @@
 //! Every node is restarted in turn, under traffic.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     "rolling-restart",
     "restarting one node disconnects other nodes' clients, loses or reorders messages, or leaves leadership unbalanced",
     "bifromq#55, bifromq#61",

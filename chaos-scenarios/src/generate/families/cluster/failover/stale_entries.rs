@@ -1,13 +1,13 @@
 //! A follower receives entries seconds after they were written, and then becomes the leader.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use broker_core::ids::NodeId;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario};
 
-pub(in crate::families::cluster) const AFTER_PAUSE: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const AFTER_PAUSE: ScenarioFamily = ScenarioFamily::new(
     "resumed-follower",
     "a follower takes shard time from entries that waited in its socket during a pause, and messages expire late",
     "ours",
@@ -15,7 +15,7 @@ pub(in crate::families::cluster) const AFTER_PAUSE: ScenarioFamily = ScenarioFam
 )
 .of_one_version();
 
-pub(in crate::families::cluster) const AFTER_PARTITION: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const AFTER_PARTITION: ScenarioFamily = ScenarioFamily::new(
     "rejoined-follower",
     "a follower takes shard time from the entries that it missed in an idle shard, and messages expire late",
     "ours",

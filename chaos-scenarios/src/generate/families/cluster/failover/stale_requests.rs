@@ -1,19 +1,19 @@
 //! A client moves to another node while its old gateway still holds requests, which reach their shards late.
 
-use crate::families::ScenarioFamily;
-use crate::families::builder::{RELIABLE, ScenarioBuilder};
-use crate::generator::cluster;
+use crate::generate::families::ScenarioFamily;
+use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
+use crate::generate::generator::cluster;
 use sim::history::Qos;
 use sim::scenario::{FaultKind, Scenario, Span};
 
-pub(in crate::families::cluster) const PUBLISH: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const PUBLISH: ScenarioFamily = ScenarioFamily::new(
     "publish-left-behind",
     "a publish delayed at an isolated gateway is applied after the client's later publishes",
     "ours",
     publish,
 );
 
-pub(in crate::families::cluster) const RELEASE: ScenarioFamily = ScenarioFamily::new(
+pub(in crate::generate::families::cluster) const RELEASE: ScenarioFamily = ScenarioFamily::new(
     "release-left-behind",
     "PUBCOMP is sent before every shard has released the packet identifier, so its next message counts as a duplicate",
     "ours",

@@ -1,0 +1,14 @@
+//! Checks one run. The [`model`] reads its history, the [`checkers`] verify the invariants, and
+//! [`situations`] counts the situations that it reached. A [`trial`] combines these results.
+
+pub mod case;
+#[doc(hidden)]
+pub mod diagnosis;
+#[doc(hidden)]
+pub mod fault_free;
+pub mod trial;
+
+#[doc(hidden)]
+pub use chaos_checkers::latency;
+#[doc(inline)]
+pub use chaos_checkers::{architectures, checkers, coverage, model, situations};

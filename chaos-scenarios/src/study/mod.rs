@@ -1,0 +1,9 @@
+//! Measurements in simulated time: [`compare`] for architectures, [`deployment`] for a user's own
+//! site, and [`failover`] for leader changes.
+
+pub mod compare;
+pub mod deployment;
+#[doc(hidden)]
+pub mod docs_report;
+mod experiment;
+pub mod failover;
