@@ -1,4 +1,4 @@
-"""What holds for both versions of the protocol."""
+"""Test cases for both MQTT 3.1.1 and 5.0."""
 
 import time
 
@@ -67,7 +67,7 @@ def an_unacknowledged_message_comes_again_with_dup(broker):
     before = [first.next(), first.next()]
     assert [message.dup for message in before] == [False, False]
     first.client.ack(before[0].mid, 1)
-    # The answer to this follows the acknowledgement through the same socket.
+    # The response to this request proves that the broker has read the earlier acknowledgement.
     first.subscribe((broker.name("fence"), 0))
     first.die()
     second = broker.link(client_id, persistent=True)
@@ -155,7 +155,7 @@ def a_silent_client_is_closed_and_its_will_sent(broker):
 
 def a_client_that_pings_stays(broker):
     link = broker.link(keep_alive=1)
-    # The condition is the passing of time itself: more than one and a half of the keep alive.
+    # Sleep for more than 1.5 times the keep alive.
     time.sleep(2.5)
     assert link.ends.empty()
     topic = broker.name("t")

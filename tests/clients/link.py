@@ -22,7 +22,7 @@ def properties(packet, **values):
 
 
 class Broker:
-    """Where the broker is, and the version of the protocol to speak."""
+    """The broker's address, and the protocol version to use."""
 
     def __init__(self, host, port, version, case):
         self.host, self.port, self.version, self.case = host, port, version, case
@@ -51,7 +51,7 @@ class Broker:
         return link
 
     def close(self):
-        """Leaves with all links."""
+        """Disconnects all links."""
         for link in self.links:
             link.client.disconnect()
             link.client.loop_stop()
@@ -151,7 +151,7 @@ class Link:
         self.client.loop_stop()
 
     def leave(self, code=None, **values):
-        """Leaves with a DISCONNECT."""
+        """Sends DISCONNECT and closes the socket."""
         props = properties(PacketTypes.DISCONNECT, **values) if values else None
         self.client.disconnect(reasoncode=code, properties=props)
         self.end()
@@ -160,7 +160,7 @@ class Link:
     def _reason_of_end(self, flags):
         if not flags.is_disconnect_packet_from_server:
             return None
-        # paho-mqtt 2.1 tells the reason only where properties follow it, so it is read from the packet.
+        # paho-mqtt 2.1 reports the reason only if properties follow it, so it is read from the packet.
         packet = self.client._in_packet["packet"]
         return packet[0] if packet else 0x00
 
@@ -176,7 +176,7 @@ class Link:
 
 
 class Connack:
-    """What the broker answered to CONNECT."""
+    """A CONNACK."""
 
     def __init__(self, code, values):
         self.code, self.values = code, values

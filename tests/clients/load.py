@@ -1,4 +1,4 @@
-"""Publishes numbered messages of QoS 2 at some nodes until standard input ends, and says what was lost or doubled.
+"""Publishes numbered messages of QoS 2 at some nodes until standard input ends, and reports losses and duplicates.
 
     load.py CA.CRT USER PASSWORD PORT...
 
@@ -21,7 +21,7 @@ RUN_LIMIT_S = 600
 
 
 class Traveller:
-    """A client with a session that lasts, which goes to the next port when it has to leave."""
+    """A client with a persistent session, which fails over to the next port when it is disconnected."""
 
     def __init__(self, name, place):
         self.place = place

@@ -1,4 +1,4 @@
-"""What only version 5.0 can say."""
+"""Test cases for the features of MQTT 5.0."""
 
 import time
 
@@ -44,7 +44,7 @@ def receive_maximum_bounds_what_is_in_flight(broker):
         publisher.publish(topic, str(number), 1)
     first, second = link.next(), link.next()
     publisher.publish(topic, "quick", 0)
-    # The answer follows whatever the broker had sent before.
+    # The response follows all packets that the broker has sent so far.
     link.subscribe((broker.name("fence"), 0))
     link.publish(broker.name("fence"), "fence", 0)
     early = link.until(b"fence")
@@ -124,7 +124,7 @@ def a_session_lasts_as_long_as_it_was_granted(broker):
     second, found = present(SessionExpiryInterval=1)
     assert not found, "an expiry of 0 ends the session with its connection"
     second.leave()
-    # The condition is the passing of time itself: the session's expiry, and what clocks are rounded by.
+    # Sleep for the session expiry interval, plus the rounding of clocks.
     time.sleep(2.5)
     third, found = present(SessionExpiryInterval=FOREVER)
     assert not found, "it expired"
@@ -152,7 +152,7 @@ def a_will_waits_for_its_delay_and_a_new_connection_cancels_it(broker):
     broker.link(client_id, persistent=True, will=will).die()
     back = broker.link(client_id, persistent=True, will=will)
     assert back.session_present
-    # The condition is the passing of time itself: more than the delay.
+    # Sleep for longer than the will delay.
     time.sleep(1.8)
     witness.publish(topic, "fence", 1)
     assert witness.until(b"fence") == [], "it was back in time"
@@ -181,7 +181,7 @@ def a_message_tells_the_rest_of_its_life(broker):
     publisher = broker.link()
     publisher.publish(topic, "short", 1, MessageExpiryInterval=1)
     publisher.publish(topic, "long", 1, MessageExpiryInterval=100)
-    # The condition is the passing of time itself.
+    # Sleep, so that the remaining expiry interval decreases.
     time.sleep(2.2)
     message = broker.link(client_id, persistent=True).next()
     assert message.payload == b"long", "the other one expired"

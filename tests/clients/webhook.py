@@ -1,4 +1,4 @@
-"""Takes what is posted to an address, and prints each JSON object on a line, with its keys in order.
+"""Receives HTTP POST requests, and prints each JSON body on one line, with sorted keys.
 
     webhook.py ADDRESS PORT
 """

@@ -1,8 +1,7 @@
 //! The broker under test, as a process.
 //!
-//! It is the `quorate` of this build, unless the environment variable `BROKER_UNDER_TEST` says
-//! otherwise: the path of another one, or `mosquitto`, which shows whether a test that fails is
-//! wrong about real clients, and whether a promise that holds here holds elsewhere.
+//! The default is this build's `quorate`. The environment variable `BROKER_UNDER_TEST` selects another
+//! executable, or `mosquitto`. Running a test against mosquitto shows whether the test itself is correct.
 
 use crate::process::Process;
 use std::env;
@@ -14,7 +13,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
-/// How long a broker may take to serve.
+/// The timeout for a broker's start.
 const START_LIMIT: Duration = Duration::from_secs(20);
 
 /// A broker on a free port of 127.0.0.1. Dropping it kills it.
@@ -36,12 +35,12 @@ impl Broker {
         }
     }
 
-    /// Where it listens.
+    /// The broker's MQTT address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Ends it as `kill -9` does.
+    /// Kills the broker with SIGKILL.
     pub fn kill_9(self) {
         self.process.kill_9();
     }
@@ -80,8 +79,8 @@ pub fn build_folder() -> PathBuf {
     deps.parent().expect("cargo puts tests into `deps`").to_path_buf()
 }
 
-/// The `quorate` beside this test; built if it is not there, or older than its sources. A test of
-/// one package alone does not make cargo build the binary of another.
+/// The `quorate` executable of this build. It is rebuilt if it is missing or stale, because cargo does not
+/// build another package's binary for a test.
 ///
 /// # Panics
 /// If it cannot be built.
@@ -104,8 +103,7 @@ fn fresh_binary(name: &str) -> PathBuf {
     if !is_fresh(&binary) {
         let mut cargo = Command::new(env!("CARGO"));
         let folder = build_folder();
-        // `debug` is where cargo puts what the profiles `dev` and `test` make; the others have
-        // folders of their names.
+        // The profiles `dev` and `test` write to `debug`. Other profiles write to a folder of their own name.
         let profile = folder.file_name().filter(|name| *name != "debug").unwrap_or("test".as_ref());
         // With a test target, the dependencies have the features of `cargo test`, and are not
         // built again.
@@ -121,12 +119,12 @@ fn fresh_binary(name: &str) -> PathBuf {
         cargo.arg("--target-dir").arg(folder.parent().expect("a profile is in a folder"));
         let status = cargo.status().expect("cargo can be started");
         assert!(status.success(), "{cargo:?} failed");
-        assert!(is_fresh(&binary), "{cargo:?} did not make {} anew", binary.display());
+        assert!(is_fresh(&binary), "{cargo:?} did not rebuild {}", binary.display());
     }
     binary
 }
 
-/// Whether `binary` is there and newer than each source that cargo names in the file beside it.
+/// Whether `binary` exists and is newer than every source in its dep-info file.
 fn is_fresh(binary: &Path) -> bool {
     let modified = |path: &Path| -> io::Result<SystemTime> { fs::metadata(path)?.modified() };
     let (Ok(built), Ok(sources)) = (modified(binary), fs::read_to_string(binary.with_extension("d"))) else {
@@ -136,7 +134,7 @@ fn is_fresh(binary: &Path) -> bool {
     sources.split_ascii_whitespace().all(|source| modified(Path::new(source)).is_ok_and(|time| time <= built))
 }
 
-/// A port that was free a moment ago; for brokers that cannot be asked to choose one.
+/// A port that was free a moment ago, for brokers that cannot bind port 0.
 fn free_port() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("127.0.0.1 has a free port");
     listener.local_addr().expect("a bound socket has an address").port()

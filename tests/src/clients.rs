@@ -10,13 +10,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-/// How long one step of a real client may take.
+/// The timeout for one step of a real client.
 pub const LIMIT: Duration = Duration::from_secs(20);
 
-/// The versions of the protocol, in mosquitto's words.
+/// The protocol versions, as arguments of mosquitto's `-V`.
 pub const VERSIONS: [&str; 2] = ["mqttv311", "mqttv5"];
 
-/// Whether mosquitto's clients are here.
+/// Whether mosquitto's clients are installed.
 ///
 /// # Panics
 /// If they are not, in CI.
@@ -26,7 +26,7 @@ pub fn have_mosquitto() -> bool {
     present || skip("mosquitto_pub and mosquitto_sub are not installed")
 }
 
-/// A Python that has paho-mqtt: the one that `ci/install` made, or the machine's.
+/// A Python interpreter with paho-mqtt: the virtual environment of `ci/install`, or the system's.
 ///
 /// # Panics
 /// If there is none, in CI.
@@ -40,7 +40,7 @@ pub fn python_with_paho() -> Option<PathBuf> {
     found
 }
 
-/// Runs `mosquitto_pub` to its end.
+/// Runs `mosquitto_pub` until it exits.
 pub fn mosquitto_pub(broker: &Broker, version: &str, arguments: &[&str]) -> Finished {
     let mut command = Command::new("mosquitto_pub");
     Process::start("mosquitto_pub", towards(&mut command, broker, version).args(arguments)).finish(LIMIT)
@@ -55,11 +55,10 @@ pub fn publish(broker: &Broker, version: &str, arguments: &[&str]) {
     assert!(finished.status.success(), "mosquitto_pub {arguments:?}: {finished:?}");
 }
 
-/// A running `mosquitto_sub`, and what it received.
+/// A running `mosquitto_sub`, with its received messages.
 pub struct Subscriber {
     process: Process,
-    /// Messages that came before the subscription was acknowledged: a resumed session does not wait
-    /// for it.
+    /// Messages that arrived before SUBACK, as they can in a resumed session.
     early: VecDeque<String>,
 }
 
@@ -75,7 +74,7 @@ impl Subscriber {
     /// As [`Subscriber::start`]; messages are printed in mosquitto's `format`.
     pub fn start_with_format(broker: &Broker, version: &str, format: &str, arguments: &[&str]) -> Self {
         let mut command = Command::new("stdbuf");
-        // Without this it says nothing into a pipe before its buffer is full.
+        // Without line buffering, output to a pipe appears only when the buffer is full.
         command.args(["-oL", "mosquitto_sub"]);
         towards(&mut command, broker, version).args(["-d", "-F", &format!("MSG {format}")]).args(arguments);
         let mut process = Process::start("mosquitto_sub", &mut command);
@@ -92,14 +91,13 @@ impl Subscriber {
         self.early.pop_front().unwrap_or_else(|| self.process.expect("a message", LIMIT, message))
     }
 
-    /// Ends it as `kill -9` does, so that the broker sees its socket close without a DISCONNECT.
+    /// Kills the client with SIGKILL, so that the broker sees its socket close without a DISCONNECT.
     pub fn kill_9(self) {
         self.process.kill_9();
     }
 }
 
-/// Makes or resumes a session that persists, subscribed as `arguments` say, and leaves with a
-/// DISCONNECT.
+/// Creates or resumes a persistent session with the subscriptions in `arguments`, and disconnects.
 ///
 /// # Panics
 /// If the client fails.

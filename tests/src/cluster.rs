@@ -18,21 +18,21 @@ use std::thread;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How long a node may take to serve, or a cluster to have its leaders.
+/// The timeout for a node's start, and for the elections of a cluster.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// No test has more nodes.
+/// The maximum number of nodes in a test.
 const NODES_MAX: u8 = 9;
 
 /// The defaults of `cluster.shards` and `cluster.replicas`.
 const SHAPE: (u16, u8) = (16, 3);
 
-/// What a cluster is like, as far as tests differ.
+/// The cluster settings that tests vary.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The program of its nodes.
+    /// The executable of the nodes.
     pub binary: PathBuf,
-    /// Where it is: nodes are told apart by the last byte.
+    /// The loopback /24 of the cluster. The last byte of an address is the node's number.
     pub net: Ipv4Addr,
     /// `cluster.shards` and `cluster.replicas`.
     pub shape: (u16, u8),
@@ -40,12 +40,12 @@ pub struct Settings {
     pub storage: &'static str,
     /// The options of `[limits]`.
     pub limits: &'static str,
-    /// Whether members encrypt what they send each other.
+    /// Whether peer links use TLS.
     pub encrypted: bool,
 }
 
 impl Default for Settings {
-    /// The program under test at addresses that nobody else uses, with the defaults of a cluster.
+    /// This build's executable with default settings, on an unused loopback network.
     fn default() -> Self {
         let storage = "segment_bytes = 1048576\nsnapshot_log_bytes = 4194304\n";
         let limits = "connections_max = 900\n";
@@ -69,7 +69,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster of so many nodes, and waits until each knows a leader for every shard.
+    /// Starts a cluster with the given number of nodes, and waits until each knows a leader for every shard.
     ///
     /// # Panics
     /// If it is not ready in time.
@@ -92,10 +92,11 @@ impl Cluster {
     /// A cluster without nodes.
     ///
     /// # Panics
-    /// If there is no room for a folder.
+    /// If its temporary directory cannot be created.
     pub fn new(settings: Settings) -> Self {
-        let folder = tempfile::tempdir().expect("there is room for a folder");
-        fs::write(folder.path().join("secret"), "a secret of one test run\n").expect("it is ours");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
+        fs::write(folder.path().join("secret"), "a secret of one test run\n")
+            .expect("the test owns the file");
         let placement = Placement::new(settings.shape.0).with_key_levels(FoundingKey::DEFAULT.levels);
         Cluster { folder, settings, processes: BTreeMap::new(), placement }
     }
@@ -110,13 +111,13 @@ impl Cluster {
         down.iter().for_each(|node| self.await_ready(*node));
     }
 
-    /// Whoever is started from now on runs this program.
+    /// Sets the executable for all nodes that start from now on.
     pub fn install(&mut self, binary: &Path) {
         binary.clone_into(&mut self.settings.binary);
     }
 
-    /// Starts a node that is to join, with the others that run as those to ask, and `more` in its
-    /// section of the cluster. It is not taken in by that.
+    /// Starts a joining node, with the running nodes as its contacts and `more` in its `[cluster]` section.
+    /// The node still needs `quorate members join` to become a member.
     ///
     /// # Panics
     /// If it does not listen in time.
@@ -126,7 +127,7 @@ impl Cluster {
         self.start_node(node);
     }
 
-    /// Runs `quorate members` with the configuration of `node` to its end.
+    /// Runs `quorate members` with the configuration of `node` until it exits.
     ///
     /// # Panics
     /// If it does not end in time.
@@ -134,12 +135,12 @@ impl Cluster {
         self.members_by(&self.configuration(node), arguments)
     }
 
-    /// As [`Cluster::members`], with a configuration of which something is replaced.
+    /// Like [`Cluster::members`], with a text replacement in the configuration.
     ///
     /// # Panics
     /// If it does not end in time.
     pub fn members_with(&self, node: u8, what: &str, by: &str) -> Finished {
-        let text = fs::read_to_string(self.configuration(node)).expect("it was written");
+        let text = fs::read_to_string(self.configuration(node)).expect("the file exists");
         assert!(text.contains(what), "{what} is in {text}");
         let path = self.folder.path().join("other.toml");
         fs::write(&path, text.replace(what, by)).expect("the folder is writable");
@@ -152,36 +153,36 @@ impl Cluster {
         Process::start("quorate members", &mut command).finish(LIMIT)
     }
 
-    /// The folder of everything that the cluster has.
+    /// The directory with the configurations and data of all nodes.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The numbers of all nodes that there ever were.
+    /// The numbers of all nodes that were ever configured.
     pub fn nodes(&self) -> impl Iterator<Item = u8> + use<> {
         self.processes.keys().copied().collect::<Vec<_>>().into_iter()
     }
 
-    /// The numbers of the nodes that run.
+    /// The numbers of the running nodes.
     pub fn running(&self) -> impl Iterator<Item = u8> + use<> {
         let running = self.processes.iter().filter(|(_, process)| process.is_some());
         running.map(|(node, _)| *node).collect::<Vec<_>>().into_iter()
     }
 
-    /// Where other members reach a node.
+    /// The peer address of a node.
     pub fn members_address(&self, node: u8) -> SocketAddr {
         (host_of(self.settings.net, node), MEMBERS_PORT).into()
     }
 
-    /// Where a node listens for clients.
+    /// The MQTT address of a node.
     pub fn address(&self, node: u8) -> SocketAddr {
         (host_of(self.settings.net, node), CLIENTS_PORT).into()
     }
 
-    /// Starts a node that does not run, and waits until it listens.
+    /// Starts a stopped node, and waits until it listens.
     ///
     /// # Panics
-    /// If it does not in time.
+    /// On a timeout.
     pub fn start_node(&mut self, node: u8) {
         let mut command = Command::new(&self.settings.binary);
         command.args(["serve", "--config"]).arg(self.configuration(node));
@@ -194,42 +195,42 @@ impl Cluster {
     /// Waits until a node that was started knows a leader for every shard.
     ///
     /// # Panics
-    /// If it does not in time.
+    /// On a timeout.
     pub fn await_ready(&mut self, node: u8) {
-        let process = self.place(node).as_mut().expect("it runs");
+        let process = self.place(node).as_mut().expect("the process is running");
         process.expect("cluster ready", LIMIT, |line| (line == "cluster ready").then_some(()));
     }
 
-    /// Ends a node as `kill -9` does.
+    /// Kills a node with SIGKILL.
     ///
     /// # Panics
     /// If it does not run.
     pub fn kill_9(&mut self, node: u8) {
-        self.place(node).take().expect("it runs").kill_9();
+        self.place(node).take().expect("the process is running").kill_9();
     }
 
-    /// Ends a node as `kill -9` does, and deletes its data.
+    /// Kills a node with SIGKILL, and deletes its data.
     ///
     /// # Panics
     /// If it does not run.
     pub fn lose(&mut self, node: u8) {
         self.kill_9(node);
-        fs::remove_dir_all(self.folder.path().join(node.to_string())).expect("it has data");
+        fs::remove_dir_all(self.folder.path().join(node.to_string())).expect("the node has a data directory");
     }
 
-    /// Ends a node in order.
+    /// Stops a node gracefully.
     ///
     /// # Panics
-    /// If it does not run, or does not end in order.
+    /// If it does not run, or does not exit cleanly.
     pub fn stop(&mut self, node: u8) {
-        let finished = self.place(node).take().expect("it runs").stop(LIMIT);
+        let finished = self.place(node).take().expect("the process is running").stop(LIMIT);
         assert!(finished.status.success(), "{finished:?}");
     }
 
-    /// Ends all nodes that run at once, in order.
+    /// Stops all running nodes gracefully, at the same time.
     ///
     /// # Panics
-    /// If one does not end in order.
+    /// If a node does not exit cleanly.
     pub fn stop_all(&mut self) {
         self.processes.values().flatten().for_each(Process::ask_to_end);
         for process in self.processes.values_mut().filter_map(Option::take) {
@@ -238,30 +239,30 @@ impl Cluster {
         }
     }
 
-    /// How many lines with `text` a node that runs has said so far.
+    /// The number of lines with `text` that a running node has printed.
     ///
     /// # Panics
     /// If it does not run.
     pub fn said(&mut self, node: u8, text: &str) -> usize {
-        self.place(node).as_mut().expect("it runs").said(text)
+        self.place(node).as_mut().expect("the process is running").said(text)
     }
 
-    /// Waits until a node says a line that has `text`, from the beginning on.
+    /// Waits until a node has printed a line with `text`. Earlier output counts too.
     ///
     /// # Panics
-    /// If it does not in time.
+    /// On a timeout.
     pub fn await_line(&mut self, node: u8, text: &str) -> String {
-        let process = self.place(node).as_mut().expect("it runs");
+        let process = self.place(node).as_mut().expect("the process is running");
         let wanted = |line: &str| line.contains(text).then(|| line.to_owned());
         let heard = process.lines().iter().find_map(|line| wanted(line));
         heard.unwrap_or_else(|| process.expect(text, LIMIT, wanted))
     }
 
-    /// The node that leads the shard of `topic`, as the others know. Waits while it is one that
-    /// does not run.
+    /// The leader of the shard of `topic`, according to the nodes' logs. Waits until that leader is a running
+    /// node.
     ///
     /// # Panics
-    /// If that lasts.
+    /// On a timeout.
     pub fn leader_of(&mut self, topic: &str) -> u8 {
         let shard = self.placement.topic_shard(&TopicName::parse(topic.into()).expect("a topic"));
         let end = Instant::now() + LIMIT;
@@ -270,12 +271,12 @@ impl Cluster {
                 Some(leader) if self.place(leader).is_some() => return leader,
                 other => assert!(Instant::now() < end, "shard {shard} is led by {other:?}"),
             }
-            // The log is what tells, and it does not wake anybody.
+            // The leader is known only from the logs, so poll them.
             thread::sleep(Duration::from_millis(10));
         }
     }
 
-    /// Whoever led in the latest term that any node has logged.
+    /// The leader of the latest term that any node has logged.
     fn latest_leader(&mut self, shard: ShardId) -> Option<u8> {
         let running = self.processes.values_mut().flatten();
         let known = running.flat_map(|process| process.lines().iter().filter_map(|line| leader_known(line)));
@@ -283,16 +284,16 @@ impl Cluster {
         of_shard.max_by_key(|known| known.term).map(|known| known.leader)
     }
 
-    /// The process of a node.
+    /// The process id of a node.
     ///
     /// # Panics
     /// If it does not run.
     pub fn pid(&self, node: u8) -> u32 {
-        self.processes[&node].as_ref().expect("it runs").pid()
+        self.processes[&node].as_ref().expect("the process is running").pid()
     }
 
     fn place(&mut self, node: u8) -> &mut Option<Process> {
-        self.processes.get_mut(&node).expect("it was started once")
+        self.processes.get_mut(&node).expect("the node has been started")
     }
 
     /// The path of a node's configuration file.
@@ -300,8 +301,8 @@ impl Cluster {
         self.folder.path().join(format!("{node}.toml"))
     }
 
-    /// Writes the configuration of a node, with these members and `more` in its section of the
-    /// cluster. It is one of the cluster's from now on, and does not run yet.
+    /// Writes the configuration of a node, with these members and `more` in its `[cluster]` section.
+    /// Registers the node without starting it.
     ///
     /// # Panics
     /// If it runs.
@@ -310,7 +311,7 @@ impl Cluster {
         let folder = self.folder.path().display();
         let Settings { shape, storage, limits, encrypted, .. } = self.settings;
         let (tls, ca) = if encrypted { self.certify(node) } else { Default::default() };
-        // `more` may give a node another shape than the usual one.
+        // `more` may override the shard and replica counts.
         let shape = match shape {
             SHAPE => String::new(),
             (shards, replicas) => format!("shards = {shards}\nreplicas = {replicas}\n"),
@@ -327,7 +328,8 @@ impl Cluster {
         );
         for member in members {
             let address = self.members_address(*member);
-            write!(text, "{{ node = {member}, address = \"{address}\" }}, ").expect("a String takes it");
+            write!(text, "{{ node = {member}, address = \"{address}\" }}, ")
+                .expect("writing to a string cannot fail");
         }
         text.push_str("]\n");
         fs::write(self.configuration(node), text).expect("the folder is writable");
@@ -335,8 +337,8 @@ impl Cluster {
 }
 
 impl Cluster {
-    /// Has the program make a certificate for a node. Gives the section `[tls]` that uses it, and
-    /// the option that has members encrypt.
+    /// Issues a certificate for a node with `quorate certs`. Returns its `[tls]` section, and the `[cluster]`
+    /// option that enables TLS on peer links.
     fn certify(&self, node: u8) -> (String, String) {
         let folder = self.folder.path().join("certs");
         let mut command = Command::new(&self.settings.binary);
@@ -351,7 +353,7 @@ impl Cluster {
     }
 }
 
-/// A line of the log that tells who leads a shard.
+/// Parses a log line that names a shard's leader.
 #[derive(Debug, PartialEq, Eq)]
 struct LeaderKnown {
     shard: u16,
@@ -382,7 +384,7 @@ mod tests {
     use super::{LeaderKnown, leader_known};
 
     #[test]
-    fn the_log_tells_who_leads() {
+    fn leader_log_lines_are_parsed() {
         let line = "2026-11-23T06:58:16.341862Z DEBUG shard leader known shard=3 leader=2 term=17";
         assert_eq!(leader_known(line), Some(LeaderKnown { shard: 3, leader: 2, term: 17 }));
         assert_eq!(

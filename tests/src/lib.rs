@@ -1,6 +1,5 @@
-//! What the workspace tests share: packets as bytes, processes that cannot outlive a test, the
-//! broker under test and clusters of it, its real clients, and a small client of our own for what
-//! real clients do not let one see.
+//! Helpers for the integration tests: packet generators, supervised child processes, brokers and clusters,
+//! real MQTT clients, and a minimal client that exposes every packet.
 
 pub mod broker;
 pub mod clients;

@@ -1,4 +1,4 @@
-//! One connection of a client of our own: blocking, bounded in time, and showing every packet.
+//! A minimal blocking MQTT connection with timeouts, which exposes every packet.
 
 use broker_core::codec::packet::{ConnAck, Connect};
 use broker_core::codec::{Framer, PACKET_BYTES_MAX, Packet, ReasonCode, Version, decode, encode};
@@ -8,7 +8,7 @@ use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long the broker may be silent when something is due.
+/// The timeout for an expected packet.
 pub const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// An accepted connection.
@@ -20,11 +20,11 @@ pub struct Link {
 }
 
 impl Link {
-    /// Connects to `address` and sends `connect`; gives what the broker answered, too.
+    /// Connects to `address` and sends `connect`. Returns the connection and the CONNACK.
     ///
     /// # Errors
-    /// If there is no connection or it ends, if the broker is silent ([`io::ErrorKind::TimedOut`]),
-    /// or if it refuses.
+    /// If the connection fails or closes, on a timeout ([`io::ErrorKind::TimedOut`]), or if the broker
+    /// refuses the client.
     pub fn open(address: SocketAddr, connect: Connect) -> io::Result<(Self, ConnAck)> {
         let version = connect.version;
         let stream = TcpStream::connect_timeout(&address, SILENCE_MAX)?;
@@ -57,9 +57,8 @@ impl Link {
     /// The next packet.
     ///
     /// # Errors
-    /// If the connection ended, the broker sends the client away ([`Link::was_sent_away`]), is
-    /// silent ([`io::ErrorKind::TimedOut`]), or says what is no packet
-    /// ([`io::ErrorKind::InvalidData`]).
+    /// If the connection ended, the broker is unavailable ([`Link::was_sent_away`]), on a timeout
+    /// ([`io::ErrorKind::TimedOut`]), or on a malformed packet ([`io::ErrorKind::InvalidData`]).
     pub fn receive(&mut self) -> io::Result<Packet> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         loop {
@@ -73,10 +72,10 @@ impl Link {
             }
             let mut chunk = [0; 16 * 1024];
             let count = match self.stream.read(&mut chunk) {
-                // This process stood still for a moment.
+                // The read was interrupted, for example because this process was suspended.
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let silent = format!("the broker said nothing for {SILENCE_MAX:?}");
+                    let silent = format!("no packet from the broker for {SILENCE_MAX:?}");
                     return Err(io::Error::new(io::ErrorKind::TimedOut, silent));
                 }
                 count => count?,
@@ -88,8 +87,7 @@ impl Link {
         }
     }
 
-    /// Whether `error` says that the connection ended, as it does when the broker is killed;
-    /// otherwise the broker is wrong.
+    /// Whether `error` is a lost connection, as after a kill of the broker. Any other error is a broker bug.
     pub fn was_lost(error: &io::Error) -> bool {
         matches!(
             error.kind(),
@@ -101,30 +99,30 @@ impl Link {
         )
     }
 
-    /// Whether `error` says that the broker cannot serve the client now, and that another one may.
+    /// Whether `error` means that this broker is unavailable, so that the client should try another one.
     pub fn was_sent_away(error: &io::Error) -> bool {
         Link::sent_away_with(error).is_some()
     }
 
-    /// What the broker said, if `error` says that it cannot serve the client.
+    /// The broker's reason code, if `error` means that the broker is unavailable.
     pub fn sent_away_with(error: &io::Error) -> Option<ReasonCode> {
         error.get_ref().and_then(|inner| inner.downcast_ref::<SentAway>()).map(|sent_away| sent_away.0)
     }
 }
 
-/// The broker cannot serve now.
+/// The error for a broker that is temporarily unavailable.
 #[derive(Debug)]
 struct SentAway(ReasonCode);
 
 impl fmt::Display for SentAway {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the broker sent the client away: {}", self.0)
+        write!(f, "the broker is unavailable: {}", self.0)
     }
 }
 
 impl std::error::Error for SentAway {}
 
-/// What a member of a cluster says that cannot keep its promises for a while.
+/// Whether a cluster member uses this reason code while it is temporarily unavailable.
 fn sends_away(reason: ReasonCode) -> bool {
     matches!(
         reason,

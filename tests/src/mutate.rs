@@ -1,5 +1,4 @@
-//! Packets that are nearly what the norm allows: valid ones with a few mistakes, most of them where
-//! a codec looks.
+//! Mutates valid packets, mostly in the fields that a codec validates.
 
 use crate::packets;
 use crate::wire::varint;
@@ -10,14 +9,13 @@ use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use std::ops::Range;
 
-/// Bytes at which codecs turn off: bounds, wildcards, identifiers of properties, bytes that are not
-/// UTF-8.
+/// Boundary values for a codec: limits, wildcards, property identifiers and invalid UTF-8.
 const TELLING: &[u8] = &[
     0x00, 0x01, 0x02, 0x03, 0x04, 0x08, 0x09, 0x0B, 0x10, 0x11, 0x15, 0x16, 0x17, 0x1F, 0x21, 0x22, 0x23,
     0x24, 0x26, 0x27, 0x2A, 0x2B, 0x2F, 0x7F, 0x80, 0x81, 0x8E, 0xC0, 0xED, 0xFE, 0xFF,
 ];
 
-/// A packet taken apart: the first byte, and the body behind the remaining length.
+/// A packet split into its first byte and the body after the Remaining Length.
 #[derive(Clone, Debug)]
 pub struct Parts {
     first: u8,
@@ -25,7 +23,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// The parts of a whole packet, or `None` if `bytes` are no whole packet.
+    /// Splits a packet. `None` if `bytes` are not exactly one packet.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         let (&first, rest) = bytes.split_first()?;
         let length_bytes = rest.iter().take(4).position(|byte| byte & 0x80 == 0)? + 1;
@@ -35,7 +33,7 @@ impl Parts {
         (body.len() == length).then_some(Parts { first, body })
     }
 
-    /// The packet with the remaining length that is right.
+    /// Encodes the packet with a correct Remaining Length.
     pub fn bytes(&self) -> Vec<u8> {
         let mut bytes = vec![self.first];
         varint(self.body.len(), &mut bytes);
@@ -63,7 +61,7 @@ pub fn corpus(version: Version, seed: u64, count: usize) -> Vec<Parts> {
     std::iter::repeat_with(valid).take(count).collect()
 }
 
-/// A packet of `corpus` with one to three mistakes, as bytes.
+/// A packet of `corpus` with one to three mutations, as bytes.
 ///
 /// # Panics
 /// If the corpus is empty.
@@ -72,13 +70,13 @@ pub fn mutant(version: Version, corpus: &[Parts], rng: &mut Rng) -> Vec<u8> {
     for _ in 0..rng.between(1, 3) {
         match rng.below(8) {
             0 => parts.first ^= 1 << rng.below(8),
-            1 | 2 if version == Version::V5 => mistake_in_properties(&mut parts, rng),
+            1 | 2 if version == Version::V5 => mutate_properties(&mut parts, rng),
             3 => splice(&mut parts.body, &rng.pick(corpus).body, rng),
-            _ => mistake_in_bytes(&mut parts.body, rng),
+            _ => mutate_bytes(&mut parts.body, rng),
         }
     }
     let mut bytes = parts.bytes();
-    // Mostly the remaining length is right, or nothing behind it would be looked at.
+    // Keep the Remaining Length correct in most cases, or the decoder would never reach the body.
     if rng.chance(1, 16) {
         let head = 5.min(bytes.len());
         let at = index(rng, head);
@@ -87,12 +85,12 @@ pub fn mutant(version: Version, corpus: &[Parts], rng: &mut Rng) -> Vec<u8> {
     bytes
 }
 
-fn mistake_in_bytes(body: &mut Vec<u8>, rng: &mut Rng) {
+fn mutate_bytes(body: &mut Vec<u8>, rng: &mut Rng) {
     if body.is_empty() {
         body.push(*rng.pick(TELLING));
         return;
     }
-    // The beginning is where the structure is.
+    // Prefer the start of the body, which holds the header fields.
     let end = if rng.chance(1, 2) { body.len().min(24) } else { body.len() };
     let at = index(rng, end);
     match rng.below(7) {
@@ -111,10 +109,10 @@ fn splice(body: &mut Vec<u8>, other: &[u8], rng: &mut Rng) {
     body.splice(out, other[range].iter().copied());
 }
 
-/// Puts a well-formed property where it may not belong, may be twice, or may have a value it must
-/// not have; the lengths around it are right.
-fn mistake_in_properties(parts: &mut Parts, rng: &mut Rng) {
-    let Some(list) = property_list(parts) else { return mistake_in_bytes(&mut parts.body, rng) };
+/// Inserts a well-formed property that may be misplaced, duplicated or out of range. The enclosing lengths
+/// stay correct.
+fn mutate_properties(parts: &mut Parts, rng: &mut Rng) {
+    let Some(list) = property_list(parts) else { return mutate_bytes(&mut parts.body, rng) };
     let (length_bytes, content) = list;
     let mut properties = parts.body[content.clone()].to_vec();
     let property = property(rng);
@@ -129,8 +127,7 @@ fn mistake_in_properties(parts: &mut Parts, rng: &mut Rng) {
     parts.body.splice(length_bytes.start..content.end, length);
 }
 
-/// Where the length of the list of properties is, and where the list: of packets that are intact so
-/// far.
+/// The offsets of the Property Length and of the property list, if the packet is intact up to there.
 fn property_list(parts: &Parts) -> Option<(Range<usize>, Range<usize>)> {
     let text_at = |at: usize| {
         Some(2 + usize::from(u16::from_be_bytes([*parts.body.get(at)?, *parts.body.get(at + 1)?])))
@@ -151,7 +148,7 @@ fn property_list(parts: &Parts) -> Option<(Range<usize>, Range<usize>)> {
     (content.end <= parts.body.len()).then_some((start..start + length_bytes, content))
 }
 
-/// A property whose value has the type it must have.
+/// A property whose value has the correct type.
 fn property(rng: &mut Rng) -> Vec<u8> {
     const TEXTS: &[&[u8]] = &[b"", b"a", b"a/b", b"a/#", b"+", b"\xC3\xA9", b"\0", b"\xFF"];
     let id = *rng.pick(&[

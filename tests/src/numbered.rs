@@ -1,6 +1,5 @@
-//! Clients of numbered messages, which know what was promised to them: a publisher that notes what
-//! was acknowledged, a subscriber that notes what came, and the judgement on both. They outlive
-//! their connections, as persistent sessions do, and resume as the norm says. \[MQTT-4.4\]
+//! A publisher and a subscriber of numbered messages, and a check that compares the acknowledged numbers with
+//! the received ones. Both clients have persistent sessions, and resume them as MQTT specifies. \[MQTT-4.4\]
 
 use crate::link::Link;
 use broker_core::codec::packet::{Ack, Connect, Publish, Subscribe, SubscribeFilter, SubscriptionOptions};
@@ -10,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 
-/// Messages that a publisher has in flight.
+/// The maximum number of messages that a publisher has in flight.
 const WINDOW: usize = 16;
 
-/// Packet identifiers that a publisher uses in turn: few, so that one which the broker failed to
-/// forget meets a new message soon.
+/// The number of packet identifiers that a publisher cycles through. It is small, so that an identifier that
+/// the broker has failed to release is soon reused.
 const IDENTIFIERS: u16 = 40;
 
 /// The payload of a publisher's last message.
@@ -31,18 +30,18 @@ pub struct Publisher {
     has_ended: bool,
     next_number: u64,
     next_id: u16,
-    /// What was sent and not acknowledged, in the order of sending.
+    /// The unacknowledged messages, in the order of sending.
     open: VecDeque<Open>,
     acknowledged: BTreeSet<u64>,
 }
 
-/// One message on its way.
+/// A message in flight.
 #[derive(Clone, Copy, Debug)]
 struct Open {
     id: PacketId,
     /// `None` for the last message.
     number: Option<u64>,
-    /// QoS 2: PUBREC came, and PUBCOMP is due.
+    /// For QoS 2: PUBREC has arrived, and PUBCOMP is outstanding.
     received: bool,
 }
 
@@ -63,13 +62,12 @@ impl Publisher {
         }
     }
 
-    /// Resumes at the broker at `address`, and publishes until `go_on`, asked before each new
-    /// message, says no; then publishes its last message, and waits until everything is
-    /// acknowledged. Calls `acknowledged` for each message.
+    /// Resumes the session at `address`, and publishes until `go_on` returns false. Then publishes the last
+    /// message, and waits for all acknowledgements. Calls `acknowledged` for each message.
     ///
     /// # Errors
-    /// If the connection ends ([`Link::was_lost`]) or the broker is wrong; it can be resumed in the
-    /// first case.
+    /// If the connection ends ([`Link::was_lost`]) or the broker violates the protocol. After a lost
+    /// connection, the client can run again.
     pub fn run(
         &mut self,
         address: SocketAddr,
@@ -99,12 +97,12 @@ impl Publisher {
         }
     }
 
-    /// Where it publishes.
+    /// The topic of the messages.
     pub fn topic(&self) -> &'static str {
         self.topic
     }
 
-    /// How it publishes.
+    /// The QoS of the messages.
     pub fn qos(&self) -> QoS {
         self.qos
     }
@@ -114,7 +112,7 @@ impl Publisher {
         &self.acknowledged
     }
 
-    /// How many numbers it sent, acknowledged or not.
+    /// The number of messages sent, acknowledged or not.
     pub fn sent(&self) -> u64 {
         self.next_number
     }
@@ -123,11 +121,11 @@ impl Publisher {
         let is_free = |id: &u16| self.open.iter().all(|open| open.id.get() != *id);
         let in_turn = (self.next_id..=IDENTIFIERS).chain(1..self.next_id);
         let id =
-            in_turn.into_iter().find(is_free).expect("there are more identifiers than the window has places");
+            in_turn.into_iter().find(is_free).expect("there are more identifiers than messages in flight");
         self.next_id = id % IDENTIFIERS + 1;
         let number = (!self.has_ended).then_some(self.next_number);
         self.next_number += u64::from(number.is_some());
-        let open = Open { id: PacketId::new(id).expect("it is not 0"), number, received: false };
+        let open = Open { id: PacketId::new(id).expect("the identifier is not 0"), number, received: false };
         self.open.push_back(open);
         self.packet(open, false)
     }
@@ -145,7 +143,7 @@ impl Publisher {
         })
     }
 
-    /// Takes an acknowledgement; gives the PUBREL that it calls for.
+    /// Handles an acknowledgement. Returns the PUBREL that a PUBREC requires.
     fn answered(&mut self, packet: &Packet, acknowledged: &mut impl FnMut()) -> io::Result<Option<Packet>> {
         let unexpected = || io::Error::other(format!("{} did not expect {packet:?}", self.client_id));
         let (Packet::PubAck(ack) | Packet::PubRec(ack) | Packet::PubComp(ack)) = packet else {
@@ -161,8 +159,8 @@ impl Publisher {
                 self.complete(place, acknowledged);
                 Ok(None)
             }
-            // Packet Identifier Not Found is as good: an earlier PUBREL arrived, and its PUBCOMP
-            // was lost.
+            // Packet Identifier Not Found also completes the exchange: an earlier PUBREL arrived, and its
+            // PUBCOMP was lost.
             (Packet::PubComp(_), QoS::ExactlyOnce, true) => {
                 self.complete(place, acknowledged);
                 Ok(None)
@@ -172,7 +170,7 @@ impl Publisher {
     }
 
     fn complete(&mut self, place: usize, acknowledged: &mut impl FnMut()) {
-        let open = self.open.remove(place).expect("it was found there");
+        let open = self.open.remove(place).expect("the message is in flight");
         self.acknowledged.extend(open.number);
         acknowledged();
     }
@@ -184,7 +182,7 @@ pub struct NumberedSubscriber {
     version: Version,
     client_id: &'static str,
     subscribed: bool,
-    /// Identifiers of QoS 2 messages that were taken and not released. \[MQTT-4.3.3-2\]
+    /// The identifiers of received QoS 2 messages that await PUBREL. \[MQTT-4.3.3-2\]
     taken: BTreeSet<PacketId>,
     received: BTreeMap<String, Vec<u64>>,
     ended: BTreeSet<String>,
@@ -197,7 +195,7 @@ impl NumberedSubscriber {
         NumberedSubscriber { version, client_id, subscribed: false, taken, received, ended }
     }
 
-    /// Subscribes to `topics` and leaves.
+    /// Subscribes to `topics` and disconnects.
     ///
     /// # Errors
     /// If the connection ends, or the broker does not grant QoS 2.
@@ -205,7 +203,7 @@ impl NumberedSubscriber {
         let (mut link, _) = Link::open(address, persistent(self.version, self.client_id))?;
         let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
         let filters = topics.iter().map(|topic| SubscribeFilter { filter: (*topic).into(), options });
-        let id = PacketId::new(1).expect("it is not 0");
+        let id = PacketId::new(1).expect("the identifier is not 0");
         let subscribe = Subscribe { id, properties: Default::default(), filters: filters.collect() };
         link.send(&[Packet::Subscribe(subscribe)])?;
         match link.receive()? {
@@ -219,12 +217,12 @@ impl NumberedSubscriber {
         }
     }
 
-    /// Resumes at the broker at `address` and takes what comes, until the last message of
-    /// `publishers` publishers came. Calls `received` for each PUBLISH.
+    /// Resumes the session at `address`, and receives until `publishers` publishers have sent their last
+    /// message. Calls `received` for each PUBLISH.
     ///
     /// # Errors
-    /// If the connection ends ([`Link::was_lost`]) or the broker is wrong; it can be resumed in the
-    /// first case.
+    /// If the connection ends ([`Link::was_lost`]) or the broker violates the protocol. After a lost
+    /// connection, the client can run again.
     pub fn run(
         &mut self,
         address: SocketAddr,
@@ -255,7 +253,7 @@ impl NumberedSubscriber {
         Ok(())
     }
 
-    /// The numbers that came from `topic`, in order.
+    /// The numbers that were received on `topic`, in order.
     pub fn received(&self, topic: &str) -> &[u64] {
         self.received.get(topic).map_or(&[], Vec::as_slice)
     }
@@ -268,7 +266,7 @@ impl NumberedSubscriber {
                 self.ended.insert(publish.topic.to_string());
             } else {
                 let number =
-                    text.parse().map_err(|_| io::Error::other(format!("nobody sent {publish:?}")))?;
+                    text.parse().map_err(|_| io::Error::other(format!("no publisher sent {publish:?}")))?;
                 self.received.entry(publish.topic.to_string()).or_default().push(number);
             }
         }
@@ -281,34 +279,33 @@ impl NumberedSubscriber {
     }
 }
 
-/// A CONNECT that resumes a session, or makes one that persists.
+/// A CONNECT that resumes or creates a persistent session.
 fn persistent(version: Version, client_id: &'static str) -> Connect {
     let mut connect = Connect { clean_start: false, ..Connect::new(version, client_id) };
     connect.properties.session_expiry_s = (version == Version::V5).then_some(u32::MAX);
     connect
 }
 
-/// What is wrong with the numbers `received`, of which `sent` were sent in order and some were
-/// `acknowledged`: nothing acknowledged is missing, nothing comes that was not sent, first arrivals
-/// are in order \[MQTT-4.6.0-2, -3\], and with QoS 2 there are no second ones. \[MQTT-4.3.3\]
+/// Describes the violations in `received`: an acknowledged number is missing, a number was never sent, first
+/// arrivals are out of order \[MQTT-4.6.0-2, -3\], or a QoS 2 number is duplicated. \[MQTT-4.3.3\]
 pub fn violations(qos: QoS, sent: u64, acknowledged: &BTreeSet<u64>, received: &[u64]) -> Vec<String> {
     let mut found = Vec::new();
     let mut seen = BTreeSet::new();
     for &number in received {
         if number >= sent {
-            found.push(format!("{number} came, which nobody sent"));
+            found.push(format!("{number} was received but never sent"));
         }
         let greatest = seen.last().copied();
         let is_new = seen.insert(number);
         if !is_new && qos == QoS::ExactlyOnce {
-            found.push(format!("{number} came twice"));
+            found.push(format!("{number} was received twice"));
         }
         if let Some(greatest) = greatest.filter(|&greatest| is_new && number < greatest) {
-            found.push(format!("{number} came first after {greatest}"));
+            found.push(format!("{number} was first received after {greatest}"));
         }
     }
     found.extend(
-        acknowledged.difference(&seen).map(|number| format!("{number} was acknowledged and never came")),
+        acknowledged.difference(&seen).map(|number| format!("{number} was acknowledged but never received")),
     );
     found
 }
@@ -319,15 +316,15 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn each_broken_promise_is_named() {
+    fn each_kind_of_violation_is_reported() {
         let acknowledged = BTreeSet::from([0, 1, 2]);
         let judge = |qos, received: &[u64]| violations(qos, 4, &acknowledged, received);
         assert!(judge(QoS::ExactlyOnce, &[0, 1, 2, 3]).is_empty());
-        assert!(judge(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(), "3 was not promised");
-        assert!(judge(QoS::AtLeastOnce, &[0, 1, 0, 1, 2]).is_empty(), "QoS 1 may come again");
-        assert_eq!(judge(QoS::ExactlyOnce, &[0, 1, 1, 2]), ["1 came twice"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2]), ["1 was acknowledged and never came"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2, 1]), ["1 came first after 2"]);
-        assert_eq!(judge(QoS::AtLeastOnce, &[0, 1, 2, 4]), ["4 came, which nobody sent"]);
+        assert!(judge(QoS::ExactlyOnce, &[0, 1, 2]).is_empty(), "3 was not acknowledged");
+        assert!(judge(QoS::AtLeastOnce, &[0, 1, 0, 1, 2]).is_empty(), "QoS 1 may be duplicated");
+        assert_eq!(judge(QoS::ExactlyOnce, &[0, 1, 1, 2]), ["1 was received twice"]);
+        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2]), ["1 was acknowledged but never received"]);
+        assert_eq!(judge(QoS::AtLeastOnce, &[0, 2, 1]), ["1 was first received after 2"]);
+        assert_eq!(judge(QoS::AtLeastOnce, &[0, 1, 2, 4]), ["4 was received but never sent"]);
     }
 }

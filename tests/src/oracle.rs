@@ -1,5 +1,5 @@
-//! Two other codecs, asked for their opinion. They are wrong often enough; what counts is that each
-//! difference is one that is known and decided.
+//! Two third-party codecs as oracles for differential tests. They have bugs of their own, so the tests
+//! require only that each difference is a known one.
 
 use broker_core::codec::Version;
 use bytes::{Bytes, BytesMut};
@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::Once;
 
-/// Another codec.
+/// A third-party codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Oracle {
     /// The crate mqttbytes.
@@ -17,8 +17,7 @@ pub enum Oracle {
 }
 
 impl Oracle {
-    /// What it makes of `bytes`: the packet as it writes it, or the name of its error; "panic" if
-    /// it panics.
+    /// Decodes and re-encodes `bytes`. An error is the name of the codec's error variant, or "panic".
     pub fn ask(self, version: Version, bytes: &[u8]) -> Result<Bytes, String> {
         without_panicking(|| match (self, version) {
             (Oracle::MqttBytes, Version::V3) => mqttbytes_v3(bytes),
@@ -103,7 +102,7 @@ thread_local! {
     static QUIET: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Runs `ask`; a panic in it is an answer, and is not printed.
+/// Runs `ask`, and turns a panic into a result without printing it.
 fn without_panicking(ask: impl FnOnce() -> Result<Bytes, String>) -> Result<Bytes, String> {
     static HOOK: Once = Once::new();
     HOOK.call_once(|| {

@@ -1,4 +1,4 @@
-//! Arbitrary packets that the norm allows, as proptest strategies.
+//! Arbitrary valid MQTT packets, as proptest strategies.
 
 mod connect;
 
@@ -20,7 +20,7 @@ use proptest::sample::select;
 use proptest::strategy::BoxedStrategy;
 use std::num::NonZeroU16;
 
-/// Any packet that `version` can express, with only what it can express.
+/// Any packet of `version`, with only the fields of that version.
 pub fn packet(version: Version) -> BoxedStrategy<Packet> {
     let common = prop_oneof![
         connect(version).prop_map(|connect| Packet::Connect(Box::new(connect))),
@@ -186,14 +186,14 @@ fn auth() -> impl Strategy<Value = Auth> {
     (reason(PacketType::Auth), properties).prop_map(|(reason, properties)| Auth { reason, properties })
 }
 
-/// A reason that `packet` may have, plain success as often as not.
+/// A valid reason code for `packet`. Half of the values are Success.
 fn reason(packet: PacketType) -> BoxedStrategy<ReasonCode> {
     let reasons: Vec<_> =
         ReasonCode::ALL.iter().copied().filter(|reason| reason.belongs_to(packet)).collect();
     prop_oneof![Just(ReasonCode::Success), select(reasons)].boxed()
 }
 
-/// What `strategy` gives in 5.0, and the default in 3.1.1.
+/// A value of `strategy` in MQTT 5.0, and the default in 3.1.1.
 fn of_v5<T, S>(version: Version, strategy: S) -> BoxedStrategy<T>
 where
     T: Clone + Default + std::fmt::Debug + 'static,
@@ -218,7 +218,7 @@ fn qos() -> impl Strategy<Value = QoS> {
 }
 
 fn packet_id() -> impl Strategy<Value = PacketId> {
-    (1..=u16::MAX).prop_map(|id| PacketId::new(id).expect("not 0"))
+    (1..=u16::MAX).prop_map(|id| PacketId::new(id).expect("the value is not 0"))
 }
 
 fn payload_format() -> impl Strategy<Value = PayloadFormat> {
@@ -253,7 +253,7 @@ fn topic() -> impl Strategy<Value = ByteString> {
     chars(1..10).prop_map(|text| ByteString::from(text.replace(['+', '#'], "x")))
 }
 
-/// A topic filter, valid or not: the codec does not look into it.
+/// A topic filter, valid or not: the codec does not validate filters.
 fn filter() -> impl Strategy<Value = ByteString> {
     let valid = ["a/+/b", "#", "$share/g/a/#", "+", "/", "$SYS/#"].map(ByteString::from_static);
     prop_oneof![select(valid.to_vec()), topic(), text()]

@@ -1,4 +1,4 @@
-//! A child process whose every line is heard, and which ends with the test that started it.
+//! A child process whose output is captured line by line, and which cannot outlive its test.
 
 use std::fmt::Write as _;
 use std::io::{self, BufRead, BufReader, Read};
@@ -15,12 +15,12 @@ pub struct Process {
     heard: Vec<String>,
 }
 
-/// A child process that ended by itself.
+/// A child process that has exited.
 #[derive(Debug)]
 pub struct Finished {
-    /// How it ended.
+    /// The exit status.
     pub status: ExitStatus,
-    /// What it said, on standard output and standard error, line by line.
+    /// The lines of standard output and standard error.
     pub lines: Vec<String>,
 }
 
@@ -35,15 +35,15 @@ impl Process {
         let mut child =
             command.spawn().unwrap_or_else(|error| panic!("{name}: cannot start {command:?}: {error}"));
         let (sender, lines) = mpsc::channel();
-        hear(child.stdout.take().expect("it is piped"), sender.clone());
-        hear(child.stderr.take().expect("it is piped"), sender);
+        hear(child.stdout.take().expect("the stream is piped"), sender.clone());
+        hear(child.stderr.take().expect("the stream is piped"), sender);
         Process { name, child, lines, heard: Vec::new() }
     }
 
-    /// Waits until it says a line for which `wanted` gives something.
+    /// Waits for a line for which `wanted` returns a value.
     ///
     /// # Panics
-    /// If it ends, or `limit` passes, before it says so.
+    /// If the process exits or `limit` passes first.
     pub fn expect<T>(&mut self, what: &str, limit: Duration, wanted: impl Fn(&str) -> Option<T>) -> T {
         let end = Instant::now() + limit;
         loop {
@@ -55,13 +55,15 @@ impl Process {
                         return found;
                     }
                 }
-                Err(RecvTimeoutError::Timeout) => self.fail(&format!("did not say {what} within {limit:?}")),
-                Err(RecvTimeoutError::Disconnected) => self.fail(&format!("ended and never said {what}")),
+                Err(RecvTimeoutError::Timeout) => {
+                    self.fail(&format!("did not print {what} within {limit:?}"))
+                }
+                Err(RecvTimeoutError::Disconnected) => self.fail(&format!("exited without printing {what}")),
             }
         }
     }
 
-    /// Waits until it ends by itself.
+    /// Waits until the process exits.
     ///
     /// # Panics
     /// If `limit` passes first.
@@ -70,7 +72,7 @@ impl Process {
         loop {
             match self.lines.recv_timeout(end.saturating_duration_since(Instant::now())) {
                 Ok(line) => self.heard.push(line),
-                Err(RecvTimeoutError::Timeout) => self.fail(&format!("did not end within {limit:?}")),
+                Err(RecvTimeoutError::Timeout) => self.fail(&format!("did not exit within {limit:?}")),
                 Err(RecvTimeoutError::Disconnected) => break,
             }
         }
@@ -79,19 +81,19 @@ impl Process {
         Finished { status, lines: std::mem::take(&mut self.heard) }
     }
 
-    /// Asks it to end (SIGTERM), and waits until it has.
+    /// Sends SIGTERM, and waits until the process exits.
     ///
     /// # Panics
-    /// If it cannot be asked, or `limit` passes first.
+    /// If the signal cannot be sent, or `limit` passes first.
     pub fn stop(self, limit: Duration) -> Finished {
         self.ask_to_end();
         self.finish(limit)
     }
 
-    /// Asks it to end (SIGTERM), and does not wait.
+    /// Sends SIGTERM, and does not wait.
     ///
     /// # Panics
-    /// If it cannot be asked.
+    /// If the signal cannot be sent.
     pub fn ask_to_end(&self) {
         self.signal("TERM");
     }
@@ -105,7 +107,7 @@ impl Process {
         assert!(status.expect("the shell starts").success(), "cannot send SIG{name} to {}", self.name);
     }
 
-    /// Ends it as `kill -9` does, and waits until it is gone.
+    /// Sends SIGKILL, and waits until the process has exited.
     ///
     /// # Panics
     /// If it cannot be killed.
@@ -113,32 +115,32 @@ impl Process {
         self.end().unwrap_or_else(|error| panic!("{}: cannot be killed: {error}", self.name));
     }
 
-    /// Everything it has said so far, line by line.
+    /// All lines that the process has printed so far.
     pub fn lines(&mut self) -> &[String] {
         self.heard.extend(self.lines.try_iter());
         &self.heard
     }
 
-    /// How many lines with `text` it has said so far.
+    /// The number of lines with `text` that the process has printed so far.
     pub fn said(&mut self, text: &str) -> usize {
         self.lines().iter().filter(|line| line.contains(text)).count()
     }
 
-    /// The number the system gave it.
+    /// The process id.
     pub fn pid(&self) -> u32 {
         self.child.id()
     }
 
-    /// The lines that were heard, in order; what [`Process::expect`] passed over is among them.
+    /// The captured lines in order, including those that [`Process::expect`] has skipped.
     pub fn heard(&self) -> &[String] {
         &self.heard
     }
 
-    /// Everything it has said so far.
+    /// All output so far.
     pub fn transcript(&mut self) -> String {
         self.heard.extend(self.lines.try_iter());
         self.heard.iter().fold(String::new(), |mut text, line| {
-            writeln!(text, "  {}: {line}", self.name).expect("a String takes every text");
+            writeln!(text, "  {}: {line}", self.name).expect("writing to a string cannot fail");
             text
         })
     }
@@ -151,7 +153,7 @@ impl Process {
 
     fn fail(&mut self, why: &str) -> ! {
         let transcript = self.transcript();
-        panic!("{} {why}; it said:\n{transcript}", self.name)
+        panic!("{} {why}; its output:\n{transcript}", self.name)
     }
 }
 
@@ -170,7 +172,7 @@ fn hear(pipe: impl Read + Send + 'static, lines: Sender<String>) {
     thread::spawn(move || {
         // Not every payload is UTF-8.
         for line in BufReader::new(pipe).split(b'\n') {
-            let Ok(line) = line else { return }; // a pipe that cannot be read has ended
+            let Ok(line) = line else { return }; // A read error means that the pipe is closed.
             if lines.send(String::from_utf8_lossy(&line).into_owned()).is_err() {
                 return;
             }
@@ -187,7 +189,7 @@ mod tests {
     const SOON: Duration = Duration::from_secs(10);
 
     #[test]
-    fn a_process_is_heard_to_its_end() {
+    fn all_output_and_the_exit_status_are_captured() {
         let mut process =
             Process::start("sh", Command::new("sh").args(["-c", "echo ready; echo bad >&2; exit 3"]));
         process.expect("ready", SOON, |line| (line == "ready").then_some(()));
@@ -197,13 +199,13 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "did not end within")]
+    #[should_panic(expected = "did not exit within")]
     fn a_process_that_hangs_fails_its_test() {
         Process::start("sleep", Command::new("sleep").arg("60")).finish(Duration::from_millis(50));
     }
 
     #[test]
-    #[should_panic(expected = "ended and never said")]
+    #[should_panic(expected = "exited without printing")]
     fn a_process_that_ends_early_fails_its_test() {
         Process::start("true", &mut Command::new("true")).expect("ready", SOON, |_| None::<()>);
     }

@@ -1,5 +1,4 @@
-//! A small file system of its own for a broker: mounted where only the processes that are told to
-//! can see it, so that nothing has to be unmounted and nobody has to be root.
+//! A small tmpfs for a broker, in a private mount namespace. It needs neither root nor an unmount.
 
 use crate::installed::runs;
 use crate::process::Process;
@@ -9,12 +8,12 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::{TempDir, tempdir};
 
-/// How long the mount may take.
+/// The timeout for the mount.
 const LIMIT: Duration = Duration::from_secs(20);
-/// The processes that see it do not outlive this, whatever becomes of the test.
+/// The lifetime in seconds of the process that holds the mount, in case the test is killed.
 const LIFE: &str = "600";
 
-/// A small file system. Dropping it ends it.
+/// A small file system. Dropping it removes it.
 pub struct SmallDisk {
     folder: TempDir,
     /// Holds the mount.
@@ -22,19 +21,19 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// One of so many megabytes; `None` if the system has none to give, which is said.
+    /// Mounts a file system of the given size in megabytes. Returns `None` and reports a skipped test if the
+    /// system forbids that.
     ///
     /// # Panics
-    /// If it may be mounted, and is not.
+    /// If mounting is allowed but fails.
     pub fn mount(megabytes: u32) -> Option<Self> {
         if !runs("unshare", &["-rm", "mount", "-t", "tmpfs", "none", "/tmp"]) {
-            // Nothing that could be installed changes that. Past the test harness, which would
-            // swallow it.
-            writeln!(io::stderr(), "SKIPPED: the system lets nobody mount a file system here")
+            // No package fixes this, so CI does not fail. The test harness would capture `eprintln!`.
+            writeln!(io::stderr(), "SKIPPED: this system does not allow mounting a file system")
                 .expect("standard error is open");
             return None;
         }
-        let folder = tempdir().expect("there is room for a folder");
+        let folder = tempdir().expect("a temporary directory can be created");
         let script = "mount -t tmpfs -o size=$1m none \"$0\" && echo mounted && exec sleep $2";
         let mut command = Command::new("unshare");
         command.args(["-rm", "sh", "-c", script]).arg(folder.path()).args([&megabytes.to_string(), LIFE]);
@@ -43,7 +42,7 @@ impl SmallDisk {
         Some(SmallDisk { folder, holder })
     }
 
-    /// Runs `program` where it sees the disk.
+    /// A command that runs `program` in the mount namespace.
     pub fn command(&self, program: &Path) -> Command {
         let mut command = Command::new("nsenter");
         command.args(["--preserve-credentials", "--user", "--mount", "--target"]);
@@ -51,7 +50,7 @@ impl SmallDisk {
         command
     }
 
-    /// Where it is for those programs.
+    /// The mount point within that namespace.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }

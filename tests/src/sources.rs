@@ -52,7 +52,7 @@ pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files = Vec::new();
     for entry in entries {
-        let path = entry.expect("it can be read").path();
+        let path = entry.expect("the read succeeds").path();
         if path.is_dir() {
             if path.file_name().is_some_and(|name| name != "target") {
                 files.extend(rust_files(&path));
@@ -69,7 +69,7 @@ pub fn rust_files(folder: &Path) -> Vec<PathBuf> {
 pub fn files_in(folder: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display()));
     let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.expect("it can be read").path())
+        .map(|entry| entry.expect("the read succeeds").path())
         .filter(|path| has_extension(path, extension))
         .collect();
     files.sort();
@@ -99,7 +99,7 @@ pub fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The elements of a `{ ... }` whose first brace is taken off.
+/// The elements of a `{ ... }` list, given the text after its opening brace.
 pub fn first_words(list: &str) -> impl Iterator<Item = &str> {
     let mut depth = 1;
     let end = list.find(|c| {

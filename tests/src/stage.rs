@@ -1,5 +1,4 @@
-//! The nodes that clients can go to, and where each client is: clients go from one to the other
-//! until their work is done.
+//! Tracks the available nodes and each client's node, so that clients fail over until their work is done.
 
 use crate::cluster::Cluster;
 use crate::link::Link;
@@ -10,13 +9,13 @@ use std::sync::{Condvar, Mutex, MutexGuard};
 use std::thread;
 use std::time::Duration;
 
-/// How long a node to go to may take.
+/// The maximum time that a client waits for an available node.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// How long a client waits before it connects again.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
-/// Which nodes clients can go to, and where they are.
+/// The available nodes, and the node of each client.
 #[derive(Debug)]
 pub struct Stage {
     state: Mutex<State>,
@@ -33,20 +32,19 @@ struct State {
 }
 
 impl Stage {
-    /// A stage with all nodes of `cluster`, and one client for each of `places`, the node it begins
-    /// with.
+    /// Makes all nodes of `cluster` available. `places` has the first node of each client.
     pub fn new(cluster: &Cluster, places: &[u8]) -> Self {
         let nodes = cluster.nodes().map(|node| (node, cluster.address(node))).collect();
         let state = State { nodes, places: places.to_vec(), goes_on: true, abandoned: false };
         Stage { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// Clients can go to this node from now on.
+    /// Makes a node available to clients.
     pub fn open(&self, node: u8, address: SocketAddr) {
         self.change(|state| state.nodes.extend([(node, address)]));
     }
 
-    /// Clients do not go to this node any more.
+    /// Makes a node unavailable to clients.
     pub fn close(&self, node: u8) {
         self.change(|state| state.nodes.retain(|open, _| *open != node));
     }
@@ -56,23 +54,23 @@ impl Stage {
         self.state().places[client]
     }
 
-    /// Whether publishers are to go on. They are not when the test has failed, or it would wait for
-    /// them.
+    /// Whether publishers should continue. False after the test has failed, so that it can join their
+    /// threads.
     pub fn goes_on(&self) -> bool {
         let state = self.state();
         state.goes_on && !state.abandoned
     }
 
-    /// Lets publishers come to their end.
+    /// Tells the publishers to finish.
     pub fn finish(&self) {
         self.change(|state| state.goes_on = false);
     }
 
-    /// Calls `run` with the address of one node after the other until it ends in peace.
+    /// Calls `run` with the address of one node after another, until it succeeds.
     ///
     /// # Panics
-    /// If it ends with an error that is not that of a node which does not serve, if there is no
-    /// node to go to for long, or when the test has failed.
+    /// If the error is not that of an unavailable node, if no node becomes available in time, or if the test
+    /// has failed.
     pub fn persist(&self, client: usize, mut run: impl FnMut(SocketAddr) -> io::Result<()>) {
         let mut moves = false;
         loop {
@@ -87,21 +85,22 @@ impl Stage {
         }
     }
 
-    /// Waits until `client` has a node to go to: its own, or, if it is to move, the next one.
+    /// Waits until a node is available for `client`: its current one, or the next one if it must move.
     fn go(&self, client: usize, moves: bool) -> SocketAddr {
         let waits = |state: &mut State| !state.abandoned && state.nodes.is_empty();
         let waited = self.changed.wait_timeout_while(self.state(), LIMIT, waits);
-        let (mut state, timeout) = waited.expect("nobody panics with it");
-        assert!(!state.abandoned && !timeout.timed_out(), "client {client} has no node to go to");
+        let (mut state, timeout) = waited.expect("the mutex is not poisoned");
+        assert!(!state.abandoned && !timeout.timed_out(), "no node is available for client {client}");
         let first = state.places[client] + u8::from(moves);
         let in_turn = state.nodes.range(first..).chain(state.nodes.range(..first));
-        let (node, address) = in_turn.map(|(node, address)| (*node, *address)).next().expect("there is one");
+        let (node, address) =
+            in_turn.map(|(node, address)| (*node, *address)).next().expect("the value is present");
         state.places[client] = node;
         address
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("nobody panics with it")
+        self.state.lock().expect("the mutex is not poisoned")
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -110,7 +109,7 @@ impl Stage {
     }
 }
 
-/// Lets the clients end when the test has failed.
+/// Stops the clients when the test fails.
 #[derive(Debug)]
 pub struct AbandonOnPanic<'a>(pub &'a Stage);
 

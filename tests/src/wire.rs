@@ -1,9 +1,9 @@
-//! A notation for bytes on the wire, so that a test shows what is wrong with them and nothing else.
+//! A notation for bytes on the wire, so that a test shows only the defect of a malformed packet.
 //!
 //! - `30ff`: these bytes, in hexadecimal;
-//! - `'text'`: a string behind its two-byte length, `''` the empty one;
+//! - `'text'`: a string with its two-byte length prefix, `''` the empty one;
 //! - `=text`: the text alone;
-//! - `[ ... ]`: what is between, behind its length as a variable byte integer.
+//! - `[ ... ]`: the enclosed bytes, prefixed with their length as a variable byte integer.
 //!
 //! A PUBLISH of version 5 with a subscription identifier is `30 [ 'a/b' [ 0b 01 ] =payload ]`.
 
@@ -57,7 +57,7 @@ mod tests {
     use super::bytes;
 
     #[test]
-    fn the_notation_means_what_it_says() {
+    fn the_notation_encodes_lengths_and_strings() {
         assert_eq!(bytes("30 [ 'a/b' [ 0b01 ] =pay ]"), b"\x30\x0b\x00\x03a/b\x02\x0b\x01pay");
         assert_eq!(bytes("c000"), [0xC0, 0]);
         assert_eq!(bytes("e0 [ ]"), [0xE0, 0]);

@@ -1,5 +1,5 @@
-//! Each architecture on real processes: what one node takes reaches the clients of another, also
-//! when one of the two is killed meanwhile.
+//! Each architecture on real processes: a message that one node accepts reaches the clients of another, even
+//! if either node is killed meanwhile.
 
 use broker_core::codec::packet::{
     Ack, Connect, Publish, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
@@ -13,13 +13,13 @@ use tests::cluster::{Cluster, Settings};
 use tests::installed::has_loopback_network;
 use tests::link::Link;
 
-/// Messages that are published at a time.
+/// The number of messages in a batch.
 const SOME: u16 = 50;
-/// So often something is published until it arrives.
+/// The maximum number of probe messages while a route is being established.
 const ATTEMPTS: u32 = 5_000;
 
 #[test]
-fn what_is_acknowledged_survives_the_death_of_either_node() {
+fn acknowledged_messages_survive_a_kill_of_either_node() {
     if !has_loopback_network() {
         return;
     }
@@ -31,7 +31,7 @@ fn what_is_acknowledged_survives_the_death_of_either_node() {
         cluster.start_all();
         let mut reader = connect(cluster.address(2), "reader");
         subscribe(&mut reader);
-        // Where nobody asks before SUBACK, it takes a moment until other nodes know.
+        // Federated architectures send SUBACK before the other nodes know the subscription.
         let mut writer = connect(cluster.address(1), "writer");
         await_route(&mut writer, &mut reader);
 
@@ -52,7 +52,7 @@ fn what_is_acknowledged_survives_the_death_of_either_node() {
 }
 
 #[test]
-fn a_tree_loses_what_is_published_while_a_node_is_dead_and_goes_on_with_it() {
+fn a_tree_drops_messages_for_a_dead_node_and_recovers_after_its_restart() {
     if !has_loopback_network() {
         return;
     }
@@ -77,7 +77,7 @@ fn a_tree_loses_what_is_published_while_a_node_is_dead_and_goes_on_with_it() {
 }
 
 #[test]
-fn what_each_cannot_do_is_told_where_it_is_described() {
+fn the_limitations_of_each_architecture_are_documented() {
     let page = include_str!("../../docs/report/architectures.md");
     for architecture in &architectures::ALL {
         assert!(page.contains(&format!("`{}`", architecture.name)), "{} is missing", architecture.name);
@@ -90,19 +90,19 @@ fn what_each_cannot_do_is_told_where_it_is_described() {
 fn connect(address: SocketAddr, client_id: &str) -> Link {
     let mut connect = Connect::new(Version::V5, client_id.to_owned());
     (connect.clean_start, connect.properties.session_expiry_s) = (false, Some(3_600));
-    Link::open(address, connect).expect("the broker lets it in").0
+    Link::open(address, connect).expect("the broker accepts the client").0
 }
 
 fn subscribe(reader: &mut Link) {
     let options = SubscriptionOptions { qos: QoS::AtLeastOnce, ..SubscriptionOptions::default() };
     let filters = vec![SubscribeFilter { filter: "lab/#".into(), options }];
-    let id = PacketId::new(1).expect("it is not 0");
+    let id = PacketId::new(1).expect("the identifier is not 0");
     let subscribe = Subscribe { id, properties: SubscribeProperties::default(), filters };
-    reader.send(&[Packet::Subscribe(subscribe)]).expect("the connection stands");
+    reader.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
     assert!(matches!(reader.receive(), Ok(Packet::SubAck(_))), "an answer");
 }
 
-/// Publishes until something arrives, and gives the topics of that.
+/// Publishes probes until one arrives, and returns the received topics.
 fn await_route(writer: &mut Link, reader: &mut Link) -> BTreeSet<String> {
     for _ in 0..ATTEMPTS {
         publish(writer, "first");
@@ -111,15 +111,15 @@ fn await_route(writer: &mut Link, reader: &mut Link) -> BTreeSet<String> {
             return topics;
         }
     }
-    panic!("nothing arrives");
+    panic!("no probe arrives");
 }
 
-/// The topics of all that has come by now, acknowledged.
+/// Acknowledges all messages that have arrived so far, and returns their topics.
 fn heard(reader: &mut Link) -> BTreeSet<String> {
-    reader.send(&[Packet::PingReq]).expect("the connection stands");
+    reader.send(&[Packet::PingReq]).expect("the connection is open");
     let mut topics = BTreeSet::new();
     loop {
-        match reader.receive().expect("an answer") {
+        match reader.receive().expect("the broker responds") {
             Packet::Publish(publish) => {
                 acknowledge(reader, &publish);
                 topics.insert(publish.topic.to_string());
@@ -137,17 +137,17 @@ fn publish(writer: &mut Link, what: &str) {
         let id = PacketId::new(number + 1);
         writer
             .send(&[Packet::Publish(Publish { qos: QoS::AtLeastOnce, id, ..publish })])
-            .expect("the connection stands");
+            .expect("the connection is open");
     }
     for _ in 0..SOME {
-        match writer.receive().expect("an answer") {
+        match writer.receive().expect("the broker responds") {
             Packet::PubAck(ack) => assert!(!ack.reason.is_error(), "{}", ack.reason),
             other => panic!("{other:?}"),
         }
     }
 }
 
-/// Receives until all that was published below a topic has come.
+/// Receives until all messages below a topic have arrived.
 fn take_all(reader: &mut Link, architecture: &str, what: &str) {
     let mut left: BTreeSet<String> = (0..SOME).map(|number| number.to_string()).collect();
     while !left.is_empty() {
@@ -161,7 +161,7 @@ fn take_all(reader: &mut Link, architecture: &str, what: &str) {
     }
 }
 
-/// The next message, acknowledged.
+/// Receives and acknowledges the next message.
 fn take(reader: &mut Link) -> Publish {
     loop {
         if let Packet::Publish(publish) = reader.receive().expect("a message") {
@@ -174,6 +174,6 @@ fn take(reader: &mut Link) -> Publish {
 fn acknowledge(reader: &mut Link, publish: &Publish) {
     if let Some(id) = publish.id {
         let ack = Packet::PubAck(Ack::new(id, ReasonCode::Success));
-        reader.send(&[ack]).expect("the connection stands");
+        reader.send(&[ack]).expect("the connection is open");
     }
 }

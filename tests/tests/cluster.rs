@@ -1,5 +1,5 @@
-//! Three real nodes: what is published at one is delivered at another, and a session goes on at a
-//! third when its node is killed.
+//! Three real nodes: a message published at one is delivered at another, and a session resumes at a third
+//! when its node is killed.
 
 use broker_core::codec::packet::{
     Ack, ConnAck, Connect, Publish, Subscribe, SubscribeFilter, SubscriptionOptions,
@@ -15,22 +15,22 @@ use tests::cluster::{Cluster, Settings};
 use tests::installed::has_loopback_network;
 use tests::link::Link;
 
-/// How long a client goes on trying to connect.
+/// The time for which a client retries its connection.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Between two attempts of a client that was refused.
+/// The delay between two connection attempts.
 const AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 #[test]
-fn a_session_goes_on_at_another_node_when_its_own_is_killed() {
+fn a_session_resumes_at_another_node_when_its_own_is_killed() {
     if !has_loopback_network() {
         return;
     }
-    go_on_at_another_node(Cluster::start(3));
+    resume_at_another_node(Cluster::start(3));
 }
 
 #[test]
-fn members_that_encrypt_are_a_cluster_for_their_operator_too() {
+fn a_cluster_with_tls_links_serves_clients_and_operators() {
     if !has_loopback_network() {
         return;
     }
@@ -40,15 +40,15 @@ fn members_that_encrypt_are_a_cluster_for_their_operator_too() {
         shown.status.success() && shown.lines.iter().any(|line| line == "everything is where it should be"),
         "{shown:?}"
     );
-    // A member that was not told to encrypt is told what is wrong.
+    // A member without TLS gets an error that names the missing option.
     let in_the_clear = cluster.members_with(1, "ca = ", "# ca = ");
     assert!(!in_the_clear.status.success(), "{in_the_clear:?}");
     cluster.await_line(1, "the peer does not use TLS, but this member does; set `cluster.ca`");
-    go_on_at_another_node(cluster);
+    resume_at_another_node(cluster);
 }
 
-/// A subscriber's node is killed, with messages of each kind under way.
-fn go_on_at_another_node(mut cluster: Cluster) {
+/// A subscriber's node is killed with QoS 1 and QoS 2 messages in flight.
+fn resume_at_another_node(mut cluster: Cluster) {
     let mut publisher = open(cluster.address(1), &Connect::new(Version::V3, "publisher")).0;
     let (mut subscriber, answer) = open(cluster.address(2), &durable("subscriber"));
     assert!(!answer.session_present);
@@ -61,8 +61,7 @@ fn go_on_at_another_node(mut cluster: Cluster) {
         acknowledge(&mut subscriber, &received);
     }
 
-    // One of each is under way when the node is killed, and one of each comes while the client is
-    // away.
+    // For each QoS, one message is in flight at the kill, and one is published while the client is offline.
     publish(&mut publisher, 3, QoS::AtLeastOnce);
     let unacknowledged = next_publish(&mut subscriber);
     publish(&mut publisher, 4, QoS::ExactlyOnce);
@@ -75,8 +74,9 @@ fn go_on_at_another_node(mut cluster: Cluster) {
 
     let (mut subscriber, answer) = open(cluster.address(3), &durable("subscriber"));
     assert!(answer.session_present);
-    // QoS 1 whose acknowledgement is not on record yet may come again, with DUP=1; QoS 2 may not.
-    // What comes first after a crash may have DUP=1 too: that it was not sent is not on record.
+    // A QoS 1 message whose acknowledgement is not committed yet may be redelivered with DUP=1; a QoS 2
+    // message may not. A first delivery after a crash may have DUP=1 too, because the log does not record
+    // whether it was sent.
     let mut again = BTreeMap::new();
     let mut is_released = false;
     while !(["3", "5", "6"].iter().all(|number| again.contains_key(*number)) && is_released) {
@@ -93,13 +93,16 @@ fn go_on_at_another_node(mut cluster: Cluster) {
         }
     }
     assert_eq!(again["3"], (true, unacknowledged.id), "DUP=1 and the same identifier");
-    assert!(!again.contains_key("2") && !again.contains_key("4"), "QoS 2 that was received: {again:?}");
+    assert!(
+        !again.contains_key("2") && !again.contains_key("4"),
+        "a received QoS 2 message was redelivered: {again:?}"
+    );
     assert!(again.get("1").is_none_or(|(dup, _)| *dup), "{again:?}");
     publish(&mut publisher, 7, QoS::AtLeastOnce);
     loop {
         match receive(&mut subscriber) {
             Packet::Publish(publish) => {
-                assert_eq!(payload(&publish), "7", "nothing comes twice on one connection");
+                assert_eq!(payload(&publish), "7", "no message is delivered twice on one connection");
                 break;
             }
             Packet::PubRel(release) => complete(&mut subscriber, &release),
@@ -124,9 +127,9 @@ fn a_client_that_moves_closes_its_old_connection() {
     subscribe(&mut new, 1, "room/#");
 }
 
-/// Connects, again and again while the cluster does not answer for the session.
+/// Connects, and retries while the session's shard is unavailable.
 #[test]
-fn every_node_is_heard_of_at_any_node() {
+fn sys_topics_of_all_nodes_are_delivered_at_any_node() {
     if !has_loopback_network() {
         return;
     }
@@ -135,7 +138,7 @@ fn every_node_is_heard_of_at_any_node() {
     ask_for(&mut subscriber, 1, "$SYS/brokers/+/version");
     let mut heard_of = BTreeSet::new();
     while heard_of.len() < 3 {
-        // What is retained may come before SUBACK.
+        // Retained messages may arrive before SUBACK.
         let Packet::Publish(told) = receive(&mut subscriber) else { continue };
         assert_eq!(payload(&told), concat!("quorate ", env!("CARGO_PKG_VERSION")));
         assert_eq!(told.qos, QoS::AtMostOnce);
@@ -173,13 +176,13 @@ fn subscribe(link: &mut Link, id: u16, filter: &str) {
 fn ask_for(link: &mut Link, id: u16, filter: &str) {
     let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
     let filters = vec![SubscribeFilter { filter: filter.into(), options }];
-    let id = PacketId::new(id).expect("it is not 0");
+    let id = PacketId::new(id).expect("the identifier is not 0");
     send(link, Packet::Subscribe(Subscribe { id, properties: Default::default(), filters }));
 }
 
-/// Publishes `number` to a topic of its quality of service, and waits until it is acknowledged.
+/// Publishes `number` to the topic for its QoS, and waits for the acknowledgement.
 fn publish(link: &mut Link, number: u16, qos: QoS) {
-    let id = PacketId::new(number).expect("it is not 0");
+    let id = PacketId::new(number).expect("the identifier is not 0");
     let topic = format!("room/{}", u8::from(qos == QoS::ExactlyOnce));
     send(link, Packet::Publish(Publish { qos, id: Some(id), ..Publish::new(topic, number.to_string()) }));
     loop {
@@ -205,10 +208,10 @@ fn payload(publish: &Publish) -> String {
 }
 
 fn ack(publish: &Publish) -> Ack {
-    Ack::new(publish.id.expect("QoS 1 and 2 have one"), ReasonCode::Success)
+    Ack::new(publish.id.expect("QoS 1 and 2 have a packet identifier"), ReasonCode::Success)
 }
 
-/// Answers with the first of what is to be answered.
+/// Sends only the first acknowledgement of a delivery: PUBACK or PUBREC.
 fn acknowledge_first(link: &mut Link, publish: &Publish) {
     match publish.qos {
         QoS::ExactlyOnce => send(link, Packet::PubRec(ack(publish))),
@@ -216,7 +219,7 @@ fn acknowledge_first(link: &mut Link, publish: &Publish) {
     }
 }
 
-/// Answers with all that is to be answered.
+/// Completes the exchange of a delivery.
 fn acknowledge(link: &mut Link, publish: &Publish) {
     acknowledge_first(link, publish);
     if publish.qos == QoS::ExactlyOnce {
@@ -230,10 +233,10 @@ fn complete(link: &mut Link, release: &Ack) {
 }
 
 fn send(link: &mut Link, packet: Packet) {
-    link.send(&[packet]).expect("the connection stands");
+    link.send(&[packet]).expect("the connection is open");
 }
 
 fn receive(link: &mut Link) -> Packet {
     let packet: io::Result<Packet> = link.receive();
-    packet.expect("the connection stands")
+    packet.expect("the connection is open")
 }

@@ -1,8 +1,7 @@
-//! `kill -9` of members of a cluster in the middle of traffic, again and again: clients go on
-//! elsewhere, nothing that was acknowledged is lost, and nothing of QoS 2 comes twice.
+//! Repeated `kill -9` of cluster members under traffic. Clients fail over, no acknowledged message is lost,
+//! and no QoS 2 message is duplicated.
 //!
-//! Each test is of a few rounds, unless the environment variable `QUORATE_KILL_ROUNDS` gives
-//! another number: CI sets 20.
+//! The environment variable `QUORATE_KILL_ROUNDS` overrides the number of rounds. CI sets 20.
 
 use broker_core::codec::{QoS, Version};
 use broker_core::internal::base::rng::Rng;
@@ -18,20 +17,20 @@ use tests::stage::{AbandonOnPanic, Stage};
 
 const NODES: u8 = 3;
 
-/// Rounds where nobody asks for more.
+/// The default number of rounds.
 const ROUNDS: u64 = 4;
 
-/// How long an acknowledgement, or a node to go to, may take.
+/// The timeout for an acknowledgement or a failover.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The publishers: what they speak, their topic, how they publish.
+/// The protocol version, topic and QoS of each publisher.
 const PUBLISHERS: [(Version, &str, QoS); 2] =
     [(Version::V3, "numbers/1", QoS::AtLeastOnce), (Version::V5, "numbers/2", QoS::ExactlyOnce)];
 
-/// The clients' places in [`Stage`]: the publishers are 0 and 1.
+/// The clients' indexes in [`Stage`]. The publishers are 0 and 1.
 const SUBSCRIBER: usize = 2;
 
-/// Who is killed in each round.
+/// The node or nodes to kill in each round.
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     NodeOfTheSubscriber,
@@ -41,26 +40,26 @@ enum Victim {
 }
 
 #[test]
-fn killing_the_node_with_the_subscriber_loses_and_doubles_nothing() {
+fn killing_the_node_with_the_subscriber_loses_and_duplicates_nothing() {
     survives(Victim::NodeOfTheSubscriber, 1);
 }
 
 #[test]
-fn killing_the_node_with_a_publisher_loses_and_doubles_nothing() {
+fn killing_the_node_with_a_publisher_loses_and_duplicates_nothing() {
     survives(Victim::NodeOfAPublisher, 2);
 }
 
 #[test]
-fn killing_the_leader_of_the_busiest_shard_loses_and_doubles_nothing() {
+fn killing_the_leader_of_the_busiest_shard_loses_and_duplicates_nothing() {
     survives(Victim::LeaderOfTheBusiestShard, 3);
 }
 
 #[test]
-fn killing_all_nodes_at_once_loses_and_doubles_nothing() {
+fn killing_all_nodes_at_once_loses_and_duplicates_nothing() {
     survives(Victim::All, 4);
 }
 
-/// Kills `victim` in every round, and judges what came.
+/// Kills `victim` in every round, and checks the received messages.
 fn survives(victim: Victim, seed: u64) {
     if !has_loopback_network() {
         return;
@@ -69,7 +68,7 @@ fn survives(victim: Victim, seed: u64) {
     let mut cluster = Cluster::start(NODES);
     let stage = Stage::new(&cluster, &[1, 1, 2]);
     let mut subscriber = NumberedSubscriber::new(Version::V5, "subscriber");
-    subscriber.subscribe(cluster.address(2), &["numbers/#"]).expect("it may subscribe");
+    subscriber.subscribe(cluster.address(2), &["numbers/#"]).expect("the subscription is granted");
     let (teller, news) = mpsc::channel();
     let begun = Instant::now();
     let (publishers, subscriber, pauses) = thread::scope(|scope| {
@@ -94,8 +93,8 @@ fn survives(victim: Victim, seed: u64) {
             pauses.push(kill(victim, &mut cluster, stage, &news, &mut counts));
         }
         stage.finish();
-        let publishers = publishing.map(|thread| thread.join().expect("a publisher comes to its end"));
-        (publishers, listening.join().expect("the subscriber comes to its end"), pauses)
+        let publishers = publishing.map(|thread| thread.join().expect("the publisher finishes"));
+        (publishers, listening.join().expect("the subscriber finishes"), pauses)
     });
 
     let mut sent = 0;
@@ -103,7 +102,11 @@ fn survives(victim: Victim, seed: u64) {
         let received = subscriber.received(publisher.topic());
         let found = violations(publisher.qos(), publisher.sent(), publisher.acknowledged(), received);
         assert!(found.is_empty(), "{}, {} sent: {found:#?}", publisher.topic(), publisher.sent());
-        assert_eq!(publisher.acknowledged().len() as u64, publisher.sent(), "in the end everything is");
+        assert_eq!(
+            publisher.acknowledged().len() as u64,
+            publisher.sent(),
+            "all messages are acknowledged at the end"
+        );
         sent += publisher.sent();
     }
     let acknowledged = pauses.iter().map(|pauses| pauses.acknowledged).collect();
@@ -124,33 +127,33 @@ fn spread(mut pauses: Vec<Duration>) -> String {
         (Some(median), Some(longest)) => {
             format!("after {} ms (median), {} ms (longest)", median.as_millis(), longest.as_millis())
         }
-        _ => "(not this time)".to_owned(),
+        _ => "(no samples)".to_owned(),
     }
 }
 
-/// What a client has to tell.
+/// A client's report of its progress.
 enum News {
-    /// This publisher had a message acknowledged.
+    /// This publisher received an acknowledgement.
     Acknowledged(usize),
-    /// The subscriber received something from the node at this address.
+    /// The subscriber received a message from the node at this address.
     Received(SocketAddr),
 }
 
 fn tell(teller: &Sender<News>, news: News) {
-    // The test may have failed and be gone.
+    // The receiver is gone if the test has failed.
     let _ = teller.send(news);
 }
 
-/// From a kill until clients went on.
+/// The failover times after each kill.
 #[derive(Clone, Copy, Debug)]
 struct Pauses {
-    /// Until each publisher had something acknowledged.
+    /// The time until each publisher received an acknowledgement.
     acknowledged: Duration,
-    /// Until the subscriber received something elsewhere, if its node was killed.
+    /// The time until the subscriber received a message from another node, if its node was killed.
     received: Option<Duration>,
 }
 
-/// One publisher, to its end.
+/// Runs one publisher until it has finished.
 fn publish(stage: &Stage, number: usize, teller: &Sender<News>) -> Publisher {
     let (version, topic, qos) = PUBLISHERS[number];
     let mut publisher = Publisher::new(version, topic, topic, qos);
@@ -159,7 +162,7 @@ fn publish(stage: &Stage, number: usize, teller: &Sender<News>) -> Publisher {
     publisher
 }
 
-/// Kills, waits until all clients go on, and brings back what was killed.
+/// Kills the victims, waits until all clients make progress, and restarts the victims.
 fn kill(
     victim: Victim,
     cluster: &mut Cluster,
@@ -182,7 +185,7 @@ fn kill(
         cluster.kill_9(*node);
         stage.close(*node);
     }
-    // What was acknowledged before is no sign of life.
+    // Discard earlier acknowledgements, which do not show progress after the kill.
     while let Ok(news) = news.try_recv() {
         note(&news, counts);
     }
@@ -199,8 +202,8 @@ fn kill(
     pauses
 }
 
-/// Waits until both publishers are acknowledged again, and until the subscriber, if it `moves`,
-/// hears from another node than `home`.
+/// Waits until both publishers receive acknowledgements again. With `moves`, also waits until the subscriber
+/// receives from another node than `home`.
 fn await_all(
     home: SocketAddr,
     moves: bool,
@@ -230,7 +233,7 @@ fn restart(nodes: &[u8], cluster: &mut Cluster, stage: &Stage) {
     }
 }
 
-/// Waits for so many acknowledgements.
+/// Waits for the given number of acknowledgements.
 fn count(how_many: u64, news: &Receiver<News>, counts: &mut [u64; 2]) {
     let end = counts.iter().sum::<u64>() + how_many;
     while counts.iter().sum::<u64>() < end {
@@ -245,5 +248,5 @@ fn note(news: &News, counts: &mut [u64; 2]) {
 }
 
 fn next(news: &Receiver<News>) -> News {
-    news.recv_timeout(LIMIT).unwrap_or_else(|error| panic!("no client went on: {error}"))
+    news.recv_timeout(LIMIT).unwrap_or_else(|error| panic!("no client made progress: {error}"))
 }

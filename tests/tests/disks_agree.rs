@@ -1,5 +1,4 @@
-//! The simulated disk stands for the real one: the same life of a log leaves the same bytes on
-//! both.
+//! The same sequence of WAL operations leaves the same bytes on the simulated disk and on a real one.
 
 use broker_core::ids::{Lsn, NodeId};
 use broker_core::internal::base::rng::Rng;
@@ -12,7 +11,7 @@ use std::collections::BTreeMap;
 
 const OPTIONS: WalOptions = WalOptions { node: NodeId(1), data_id: DataId(1), segment_bytes: 8192 };
 
-/// Opens the log, appends, syncs and snapshots as `rng` says, and closes it.
+/// Opens the log, runs random appends, syncs and snapshots, and closes it.
 fn live<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<String, Vec<u8>>) {
     let (mut wal, recovered) = Wal::open(disk, OPTIONS).unwrap();
     let report = wal.report().to_string();
@@ -41,7 +40,7 @@ fn live<D: Disk>(disk: D, mut rng: Rng) -> (Recovered, String, BTreeMap<String, 
 }
 
 #[test]
-fn the_same_life_leaves_the_same_bytes_on_the_real_and_the_simulated_disk() {
+fn the_same_operations_leave_the_same_bytes_on_the_real_and_the_simulated_disk() {
     for seed in 0..4 {
         let folder = tempfile::tempdir().unwrap();
         let simulated = SimDisk::new(Rng::from_seed(seed));
@@ -50,7 +49,7 @@ fn the_same_life_leaves_the_same_bytes_on_the_real_and_the_simulated_disk() {
         for life in ["first", "second", "third"] {
             let rng = Rng::from_seed(seed).fork(life);
             let real = live(FileDisk::open(folder.path()).unwrap(), rng.clone());
-            assert!(real == live(simulated.clone(), rng), "seed {seed}, {life} life");
+            assert!(real == live(simulated.clone(), rng), "seed {seed}, process {life}");
         }
     }
 }

@@ -1,5 +1,5 @@
-//! `kill -9` of the broker in the middle of traffic, again and again: nothing that it acknowledged
-//! is lost, and nothing of QoS 2 comes twice.
+//! Repeated `kill -9` of a single node under traffic. No acknowledged message is lost, and no QoS 2 message
+//! is duplicated.
 
 use broker_core::codec::packet::{
     Connect, Publish, Subscribe, SubscribeFilter, SubscribeProperties, SubscriptionOptions,
@@ -21,24 +21,23 @@ use tests::numbered::{NumberedSubscriber, Publisher, violations};
 /// How often the broker is killed.
 const KILLS: u64 = 20;
 
-/// How long an acknowledgement, or the next broker, may take.
+/// The timeout for an acknowledgement or a restart.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
-fn twenty_kills_lose_nothing_acknowledged_and_double_nothing_of_qos_2() {
+fn twenty_kills_lose_no_acknowledged_message_and_duplicate_no_qos_2() {
     let publishers =
         [(Version::V3, "numbers/1", QoS::AtLeastOnce), (Version::V5, "numbers/2", QoS::ExactlyOnce)];
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let mut broker = Broker::start(data.path());
     let mut subscriber = NumberedSubscriber::new(Version::V5, "subscriber");
-    subscriber.subscribe(broker.address(), &["numbers/#"]).expect("it may subscribe");
+    subscriber.subscribe(broker.address(), &["numbers/#"]).expect("the subscription is granted");
 
     let stage = Stage::default();
     let (acknowledged, acknowledgements) = mpsc::channel();
     let (publishers, subscriber) = thread::scope(|scope| {
         let listening = scope.spawn(|| {
-            // It stays away from every third broker, whose messages wait for it through the next
-            // kill.
+            // The subscriber skips every third round, so its queue must survive the next kill.
             persist(
                 &stage,
                 |round| round % 3 != 0,
@@ -50,7 +49,7 @@ fn twenty_kills_lose_nothing_acknowledged_and_double_nothing_of_qos_2() {
             let (stage, acknowledged) = (&stage, acknowledged.clone());
             scope.spawn(move || {
                 let mut publisher = Publisher::new(version, topic, topic, qos);
-                let note = || acknowledged.send(()).expect("the test listens to its end");
+                let note = || acknowledged.send(()).expect("the receiver outlives the publishers");
                 persist(stage, |_| true, |address| publisher.run(address, || stage.goes_on(), note));
                 publisher
             })
@@ -63,43 +62,47 @@ fn twenty_kills_lose_nothing_acknowledged_and_double_nothing_of_qos_2() {
             broker = Broker::start(data.path());
         }
         stage.open_for_the_last_time(broker.address());
-        let publishers = publishing.map(|thread| thread.join().expect("a publisher comes to its end"));
-        (publishers, listening.join().expect("the subscriber comes to its end"))
+        let publishers = publishing.map(|thread| thread.join().expect("the publisher finishes"));
+        (publishers, listening.join().expect("the subscriber finishes"))
     });
 
     for publisher in &publishers {
         let received = subscriber.received(publisher.topic());
         let found = violations(publisher.qos(), publisher.sent(), publisher.acknowledged(), received);
         assert!(found.is_empty(), "{}, {} sent: {found:#?}", publisher.topic(), publisher.sent());
-        assert_eq!(publisher.acknowledged().len() as u64, publisher.sent(), "in the end everything is");
+        assert_eq!(
+            publisher.acknowledged().len() as u64,
+            publisher.sent(),
+            "all messages are acknowledged at the end"
+        );
     }
 }
 
 #[test]
-fn retained_messages_are_after_a_kill_what_was_acknowledged_before() {
-    let data = tempdir().expect("there is room for a folder");
+fn acknowledged_retained_messages_survive_a_kill() {
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
-    let (mut link, _) =
-        Link::open(broker.address(), Connect::new(Version::V5, "writer")).expect("it may connect");
+    let (mut link, _) = Link::open(broker.address(), Connect::new(Version::V5, "writer"))
+        .expect("the broker accepts the client");
     for (topic, payload) in [("r/kept", "old"), ("r/kept", "new"), ("r/cleared", "gone"), ("r/cleared", "")] {
-        retain(&mut link, topic, payload).expect("it may publish");
+        retain(&mut link, topic, payload).expect("the publish is acknowledged");
     }
     broker.kill_9();
 
     let broker = Broker::start(data.path());
-    let (mut link, _) =
-        Link::open(broker.address(), Connect::new(Version::V5, "reader")).expect("it may connect");
+    let (mut link, _) = Link::open(broker.address(), Connect::new(Version::V5, "reader"))
+        .expect("the broker accepts the client");
     let subscribe = Subscribe {
-        id: PacketId::new(1).expect("it is not 0"),
+        id: PacketId::new(1).expect("the identifier is not 0"),
         properties: SubscribeProperties::default(),
         filters: vec![SubscribeFilter { filter: "r/#".into(), options: SubscriptionOptions::default() }],
     };
-    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection stands");
-    assert!(matches!(link.receive().expect("an answer"), Packet::SubAck(_)));
-    link.send(&[Packet::Publish(Publish::new("r/end", "end"))]).expect("the connection stands");
+    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
+    assert!(matches!(link.receive().expect("the broker responds"), Packet::SubAck(_)));
+    link.send(&[Packet::Publish(Publish::new("r/end", "end"))]).expect("the connection is open");
     let mut retained = Vec::new();
     loop {
-        match link.receive().expect("the connection stands") {
+        match link.receive().expect("the connection is open") {
             Packet::Publish(publish) if publish.topic == "r/end" => break,
             Packet::Publish(publish) => {
                 retained.push((publish.topic.to_string(), publish.payload, publish.retain));
@@ -125,7 +128,7 @@ fn retain(link: &mut Link, topic: &str, payload: &'static str) -> io::Result<()>
     }
 }
 
-/// Which broker the clients are to use.
+/// The broker that the clients should currently use.
 #[derive(Default)]
 struct Stage {
     state: Mutex<State>,
@@ -134,7 +137,7 @@ struct Stage {
 
 #[derive(Clone, Copy, Default)]
 struct State {
-    /// How many brokers there have been.
+    /// The number of brokers that have been started.
     round: u64,
     address: Option<SocketAddr>,
     is_last: bool,
@@ -150,36 +153,36 @@ impl Stage {
     }
 
     fn goes_on(&self) -> bool {
-        !self.state.lock().expect("nobody panics with it").is_last
+        !self.state.lock().expect("the mutex is not poisoned").is_last
     }
 
     /// The first broker after that of `round`.
     fn after(&self, round: u64) -> Option<State> {
-        let state = self.state.lock().expect("nobody panics with it");
+        let state = self.state.lock().expect("the mutex is not poisoned");
         let waited = self.changed.wait_timeout_while(state, LIMIT, |state| state.round <= round);
-        let (state, timeout) = waited.expect("nobody panics with it");
+        let (state, timeout) = waited.expect("the mutex is not poisoned");
         (!timeout.timed_out()).then_some(*state)
     }
 
     fn set(&self, address: SocketAddr, is_last: bool) {
-        let mut state = self.state.lock().expect("nobody panics with it");
+        let mut state = self.state.lock().expect("the mutex is not poisoned");
         *state = State { round: state.round + 1, address: Some(address), is_last };
         self.changed.notify_all();
     }
 }
 
-/// Calls `run` with one broker after the other, but for those whose round is none that it
-/// `attends`, until it ends in peace. The last broker is for everybody.
+/// Calls `run` with the broker of each round that `attends` selects, until it succeeds. Every client uses the
+/// last broker.
 fn persist(stage: &Stage, attends: impl Fn(u64) -> bool, mut run: impl FnMut(SocketAddr) -> io::Result<()>) {
     let mut round = 0;
-    let mut why = String::from("there was none");
+    let mut why = String::from("no round was attended");
     loop {
         let state = stage.after(round).unwrap_or_else(|| panic!("no broker after round {round}: {why}"));
         round = state.round;
         if !attends(round) && !state.is_last {
             continue;
         }
-        match run(state.address.expect("each round has one")) {
+        match run(state.address.expect("each round has a broker")) {
             Ok(()) => return,
             Err(error) if Link::was_lost(&error) => why = error.to_string(),
             Err(error) => panic!("in round {round}: {error}"),
@@ -190,7 +193,7 @@ fn persist(stage: &Stage, attends: impl Fn(u64) -> bool, mut run: impl FnMut(Soc
 fn await_acknowledgements(count: u64, acknowledgements: &Receiver<()>) {
     for so_far in 0..count {
         if let Err(error) = acknowledgements.recv_timeout(LIMIT) {
-            panic!("{so_far} of {count} acknowledgements came: {error}");
+            panic!("{so_far} of {count} acknowledgements arrived: {error}");
         }
     }
 }

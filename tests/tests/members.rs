@@ -1,5 +1,5 @@
-//! Nodes that join, are drained, leave and are replaced, while clients go on: nothing that was
-//! acknowledged is lost, nothing of QoS 2 comes twice, and no more is moved than has to be.
+//! Nodes join, drain, leave and are replaced under traffic. No acknowledged message is lost, no QoS 2 message
+//! is duplicated, and no replica moves unnecessarily.
 
 use broker_core::codec::packet::Connect;
 use broker_core::codec::{QoS, ReasonCode, Version};
@@ -16,13 +16,13 @@ use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::process::Finished;
 use tests::stage::{AbandonOnPanic, Stage};
 
-/// How long an acknowledgement may take, or a client that is to go elsewhere.
+/// The timeout for an acknowledgement or a failover.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Replicas of 16 shards and of the group that keeps the directory, three of each.
+/// The number of replicas: three for each of 16 shards and for the meta group.
 const REPLICAS: usize = 17 * 3;
 
-/// The publishers: what they speak, their topic, how they publish.
+/// The protocol version, topic and QoS of each publisher.
 const PUBLISHERS: [(Version, &str, QoS); 4] = [
     (Version::V3, "numbers/a/1", QoS::AtLeastOnce),
     (Version::V5, "numbers/a/2", QoS::ExactlyOnce),
@@ -30,7 +30,7 @@ const PUBLISHERS: [(Version, &str, QoS); 4] = [
     (Version::V3, "numbers/b/2", QoS::ExactlyOnce),
 ];
 
-/// The subscribers: what they speak, their name, their filter, and which publishers they hear.
+/// The protocol version, name and filter of each subscriber, and the publishers that it matches.
 const SUBSCRIBERS: [(Version, &str, &str, &[usize]); 3] = [
     (Version::V5, "all", "numbers/#", &[0, 1, 2, 3]),
     (Version::V3, "of a", "numbers/a/+", &[0, 1]),
@@ -43,7 +43,7 @@ const PLACES: [u8; 7] = [1, 1, 2, 3, 1, 2, 3];
 const SETTLED: &str = "everything is where it should be";
 
 #[test]
-fn nodes_come_and_go_while_clients_go_on_and_nothing_is_lost_or_doubled() {
+fn membership_changes_under_traffic_lose_and_duplicate_nothing() {
     if !has_loopback_network() {
         return;
     }
@@ -51,7 +51,7 @@ fn nodes_come_and_go_while_clients_go_on_and_nothing_is_lost_or_doubled() {
     let stage = Stage::new(&cluster, &PLACES);
     let mut subscribers = SUBSCRIBERS.map(|(version, name, ..)| NumberedSubscriber::new(version, name));
     for (subscriber, (_, _, filter, _)) in subscribers.iter_mut().zip(SUBSCRIBERS) {
-        subscriber.subscribe(cluster.address(2), &[filter]).expect("it may subscribe");
+        subscriber.subscribe(cluster.address(2), &[filter]).expect("the subscription is granted");
     }
     let (teller, news) = mpsc::channel();
     let (publishers, subscribers) = thread::scope(|scope| {
@@ -81,13 +81,13 @@ fn nodes_come_and_go_while_clients_go_on_and_nothing_is_lost_or_doubled() {
                 publisher
             })
         });
-        story(&mut cluster, stage, &news);
+        change_members(&mut cluster, stage, &news);
         let begun = Instant::now();
         stage.finish();
-        let publishers = publishing.map(|thread| thread.join().expect("a publisher comes to its end"));
-        let subscribers = listening.into_iter().map(|thread| thread.join().expect("a subscriber ends"));
+        let publishers = publishing.map(|thread| thread.join().expect("the publisher finishes"));
+        let subscribers = listening.into_iter().map(|thread| thread.join().expect("the subscriber finishes"));
         let subscribers = subscribers.collect::<Vec<_>>();
-        println!("clients came to their end after {} ms", begun.elapsed().as_millis());
+        println!("the clients finished after {} ms", begun.elapsed().as_millis());
         (publishers, subscribers)
     });
     for (subscriber, (_, name, _, hears)) in subscribers.iter().zip(SUBSCRIBERS) {
@@ -99,45 +99,44 @@ fn nodes_come_and_go_while_clients_go_on_and_nothing_is_lost_or_doubled() {
     }
     let sent: u64 = publishers.iter().map(Publisher::sent).sum();
     let acknowledged: usize = publishers.iter().map(|publisher| publisher.acknowledged().len()).sum();
-    assert_eq!(acknowledged as u64, sent, "in the end everything is");
+    assert_eq!(acknowledged as u64, sent, "all messages are acknowledged at the end");
     println!("{sent} messages, all acknowledged and received");
 }
 
-/// What becomes of the cluster meanwhile.
-fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
+/// Applies the membership changes while the clients run.
+fn change_members(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     await_all(news, "with three nodes");
     let before = table(&cluster.members(1, &[]));
     assert_eq!(before.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
 
-    // A fourth joins: it is given its share, and nothing moves but to it.
+    // A fourth node joins. It gets its share of the replicas, and no other replica moves.
     cluster.start_joiner(4, "");
     let not_yet = cluster.await_line(4, "the handshake with a member failed");
     assert!(not_yet.contains("add it with `quorate members join`"), "{not_yet}");
     let address = cluster.members_address(4).to_string();
     let (moved, lines) = change(cluster, 1, &["join", "4", &address]);
     assert_eq!(lines[0], "node 4 joins");
-    assert_eq!(moved, REPLICAS / 4, "the fourth's share, as the core's test of the plan has it");
+    assert_eq!(moved, REPLICAS / 4, "the fourth node's share, as in the core's test of the rebalancing plan");
     cluster.await_ready(4);
     stage.open(4, cluster.address(4));
     let after = table(&cluster.members(4, &[]));
     assert_eq!(after[&4], row(cluster, 4, "serves", moved, "12.8"));
     let held = |table: &BTreeMap<u8, Row>, node: u8| table[&node].replicas;
     let given: usize = (1..=3).map(|node| held(&before, node) - held(&after, node)).sum();
-    assert_eq!(given, moved, "whatever moved went to the fourth: {after:?}");
+    assert_eq!(given, moved, "replicas moved only to the fourth node: {after:?}");
     await_all(news, "with four nodes");
 
-    // One is drained: its clients go elsewhere, and it holds nothing.
+    // Node 1 is drained: its clients move, and it holds no replica.
     let (_, lines) = change(cluster, 2, &["drain", "1"]);
     assert_eq!(lines[0], "node 1 is drained");
     assert_eq!(table(&cluster.members(2, &[]))[&1], row(cluster, 1, "drained", 0, "0.0"));
     let refused =
-        Link::open(cluster.address(1), Connect::new(Version::V5, "late")).expect_err("it is drained");
+        Link::open(cluster.address(1), Connect::new(Version::V5, "late")).expect_err("node 1 is drained");
     assert_eq!(Link::sent_away_with(&refused), Some(ReasonCode::UseAnotherServer), "{refused}");
     stage.close(1);
     await_elsewhere(cluster.address(1), stage, news);
 
-    // With one less there would be too few, and whoever does not know the secret has nothing to
-    // say.
+    // Two requests are refused: one that would leave too few members, and one with a wrong cluster secret.
     let refused = cluster.members(2, &["leave", "2"]);
     let sentence = "quorate: 2 serving members would remain, but each shard needs 3 replicas; add a member first, or replace this one";
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence.to_owned()][..]));
@@ -150,7 +149,7 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     );
     assert_eq!((refused.status.code(), &refused.lines[..]), (Some(1), &[sentence][..]));
 
-    // It leaves, and is switched off.
+    // Node 1 leaves, and is stopped.
     let (moved, lines) = change(cluster, 1, &["leave", "1"]);
     assert_eq!((moved, lines[0].as_str()), (0, "node 1 leaves"));
     cluster.await_line(
@@ -160,8 +159,8 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
     cluster.stop(1);
     await_all(news, "without the first node");
 
-    // One is lost, with its disk, and is not let in without it; another one takes its place, and
-    // only what it held moves.
+    // Node 3 loses its disk, and is refused with an empty one. Node 5 replaces it, and only node 3's replicas
+    // move.
     let held = table(&cluster.members(2, &[]))[&3].replicas;
     stage.close(3);
     cluster.lose(3);
@@ -189,7 +188,7 @@ fn story(cluster: &mut Cluster, stage: &Stage, news: &Receiver<News>) {
 }
 
 #[test]
-fn a_node_of_another_shape_is_told_what_to_correct_and_can_be_taken_out_again() {
+fn a_node_with_another_shard_count_gets_a_remedy_and_can_be_removed() {
     if !has_loopback_network() {
         return;
     }
@@ -207,21 +206,21 @@ fn a_node_of_another_shape_is_told_what_to_correct_and_can_be_taken_out_again() 
     assert_eq!(table(&cluster.members(1, &[])).keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
 }
 
-/// Changes the members, and waits until everything is where it should be: how many replicas have
-/// moved, and all that was said.
+/// Changes the membership, and waits until rebalancing is complete. Returns the number of moved replicas and
+/// the command's output.
 fn change(cluster: &Cluster, node: u8, change: &[&str]) -> (usize, Vec<String>) {
     let begun = Instant::now();
     let done = cluster.members(node, &[change, &["--wait"]].concat());
     println!("{}: {} ms", change.join(" "), begun.elapsed().as_millis());
     assert!(done.status.success(), "{change:?}: {done:?}");
-    let last = done.lines.last().expect("it says something");
+    let last = done.lines.last().expect("the command prints a result");
     let moved = last.strip_prefix(SETTLED).and_then(|rest| {
         rest.strip_prefix(": ")?.strip_suffix(&format!(" of {REPLICAS} replicas have moved"))?.parse().ok()
     });
     (moved.unwrap_or_else(|| panic!("{change:?}: {done:?}")), done.lines)
 }
 
-/// A line of the table.
+/// A row of the table of `quorate members`.
 #[derive(Debug, PartialEq, Eq)]
 struct Row {
     address: String,
@@ -235,7 +234,7 @@ fn row(cluster: &Cluster, node: u8, standing: &str, replicas: usize, share: &str
     Row { address: cluster.members_address(node).to_string(), standing, replicas, share }
 }
 
-/// What `quorate members` prints, where everything is where it should be.
+/// Parses the table of `quorate members` for a balanced cluster.
 fn table(printed: &Finished) -> BTreeMap<u8, Row> {
     let (title, rows, last) = match &printed.lines[..] {
         [title, rows @ .., tolerance, last] if tolerance.starts_with("tolerates ") => (title, rows, last),
@@ -252,32 +251,32 @@ fn table(printed: &Finished) -> BTreeMap<u8, Row> {
     rows.iter().map(row).collect()
 }
 
-/// A client had a message acknowledged, or received one, at this node.
+/// A client received an acknowledgement or a message at this node.
 struct News {
     client: usize,
     address: SocketAddr,
 }
 
 fn tell(teller: &Sender<News>, client: usize, address: SocketAddr) {
-    // The test may have failed and be gone.
+    // The receiver is gone if the test has failed.
     let _ = teller.send(News { client, address });
 }
 
-/// Waits until every client has done something since now.
+/// Waits until every client makes new progress.
 fn await_all(news: &Receiver<News>, when: &str) {
     news.try_iter().for_each(drop);
     let mut waiting: Vec<usize> = (0..PLACES.len()).collect();
     let end = Instant::now() + LIMIT;
     while !waiting.is_empty() {
         let next = news.recv_timeout(end.saturating_duration_since(Instant::now()));
-        let next = next.unwrap_or_else(|error| panic!("clients {waiting:?} did not go on {when}: {error}"));
+        let next =
+            next.unwrap_or_else(|error| panic!("clients {waiting:?} made no progress {when}: {error}"));
         waiting.retain(|client| *client != next.client);
     }
-    println!("all clients went on {when}");
+    println!("all clients made progress {when}");
 }
 
-/// Waits until every client has done something at another node than that at `address`, where no
-/// more is to be done.
+/// Waits until every client makes progress at another node than the drained one at `address`.
 fn await_elsewhere(address: SocketAddr, stage: &Stage, news: &Receiver<News>) {
     await_all(news, "elsewhere");
     let mut here: Vec<usize> = (0..PLACES.len()).filter(|client| stage.node_of(*client) == 1).collect();

@@ -1,6 +1,6 @@
-//! Nearly valid input for every parser that is ours, apart from MQTT's packets, which have a
-//! [fuzzer of their own](super::codec_fuzz): what members send each other, what is on disk, and the
-//! files that people write. Nothing may panic, or take memory that the input did not pay for.
+//! Fuzzes our parsers with mutated input: peer frames, data on disk, and configuration files. MQTT packets
+//! have their own fuzzer in `codec/packet_fuzz.rs`. No input may cause a panic, or memory use that is out of
+//! proportion to its size.
 //!
 //! `cargo test` runs a fixed number of inputs, the same each time. `ci/fuzz SECONDS [SEED]` runs new
 //! ones.
@@ -35,10 +35,9 @@ use tests::sources::{files_in, root};
 
 /// How many inputs `cargo test` gives to each parser.
 const INPUTS: u64 = 3_000;
-/// The address space of the process that parses. An allocation for a length that the input merely
-/// names ends it.
+/// The address space limit of the parsing process. An allocation for an unchecked length field exceeds it.
 const ADDRESS_SPACE_KIB: u64 = 4 << 20;
-/// Set in that process.
+/// The environment variable that marks the parsing process.
 const INSIDE: &str = "QUORATE_PARSER_FUZZ";
 
 const LAB: &str = "# who may do what\nlisten = [\"127.0.0.1:1883\"]\nallow_anonymous = true\n\
@@ -63,7 +62,7 @@ fn nearly_valid_input_breaks_no_parser() {
     if std::env::var_os(INSIDE).is_some() {
         return Fuzz::new().run();
     }
-    let own = std::env::current_exe().expect("this program");
+    let own = std::env::current_exe().expect("the test knows its executable");
     let command = format!("ulimit -v {ADDRESS_SPACE_KIB} && exec \"$0\" \"$@\"");
     let test = "parser_fuzz::nearly_valid_input_breaks_no_parser";
     let ended = Command::new("sh")
@@ -161,7 +160,7 @@ impl Fuzz {
         let mut inputs = 0;
         for Target { name, corpus, parse } in &self.targets {
             let is_valid = corpus.iter().any(|input| parse(input, self.folder.path()));
-            assert!(is_valid, "{name}: nothing that is valid is accepted");
+            assert!(is_valid, "{name}: the parser accepts no valid input");
         }
         while self.end.map_or(inputs < INPUTS, |end| Instant::now() < end) {
             for (target, accepted) in self.targets.iter().zip(&mut accepted) {
@@ -176,18 +175,18 @@ impl Fuzz {
         println!("seed {}: {inputs} inputs for each parser", self.seed);
         for (target, accepted) in self.targets.iter().zip(accepted) {
             println!("{:>8} accepted: {}", accepted, target.name);
-            // With all or none accepted, it would not be the parser that is tested.
+            // If all or no mutants are accepted, the fuzzer does not exercise the parser.
             assert!((1..inputs).contains(&accepted), "{}: {accepted} of {inputs} accepted", target.name);
         }
     }
 }
 
-/// Bytes of each kind as they were written by all versions.
+/// The golden bytes of each kind, from all versions.
 fn kept() -> BTreeMap<String, Vec<Vec<Bytes>>> {
     let mut kinds: BTreeMap<String, Vec<Vec<Bytes>>> = BTreeMap::new();
     for file in ["9b8caab.txt", "level-2.txt", "level-3.txt", "level-4.txt"] {
         let text =
-            fs::read_to_string(root().join("broker-core/tests/formats").join(file)).expect("it is there");
+            fs::read_to_string(root().join("broker-core/tests/formats").join(file)).expect("the file exists");
         for line in text.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
             let mut parts = line.splitn(4, '\t');
             let (Some(kind), _, Some(hex)) = (parts.next(), parts.next(), parts.next()) else {
@@ -267,20 +266,20 @@ fn written(folder: &Path, bytes: &[u8]) -> PathBuf {
     path
 }
 
-/// One of the corpus with up to four mistakes.
+/// An input of the corpus with up to four mutations.
 fn mutant(corpus: &[Vec<Bytes>], rng: &mut Rng) -> Vec<Bytes> {
     let mut input = rng.pick(corpus).clone();
     for _ in 0..rng.between(1, 4) {
         let chunk = rng.below(input.len() as u64) as usize;
         let other = rng.pick(corpus);
         let other = rng.pick(other).clone();
-        input[chunk] = Bytes::from(with_a_mistake(input[chunk].to_vec(), &other, rng));
+        input[chunk] = Bytes::from(mutate_once(input[chunk].to_vec(), &other, rng));
     }
     input
 }
 
-fn with_a_mistake(mut bytes: Vec<u8>, other: &[u8], rng: &mut Rng) -> Vec<u8> {
-    /// Numbers that are too large, texts that end strings and lines, and what is no UTF-8.
+fn mutate_once(mut bytes: Vec<u8>, other: &[u8], rng: &mut Rng) -> Vec<u8> {
+    /// Oversized numbers, string and line terminators, and invalid UTF-8.
     const TELLING: [&[u8]; 12] = [
         &[0xFF; 4],
         &[0xFF, 0xFF, 0xFF, 0xFF, 0x0F],
@@ -312,7 +311,7 @@ fn with_a_mistake(mut bytes: Vec<u8>, other: &[u8], rng: &mut Rng) -> Vec<u8> {
     bytes
 }
 
-/// Tells which input it was, if there is a panic.
+/// Prints the current input after a panic.
 struct OnPanic<'a> {
     target: &'static str,
     input: &'a [Bytes],

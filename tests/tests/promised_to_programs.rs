@@ -1,7 +1,7 @@
-//! What scripts and programs rely on since a release still works: commands and flags, options, lines
-//! of output, exit codes, names under `$SYS`, and recipes. The lists are data in
-//! `tests/fixtures/COMMIT/programs`, and nothing is taken out of them. `docs/compatibility.md`
-//! says what is promised. What `chaos` is told is in `chaos-scenarios/tests/documents/promised.rs`.
+//! Checks the released interface for scripts and programs: commands and flags, options, output lines, exit
+//! codes, `$SYS` topics and recipes. The lists are in `tests/fixtures/COMMIT/programs`, and nothing may be
+//! removed from them. `docs/compatibility.md` states the guarantees.
+//! `chaos-scenarios/tests/documents/promised.rs` does the same for `chaos`.
 
 use crate::fixtures::releases::RELEASES;
 use broker_core::codec::packet::{
@@ -23,22 +23,22 @@ use tests::installed::has_loopback_network;
 use tests::link::Link;
 use tests::process::{Finished, Process};
 
-/// How long a step may take.
+/// The timeout for each step.
 const LIMIT: Duration = Duration::from_secs(30);
 
 fn data(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/9b8caab/programs").join(name)
 }
 
-/// Runs `quorate` to its end.
+/// Runs `quorate` until it exits.
 fn run(arguments: &[&str]) -> Finished {
     Process::start("quorate", Command::new(quorate_binary()).args(arguments)).finish(LIMIT)
 }
 
 /// Starts `quorate` with a configuration in which `{dir}` and `{host}` are replaced.
 fn serve(config: &str, host: &str) -> (Process, TempDir) {
-    let folder = tempdir().expect("there is room for a folder");
-    let text = fs::read_to_string(data(config)).expect("it is in the repository");
+    let folder = tempdir().expect("a temporary directory can be created");
+    let text = fs::read_to_string(data(config)).expect("the fixture exists");
     let text = text.replace("{dir}", &folder.path().display().to_string()).replace("{host}", host);
     let path = folder.path().join("quorate.toml");
     fs::write(&path, text).expect("the folder is writable");
@@ -55,9 +55,9 @@ fn expect_line(process: &mut Process, line: &str) {
 #[test]
 fn every_command_takes_its_flags() {
     let lists = RELEASES.map(|release| fs::read_to_string(release.file("programs/commands.txt")));
-    let commands = lists.map(|list| list.expect("it is in the repository")).concat();
+    let commands = lists.map(|list| list.expect("the fixture exists")).concat();
     for command in commands.lines().filter_map(|line| line.strip_prefix("quorate")) {
-        // What stands before it is read, and nothing is done.
+        // With `--help`, the command parses the arguments before it and does nothing else.
         let arguments: Vec<&str> = command.split_whitespace().chain(["--help"]).collect();
         let finished = run(&arguments);
         assert!(finished.status.success(), "{command}: {finished:?}");
@@ -84,7 +84,7 @@ fn every_released_option_is_still_in_its_section() {
 }
 
 #[test]
-fn a_node_takes_its_options_and_tells_of_itself_by_the_same_names() {
+fn a_node_accepts_released_options_and_publishes_released_sys_topics() {
     let (mut node, _folder) = serve("alone.toml", "");
     let address: SocketAddr = node
         .expect("listening mqtt ADDR:PORT", LIMIT, |line| line.strip_prefix("listening mqtt ")?.parse().ok());
@@ -101,19 +101,21 @@ fn a_node_takes_its_options_and_tells_of_itself_by_the_same_names() {
         "uptime",
         "version",
     ]);
-    let (mut link, _) = Link::open(address, Connect::new(Version::V5, "reader")).expect("it may connect");
+    let (mut link, _) =
+        Link::open(address, Connect::new(Version::V5, "reader")).expect("the broker accepts the client");
     let subscribe = Subscribe {
-        id: PacketId::new(1).expect("it is not 0"),
+        id: PacketId::new(1).expect("the identifier is not 0"),
         properties: SubscribeProperties::default(),
         filters: vec![SubscribeFilter {
             filter: "$SYS/brokers/1/#".into(),
             options: SubscriptionOptions::default(),
         }],
     };
-    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection stands");
+    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
     while !names.is_empty() {
-        if let Packet::Publish(told) = link.receive().expect("the node tells of itself") {
-            let name = told.topic.strip_prefix("$SYS/brokers/1/").expect("it was asked for");
+        if let Packet::Publish(told) = link.receive().expect("the node publishes its $SYS topics") {
+            let name =
+                told.topic.strip_prefix("$SYS/brokers/1/").expect("the topic matches the subscription");
             names.remove(name);
         }
     }
@@ -123,7 +125,7 @@ fn a_node_takes_its_options_and_tells_of_itself_by_the_same_names() {
 }
 
 #[test]
-fn a_member_takes_its_options_and_tells_who_is_in_its_cluster() {
+fn a_member_accepts_released_options_and_lists_its_cluster() {
     if !has_loopback_network() {
         return;
     }
@@ -149,10 +151,10 @@ fn a_member_takes_its_options_and_tells_who_is_in_its_cluster() {
 }
 
 #[test]
-fn a_cluster_for_trying_says_where_its_nodes_are() {
-    let folder = tempdir().expect("there is room for a folder");
+fn quorate_dev_prints_its_node_lines() {
+    let folder = tempdir().expect("a temporary directory can be created");
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("there is a free port");
-    let port = listener.local_addr().expect("it is bound").port().min(65_000).to_string();
+    let port = listener.local_addr().expect("the socket is bound").port().min(65_000).to_string();
     drop(listener);
     let mut command = Command::new(quorate_binary());
     command.args(["dev", "--nodes", "1", "--port", &port, "--data"]).arg(folder.path().join("dev"));
@@ -165,7 +167,7 @@ fn a_cluster_for_trying_says_where_its_nodes_are() {
 }
 
 #[test]
-fn mistakes_have_a_status_and_one_sentence() {
+fn errors_have_an_exit_status_and_one_sentence() {
     for (arguments, status) in [
         (&["serve", "--config", "/nowhere/q.toml"][..], 2),
         (&["members"], 2),
@@ -173,7 +175,7 @@ fn mistakes_have_a_status_and_one_sentence() {
     ] {
         let finished = run(arguments);
         assert_eq!(finished.status.code(), Some(status), "{arguments:?}: {finished:?}");
-        let last = finished.lines.last().expect("it says why");
+        let last = finished.lines.last().expect("the command prints an error");
         assert!(last.starts_with("quorate: "), "{arguments:?}: {finished:?}");
     }
     assert!(run(&["--version"]).lines[0].starts_with("quorate "));
@@ -192,6 +194,6 @@ fn the_version_is_the_second_word_and_the_commit_follows() {
 
 #[test]
 fn a_recipe_takes_its_keys() {
-    let recipe = Recipe::load(&data("recipe.toml")).expect("it could be read before");
+    let recipe = Recipe::load(&data("recipe.toml")).expect("the released recipe loads");
     assert_eq!((recipe.name.as_str(), recipe.nodes, recipe.settles_ms), ("ours", 2, 100));
 }

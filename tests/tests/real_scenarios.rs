@@ -1,5 +1,4 @@
-//! Scenarios of the simulator, played by real processes on this machine: sockets, disks, signals
-//! and time are real.
+//! Runs the simulator's scenarios on real processes, with real sockets, disks, signals and time.
 
 use chaos_scenarios::check::trial;
 use chaos_scenarios::generate::families::ScenarioFamily;
@@ -13,15 +12,15 @@ use tests::installed::has_loopback_network;
 
 const SEED: u64 = 1;
 
-/// What real nodes promise their clients comes to the same as in the simulator, and every checker
-/// is content with them.
+/// Real nodes show their clients the same behaviour as simulated ones, and violate no invariant.
 #[test]
-fn real_nodes_play_the_scripts_as_the_simulator_does() {
+fn real_nodes_agree_with_the_simulator_on_the_conformance_scripts() {
     if !has_loopback_network() {
         return;
     }
-    let means = ProcessOptions::find(Some(quorate_binary()), AbortOn::Nothing).expect("it was just built");
-    // They mostly wait, and do so together.
+    let means =
+        ProcessOptions::find(Some(quorate_binary()), AbortOn::Nothing).expect("the executable exists");
+    // The runs are mostly idle, so they run concurrently.
     thread::scope(|scope| {
         for script in &SCRIPTS {
             scope.spawn(|| play(script, &means));
@@ -45,18 +44,18 @@ fn the_first_seeds_of_a_campaign_have_packet_loss_small_disks_and_restarts_in_a_
 }
 
 fn play(script: &ScenarioFamily, means: &ProcessOptions) {
-    let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("scripts are for every engine");
+    let scenario = Engine::Process.adapted(script.scenario(SEED)).expect("every engine supports the scripts");
     let real = process::perform(&scenario, false, means);
     let trial = trial::judge(script, &scenario, &real);
     assert!(trial.crash.is_none() && trial.broken.is_empty(), "{trial:#?}");
-    assert!(tells_who_leads(&real.history), "{}: the logs of the nodes were not understood", script.name);
+    assert!(reports_leaders(&real.history), "{}: the nodes' logs could not be parsed", script.name);
     let simulated = Engine::Des.perform(&script.scenario(SEED), false);
     if let Some((here, there)) = difference(&promised(&real.history), &promised(&simulated.history)) {
-        panic!("{}: real nodes say\n  {here}\nand the simulator\n  {there}", script.name);
+        panic!("{}: real nodes give\n  {here}\nand the simulator\n  {there}", script.name);
     }
 }
 
-fn tells_who_leads(history: &History) -> bool {
+fn reports_leaders(history: &History) -> bool {
     let is_leading =
         |what: &What| matches!(what, What::Broker { event: broker_core::event::Event::Leading { .. }, .. });
     history.records.iter().any(|record| is_leading(&record.what))

@@ -25,7 +25,7 @@ fn a_prepared_cluster_of_five_keeps_serving_when_two_nodes_fail() {
     if !has_loopback_network() {
         return;
     }
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let net = free_net(5);
     let hosts = [1, 2, 3, 4, 5].map(|node| host_of(net, node));
     let addresses = hosts.map(|host| host.to_string()).join(" ");
@@ -87,7 +87,7 @@ fn the_replica_count_of_a_running_cluster_is_raised_and_lowered() {
 
     // Node 2 restarts with the new count in its configuration, and node 3 with the founding count.
     let path = cluster.folder().join("2.toml");
-    let text = fs::read_to_string(&path).expect("it was written");
+    let text = fs::read_to_string(&path).expect("the file exists");
     fs::write(&path, text.replace("replicas = 3", "replicas = 5")).expect("the folder is writable");
     [2, 3].into_iter().for_each(|node| cluster.kill_9(node));
     cluster.start_all();
@@ -106,7 +106,7 @@ fn the_replica_count_of_a_running_cluster_is_raised_and_lowered() {
 fn change(cluster: &Cluster, arguments: &[&str]) -> String {
     let mut done = cluster.members(1, arguments);
     assert!(done.status.success(), "{arguments:?}: {done:?}");
-    done.lines.pop().expect("it reports the result")
+    done.lines.pop().expect("the command prints a result")
 }
 
 /// Asserts that the node acknowledges a retained message on every topic, once leaders are elected.

@@ -27,15 +27,15 @@ const NODES: u8 = 3;
 /// The default number of restarts.
 const RESTARTS: u64 = 6;
 
-/// How long the links may take, from the first answer of the restarted member to an operator.
+/// The time for all links to reconnect, from the restarted member's first answer to an operator.
 const RELINK_MAX: Duration = Duration::from_secs(5);
 
-/// How long an acknowledgement, or the answer of a member, may take.
+/// The timeout for an acknowledgement, or for a member's answer.
 const ANSWER_MAX: Duration = Duration::from_secs(60);
 
 const PUBLISHERS: [(&str, QoS); 2] = [("numbers/1", QoS::AtLeastOnce), ("numbers/2", QoS::ExactlyOnce)];
 
-/// The subscriber's place in [`Stage`], behind the publishers.
+/// The subscriber's index in [`Stage`], after the publishers.
 const SUBSCRIBER: usize = 2;
 
 #[test]
@@ -47,7 +47,7 @@ fn every_link_is_back_within_five_seconds_of_a_restart_under_load() {
     let mut cluster = Cluster::start(NODES);
     let stage = &Stage::new(&cluster, &[1, 2, 3]);
     let mut subscriber = NumberedSubscriber::new(Version::V5, "subscriber");
-    subscriber.subscribe(cluster.address(3), &["numbers/#"]).expect("it may subscribe");
+    subscriber.subscribe(cluster.address(3), &["numbers/#"]).expect("the subscription is granted");
     let (sender, acknowledgements) = mpsc::channel();
     let (publishers, (relinks, totals)) = thread::scope(|scope| {
         let _abandon = AbandonOnPanic(stage);
@@ -66,7 +66,7 @@ fn every_link_is_back_within_five_seconds_of_a_restart_under_load() {
         let times: (Vec<Duration>, Vec<Duration>) =
             (0..restarts).map(|_| restart(&mut cluster, stage, &acknowledgements, &mut rng)).collect();
         stage.finish();
-        (publishing.map(|thread| thread.join().expect("a publisher comes to its end")), times)
+        (publishing.map(|thread| thread.join().expect("the publisher finishes")), times)
     });
     for publisher in &publishers {
         let received = subscriber.received(publisher.topic());
@@ -106,13 +106,13 @@ fn restart(
     } else {
         cluster.kill_9(node);
     }
-    // Half of the restarts are immediate. The others meet the members in the middle of their backoff.
+    // Half of the restarts are immediate. The others happen during the peers' reconnect backoff.
     if rng.chance(1, 2) {
         await_acknowledgements(acknowledgements, rng.between(1, 200));
     }
     let started = Instant::now();
     cluster.start_node(node);
-    // A node listens before its event loop is free to answer. That time is not the links'.
+    // A node listens before its event loop can answer. That delay does not count against the links.
     lost_members(cluster, node);
     let answered = Instant::now();
     loop {
@@ -136,7 +136,7 @@ fn restart(
 fn await_acknowledgements(acknowledgements: &Receiver<()>, count: u64) {
     acknowledgements.try_iter().for_each(drop);
     for _ in 0..count {
-        acknowledgements.recv_timeout(ANSWER_MAX).expect("the publishers go on");
+        acknowledgements.recv_timeout(ANSWER_MAX).expect("the publishers make progress");
     }
 }
 
@@ -161,6 +161,6 @@ fn lost_members(cluster: &Cluster, node: u8) -> Vec<NodeId> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     match runtime.block_on(async { timeout(ANSWER_MAX, asking).await }) {
         Ok(Ok(Some(AdminResponse::Links(lost)))) => lost.into_keys().collect(),
-        other => panic!("node {node} does not tell its links: {other:?}"),
+        other => panic!("node {node} does not report its links: {other:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! The page that explains a failure, as a browser shows it.
+//! Renders the timeline of a failure in a real browser.
 
 use chaos_scenarios::check::case::Case;
 use chaos_scenarios::check::trial;
@@ -16,50 +16,50 @@ use tempfile::tempdir;
 use tests::installed::{runs, skip};
 use tests::process::Process;
 
-/// How long a browser may take to start, draw and end.
+/// The timeout for a browser to start, render and exit.
 const LIMIT: Duration = Duration::from_secs(60);
-/// The red of what is broken, in the page's style for light surroundings.
+/// The colour of a violation in the page's light theme.
 const BAD: [u8; 3] = [0xc3, 0x14, 0x1c];
 
 #[test]
-fn a_browser_draws_what_went_wrong() {
+fn a_browser_renders_the_violation() {
     if !runs("chromium", &["--version"]) {
-        skip("there is no Chromium to look at a page with");
+        skip("Chromium is not installed");
         return;
     }
-    let folder = tempdir().expect("there is room for a folder");
+    let folder = tempdir().expect("a temporary directory can be created");
     let page = folder.path().join("timeline.html");
     let (text, verdict) = a_page();
-    fs::write(&page, text).expect("it can be written");
+    fs::write(&page, text).expect("the file is writable");
     let dom = browse(folder.path(), &page, "--dump-dom").join("\n");
-    let root = dom.lines().find(|line| line.contains("<html")).expect("it is a page");
+    let root = dom.lines().find(|line| line.contains("<html")).expect("the page has a closing tag");
     assert!(root.contains(r#"data-state="drawn""#), "{root}");
     assert!(root.contains(r#"data-violations="1""#) && !root.contains(r#"data-arrows="0""#), "{root}");
     assert!(dom.contains(&verdict), "{verdict:?} is not on the page");
     let picture = folder.path().join("page.png");
     browse(folder.path(), &page, &format!("--screenshot={}", picture.display()));
     let bad = count(&picture, BAD);
-    assert!(bad > 2_000, "only {bad} pixels show where it broke");
+    assert!(bad > 2_000, "only {bad} pixels mark the violation");
 }
 
-/// The explanation of what a planted mistake leads to, and its verdict.
+/// The timeline page of a run that fails with a seeded bug, and its verdict.
 fn a_page() -> (String, String) {
-    let story = families::find("qos2-replay").expect("it is told");
-    let seeds = (0..100).map(|seed| Case::of(story, seed, SeededBug::EarlyAcknowledgement));
+    let family = families::find("qos2-replay").expect("the scenario exists");
+    let seeds = (0..100).map(|seed| Case::of(family, seed, SeededBug::EarlyAcknowledgement));
     let small = seeds.into_iter().find_map(|case| shrink::shrink(&case, 2, &|_, _| {}));
-    let shrink::Shrunk { case, .. } = small.expect("a hundred seeds are enough for so grave a mistake");
+    let shrink::Shrunk { case, .. } = small.expect("one of 100 seeds detects this bug");
     let outcome = case.perform(RunOptions { events: true, ..RunOptions::default() });
     let judged = trial::judge(case.story, &case.scenario, &outcome);
     let (scenario, replay) = (&case.scenario, "chaos replay </script>");
-    let verdict = format!("{} is broken", judged.finding().expect("it breaks a promise").name);
+    let verdict = format!("{} is violated", judged.finding().expect("the run violates an invariant").name);
     let report = Report { scenario, outcome: &outcome, trial: &judged, reduced: None, replay, commit: None };
     (report.page(), verdict)
 }
 
-/// Has the browser do something with the page; what it prints.
+/// Runs the browser on the page with the option `what`, and returns its output.
 fn browse(folder: &Path, page: &Path, what: &str) -> Vec<String> {
     let mut command = Command::new("chromium");
-    // Root may not have its sandbox, and the page is our own.
+    // Chromium's sandbox does not work as root, and the page is trusted.
     command.args([
         "--headless",
         "--no-sandbox",
@@ -74,12 +74,12 @@ fn browse(folder: &Path, page: &Path, what: &str) -> Vec<String> {
     finished.lines
 }
 
-/// How many pixels of a picture have this colour.
+/// The number of pixels with this colour in a PNG file.
 fn count(picture: &Path, colour: [u8; 3]) -> usize {
-    let file = BufReader::new(File::open(picture).expect("the browser wrote it"));
-    let mut reader = png::Decoder::new(file).read_info().expect("it is a picture");
-    let mut pixels = vec![0; reader.output_buffer_size().expect("it is no giant")];
-    let info = reader.next_frame(&mut pixels).expect("it is whole");
+    let file = BufReader::new(File::open(picture).expect("the browser wrote the screenshot"));
+    let mut reader = png::Decoder::new(file).read_info().expect("the screenshot is a PNG");
+    let mut pixels = vec![0; reader.output_buffer_size().expect("the screenshot fits in memory")];
+    let info = reader.next_frame(&mut pixels).expect("the screenshot is complete");
     let size = info.color_type.samples();
     pixels[..info.buffer_size()].chunks(size).filter(|pixel| pixel[..3] == colour).count()
 }

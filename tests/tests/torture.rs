@@ -1,5 +1,5 @@
-//! Our own broker as one that is not ours: what `chaos torture` finds in it, and what it says of a
-//! broker that does not do what it should.
+//! Runs `chaos torture` on Quorate as if it were a third-party broker, and checks its reports for brokers
+//! that exit or do not start.
 
 use chaos_scenarios::check::trial::Trial;
 use chaos_scenarios::generate::families;
@@ -27,14 +27,14 @@ fn load(start: &str, without: &[&str]) -> Result<Recipe, String> {
     Recipe::load(save(&format!("name = \"ours\"\nstart = {start:?}\nwithout = {without:?}\n")).path())
 }
 
-/// Runs a seed, with its faults or without, against a broker that is started like this.
+/// Runs a seed, with or without its faults, against a broker with this start command.
 fn run(start: &str, seed: u64, faults: bool) -> Result<Trial, String> {
     let recipe = load(start, &[])?;
     torture(&recipe, turn(&recipe, seed), seed, faults).map(|attempt| attempt.trial)
 }
 
 #[test]
-fn our_own_broker_breaks_no_promise() {
+fn quorate_violates_no_invariant() {
     if !has_loopback_network() {
         return;
     }
@@ -42,33 +42,33 @@ fn our_own_broker_breaks_no_promise() {
     let runs: Vec<_> = runs.collect();
     let mut kills = 0;
     for run in runs {
-        let trial = run.join().expect("it does not panic").expect("it can be played");
+        let trial = run.join().expect("the run does not panic").expect("the scenario runs");
         assert!(trial.broken.is_empty() && trial.crash.is_none(), "{trial:#?}");
         assert!(trial.messages > 20, "{} {}: {} messages", trial.story, trial.seed, trial.messages);
         kills += trial.faults.get("kill").copied().unwrap_or(0);
     }
-    assert!(kills > 3, "only {kills} times was it killed");
+    assert!(kills > 3, "the broker was killed only {kills} times");
 }
 
 #[test]
-fn a_broker_that_ends_by_itself_is_told_of() {
+fn an_unexpected_exit_is_reported() {
     if !has_loopback_network() {
         return;
     }
     let start = "timeout --signal=KILL 3 quorate serve --listen {host}:1883 --data {dir}/data";
-    // Each run works for longer than that, and without faults nobody else ends it before.
-    let crash = run(start, 0, false).expect("it can be played").crash.expect("it ended by itself");
-    assert!(crash.starts_with("node 1 ended by itself"), "{crash}");
+    // Each run lasts longer than this timeout, and without faults nothing else stops the broker.
+    let crash = run(start, 0, false).expect("the scenario runs").crash.expect("the exit is reported");
+    assert!(crash.starts_with("node 1 exited unexpectedly"), "{crash}");
 }
 
 #[test]
-fn a_broker_that_does_not_start_is_told_of_in_its_own_words() {
+fn a_failed_start_is_reported_with_the_brokers_output() {
     if !has_loopback_network() {
         return;
     }
     // The configuration is read before any port is bound, so the broker never accepts a connection.
     let start = "quorate serve --listen {host}:1883 --config /dev/null/quorate.toml";
-    let words = run(start, 0, true).expect_err("it cannot");
+    let words = run(start, 0, true).expect_err("the broker cannot start");
     assert!(words.contains("before it listened") && words.contains("/dev/null/quorate.toml"), "{words}");
 }
 
@@ -117,7 +117,10 @@ fn every_recipe_file_is_built_in() {
     assert!(!files.is_empty());
     for file in files {
         let built_in = Recipe::load(Path::new(file.file_stem().expect("a file has a name")));
-        assert_eq!(built_in.expect("it is built in").name, Recipe::load(&file).expect("it is valid").name);
+        assert_eq!(
+            built_in.expect("the recipe is built in").name,
+            Recipe::load(&file).expect("the recipe is valid").name
+        );
     }
 }
 

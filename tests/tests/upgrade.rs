@@ -1,6 +1,5 @@
-//! A cluster of a released program is upgraded while it serves: one node after the other is
-//! replaced by the program of today, under load, by an orderly stop or by `kill -9`, with more of
-//! those in between. `ci/upgrade` runs this.
+//! A rolling upgrade from a released version under load. Each node is stopped gracefully or killed, and
+//! restarts with the current version. Further restarts happen in between. `ci/upgrade` runs this.
 
 use crate::fixtures::releases::{Release, await_level};
 use broker_core::FeatureLevel;
@@ -18,16 +17,16 @@ use tests::cluster::{self, Cluster, Settings};
 use tests::numbered::{NumberedSubscriber, Publisher, violations};
 use tests::stage::{AbandonOnPanic, Stage};
 
-/// Upgrades, if nobody asks for another number of them.
+/// The default number of upgrades.
 const UPGRADES: u64 = 10;
 
-/// How long an acknowledgement may take.
+/// The timeout for an acknowledgement.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// So many acknowledgements show that a publisher goes on.
+/// The number of acknowledgements that count as progress of a publisher.
 const SOME: u32 = 20;
 
-/// The publishers: what they speak, their topic, how they publish.
+/// The protocol version, topic and QoS of each publisher.
 const PUBLISHERS: [(Version, &str, QoS); 4] = [
     (Version::V3, "numbers/1", QoS::AtLeastOnce),
     (Version::V5, "numbers/2", QoS::ExactlyOnce),
@@ -35,10 +34,11 @@ const PUBLISHERS: [(Version, &str, QoS); 4] = [
     (Version::V3, "numbers/4", QoS::ExactlyOnce),
 ];
 
-/// The subscribers, who hear all of them.
+/// The subscribers, which match all publishers.
 const SUBSCRIBERS: [(Version, &str); 2] = [(Version::V5, "subscriber"), (Version::V3, "subscriber of 3.1.1")];
 
-/// A shared subscription whose members stay away throughout. Its backlog must reach a member that joins later.
+/// A shared subscription whose members stay offline throughout. Its backlog must reach a member that joins
+/// later.
 const GROUP: &str = "$share/workers/numbers/#";
 
 /// The node that each client begins with, publishers first.
@@ -49,7 +49,7 @@ const ORDERS: [[u8; 3]; 6] = [[1, 2, 3], [3, 1, 2], [2, 3, 1], [3, 2, 1], [1, 3,
 
 #[test]
 #[ignore = "ci/upgrade runs it: it needs the released program"]
-fn rolling_upgrades_lose_and_double_nothing() {
+fn rolling_upgrades_lose_and_duplicate_nothing() {
     let (release, released) = Release::from_environment();
     let upgrades = env::var("QUORATE_UPGRADES").map_or(UPGRADES, |text| text.parse().expect("a number"));
     let (mut lost, mut doubled, mut wrong, mut longest) = (0, 0, Vec::new(), Duration::ZERO);
@@ -61,27 +61,30 @@ fn rolling_upgrades_lose_and_double_nothing() {
         wrong.extend(done.wrong);
         longest = longest.max(done.published).max(done.received);
     }
-    println!("{upgrades} upgrades: {lost} lost, {doubled} doubled, longest pause {} ms", longest.as_millis());
+    println!(
+        "{upgrades} upgrades: {lost} lost, {doubled} duplicated, longest pause {} ms",
+        longest.as_millis()
+    );
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// What one upgrade was like.
+/// The result of one upgrade.
 #[derive(Debug, Default)]
 struct Done {
-    /// What was done to which node.
+    /// The restarts, in order.
     steps: String,
     messages: u64,
-    /// Acknowledged, and never received.
+    /// The number of acknowledged messages that were never received.
     lost: usize,
-    /// Of QoS 2, and received twice.
+    /// The number of QoS 2 messages that were received twice.
     doubled: usize,
-    /// All promises that were broken.
+    /// All violations.
     wrong: Vec<String>,
-    /// The longest time in which a publisher had nothing acknowledged.
+    /// The longest time in which a publisher received no acknowledgement.
     published: Duration,
     /// The longest time in which a subscriber received nothing.
     received: Duration,
-    /// From the last node's being ready until all knew of the new level, if the level rose.
+    /// The time from the last node's readiness until all nodes knew the new feature level, if it rose.
     rose_in: Option<Duration>,
 }
 
@@ -90,7 +93,8 @@ impl std::fmt::Display for Done {
         let Done { steps, messages, lost, doubled, .. } = self;
         write!(
             f,
-            "{steps}; {messages} messages, {lost} lost, {doubled} doubled, longest pause {} ms (publishers), {} ms (subscribers)",
+            "{steps}; {messages} messages, {lost} lost, {doubled} duplicated, longest pause {} ms \
+             (publishers), {} ms (subscribers)",
             self.published.as_millis(),
             self.received.as_millis(),
         )?;
@@ -101,20 +105,19 @@ impl std::fmt::Display for Done {
     }
 }
 
-/// Upgrades one cluster, from its beginning to its end. `level` is the newest level of the
-/// `released` program.
+/// Upgrades one cluster. `level` is the newest feature level of the `released` version.
 fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
     let mut cluster = Cluster::found(3, Settings { binary: released.to_owned(), ..Settings::default() });
     await_level(&mut cluster, level);
     let stage = Stage::new(&cluster, &PLACES);
     let mut subscribers = SUBSCRIBERS.map(|(version, name)| NumberedSubscriber::new(version, name));
     for subscriber in &mut subscribers {
-        subscriber.subscribe(cluster.address(2), &["numbers/#"]).expect("it may subscribe");
+        subscriber.subscribe(cluster.address(2), &["numbers/#"]).expect("the subscription is granted");
     }
     for (version, name) in [(Version::V5, "absent worker"), (Version::V3, "absent worker of 3.1.1")] {
         NumberedSubscriber::new(version, name)
             .subscribe(cluster.address(3), &[GROUP])
-            .expect("it may subscribe");
+            .expect("the subscription is granted");
     }
     let (teller, news) = mpsc::channel();
     let mut done = Done::default();
@@ -145,14 +148,14 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
         done.rose_in = roll.through(order, level);
         done.steps = roll.steps;
         stage.finish();
-        let publishers = publishing.map(|thread| thread.join().expect("a publisher comes to its end"));
-        let subscribers = listening.into_iter().map(|thread| thread.join().expect("a subscriber ends"));
+        let publishers = publishing.map(|thread| thread.join().expect("the publisher finishes"));
+        let subscribers = listening.into_iter().map(|thread| thread.join().expect("the subscriber finishes"));
         (publishers, subscribers.collect::<Vec<_>>())
     });
     done.published = publishers.iter().map(|(_, pause)| *pause).max().unwrap_or_default();
     done.received = subscribers.iter().map(|(_, pause)| *pause).max().unwrap_or_default();
     let mut worker = NumberedSubscriber::new(Version::V5, "new worker");
-    worker.subscribe(cluster.address(1), &[GROUP]).expect("it may subscribe");
+    worker.subscribe(cluster.address(1), &[GROUP]).expect("the subscription is granted");
     worker.run(cluster.address(1), PUBLISHERS.len(), || {}).expect("the backlog of the group arrives");
     for (publisher, _) in &publishers {
         judge(publisher, &worker, &mut done);
@@ -165,18 +168,18 @@ fn upgrade(seed: u64, released: &Path, level: FeatureLevel) -> Done {
 /// A cluster that is being upgraded.
 struct Roll<'a> {
     cluster: &'a mut Cluster,
-    /// The program of each node.
+    /// The executable of each node.
     binaries: BTreeMap<u8, PathBuf>,
     stage: &'a Stage,
-    /// Which publisher had something acknowledged.
+    /// Receives the index of each publisher that gets an acknowledgement.
     news: &'a Receiver<usize>,
     rng: Rng,
     steps: String,
 }
 
 impl Roll<'_> {
-    /// Replaces the program of each node. Returns how long the cluster then took to rise from
-    /// `old_level`, or `None` if that is still the newest level.
+    /// Upgrades each node. Returns how long the cluster then took to rise from `old_level`, or `None` if that
+    /// is still the newest level.
     fn through(&mut self, order: [u8; 3], old_level: FeatureLevel) -> Option<Duration> {
         self.await_all();
         for node in order {
@@ -188,7 +191,7 @@ impl Roll<'_> {
             self.binaries.insert(node, cluster::binary());
             self.restart(node, killed, "replaced");
         }
-        // A node says it when it sees the cluster rise: nobody was started after that.
+        // A node logs the new level only if it is running when the level rises. No node has restarted since.
         let rose_in = (old_level < FeatureLevel::NEWEST).then(|| {
             let begun = Instant::now();
             await_level(self.cluster, FeatureLevel::NEWEST);
@@ -200,12 +203,12 @@ impl Roll<'_> {
         rose_in
     }
 
-    /// Ends a node, by `kill -9` or in order, starts it with its program, and waits until it and
-    /// all publishers go on.
+    /// Kills or gracefully stops a node, restarts it with its executable, and waits until it is ready and all
+    /// publishers make progress.
     fn restart(&mut self, node: u8, killed: bool, why: &str) {
         let comma = if self.steps.is_empty() { "" } else { ", " };
         let how = if killed { "killed" } else { "stopped" };
-        write!(self.steps, "{comma}{node} {how} ({why})").expect("a String takes it");
+        write!(self.steps, "{comma}{node} {how} ({why})").expect("writing to a string cannot fail");
         self.stage.close(node);
         if killed {
             self.cluster.kill_9(node);
@@ -224,21 +227,20 @@ impl Roll<'_> {
         *self.rng.pick(&[1, 2, 3])
     }
 
-    /// Waits until each publisher has had some messages acknowledged that it was told of from now
-    /// on.
+    /// Waits until each publisher has received several new acknowledgements.
     fn await_all(&mut self) {
         while self.news.try_recv().is_ok() {}
         let mut missing = [SOME; PUBLISHERS.len()];
         while missing.iter().any(|missing| *missing > 0) {
             let client = self.news.recv_timeout(LIMIT);
             let client =
-                client.unwrap_or_else(|error| panic!("no publisher went on: {error}; {}", self.steps));
+                client.unwrap_or_else(|error| panic!("no publisher made progress: {error}; {}", self.steps));
             missing[client] = missing[client].saturating_sub(1);
         }
     }
 }
 
-/// What is lost or comes twice, and whatever else is wrong.
+/// Counts the lost and duplicated messages, and collects all violations.
 fn judge(publisher: &Publisher, subscriber: &NumberedSubscriber, done: &mut Done) {
     let received = subscriber.received(publisher.topic());
     let once: BTreeSet<u64> = received.iter().copied().collect();
@@ -255,7 +257,7 @@ fn judge(publisher: &Publisher, subscriber: &NumberedSubscriber, done: &mut Done
     );
 }
 
-/// One publisher, to its end, and its longest pause.
+/// Runs one publisher until it has finished. Returns its longest pause.
 fn publish(stage: &Stage, client: usize, teller: &Sender<usize>) -> (Publisher, Duration) {
     let (version, topic, qos) = PUBLISHERS[client];
     let mut publisher = Publisher::new(version, topic, topic, qos);
@@ -263,7 +265,7 @@ fn publish(stage: &Stage, client: usize, teller: &Sender<usize>) -> (Publisher, 
     stage.persist(client, |address: SocketAddr| {
         let note = || {
             pause.ends();
-            // The test may have failed and be gone.
+            // The receiver is gone if the test has failed.
             let _ = teller.send(client);
         };
         publisher.run(address, || stage.goes_on(), note)
@@ -271,7 +273,7 @@ fn publish(stage: &Stage, client: usize, teller: &Sender<usize>) -> (Publisher, 
     (publisher, pause.longest)
 }
 
-/// The time between one sign of life and the next.
+/// Measures the longest interval between two signs of progress.
 #[derive(Debug, Default)]
 struct Pause {
     last: Option<Instant>,

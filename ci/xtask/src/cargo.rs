@@ -223,7 +223,7 @@ pub(crate) fn make_fixtures_test() -> Command {
 }
 
 pub(crate) fn rolling_upgrade_test() -> Command {
-    ignored_test("upgrade::rolling_upgrades_lose_and_double_nothing")
+    ignored_test("upgrade::rolling_upgrades_lose_and_duplicate_nothing")
 }
 
 fn ignored_test(name: &str) -> Command {

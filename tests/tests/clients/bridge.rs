@@ -1,5 +1,5 @@
-//! A mosquitto with a bridge of default settings: what is published on either side reaches the
-//! other one, whoever is restarted in between.
+//! A mosquitto bridge with default settings: messages from either side reach the other, across restarts of
+//! both brokers.
 
 use broker_core::codec::packet::{
     Ack, Connect, ConnectProperties, Publish, Subscribe, SubscribeFilter, SubscribeProperties,
@@ -20,9 +20,9 @@ use tests::installed::{has_loopback_network, runs, skip};
 use tests::link::Link;
 use tests::process::Process;
 
-/// How long a step may take. A bridge comes back 5 to 30 s after it lost its broker.
+/// The timeout for each step. A bridge reconnects 5 to 30 s after it has lost its broker.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Messages a round, on each side.
+/// The number of messages in each round, on each side.
 const MESSAGES: usize = 20;
 
 fn quorate(host: IpAddr, data: &Path) -> Process {
@@ -55,43 +55,44 @@ fn connect(address: SocketAddr, client_id: &str) -> Link {
             Connect { clean_start: false, properties, ..Connect::new(Version::V5, client_id.to_owned()) };
         match Link::open(address, connect) {
             Ok((link, _)) => return link,
-            Err(error) => assert!(begun.elapsed() < LIMIT, "{client_id} is not let in: {error}"),
+            Err(error) => assert!(begun.elapsed() < LIMIT, "{client_id} cannot connect: {error}"),
         }
     }
 }
 
 fn subscribe(address: SocketAddr, filter: &str) {
     let options = SubscriptionOptions { qos: QoS::ExactlyOnce, ..SubscriptionOptions::default() };
-    let id = PacketId::new(1).expect("it is not 0");
+    let id = PacketId::new(1).expect("the identifier is not 0");
     let filters = vec![SubscribeFilter { filter: filter.to_owned().into(), options }];
     let subscribe = Subscribe { id, properties: SubscribeProperties::default(), filters };
     let mut link = connect(address, "reader");
-    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection stands");
+    link.send(&[Packet::Subscribe(subscribe)]).expect("the connection is open");
     assert!(matches!(link.receive(), Ok(Packet::SubAck(_))));
 }
 
-/// Publishes messages of a round with QoS 1 and 2 by turns; each is acknowledged.
+/// Publishes the messages of a round, alternating QoS 1 and 2, and waits for each acknowledgement.
 fn publish(address: SocketAddr, topic: &str, round: usize) {
     let mut link = connect(address, "writer");
     for number in 0..MESSAGES {
         let (qos, id) = (if number % 2 == 0 { QoS::AtLeastOnce } else { QoS::ExactlyOnce }, PacketId::new(7));
         let payload = format!("{round}/{number}");
         link.send(&[Packet::Publish(Publish { qos, id, ..Publish::new(topic.to_owned(), payload) })])
-            .expect("it stands");
-        if let Packet::PubRec(rec) = link.receive().expect("an answer") {
-            link.send(&[Packet::PubRel(Ack::new(rec.id, ReasonCode::Success))]).expect("it stands");
+            .expect("the connection is open");
+        if let Packet::PubRec(rec) = link.receive().expect("the broker responds") {
+            link.send(&[Packet::PubRel(Ack::new(rec.id, ReasonCode::Success))])
+                .expect("the connection is open");
             assert!(matches!(link.receive(), Ok(Packet::PubComp(_))));
         }
     }
 }
 
-/// Takes messages until all of these rounds are there.
+/// Receives until all messages of these rounds have arrived.
 fn take(address: SocketAddr, rounds: usize) {
     let mut link = connect(address, "reader");
     let mut left: BTreeSet<String> =
         (0..rounds).flat_map(|round| (0..MESSAGES).map(move |number| format!("{round}/{number}"))).collect();
     while !left.is_empty() {
-        let answer = match link.receive().unwrap_or_else(|error| panic!("{left:?} did not come: {error}")) {
+        let answer = match link.receive().unwrap_or_else(|error| panic!("{left:?} did not arrive: {error}")) {
             Packet::Publish(publish) => {
                 left.remove(std::str::from_utf8(&publish.payload).expect("text"));
                 let ack = Ack::new(publish.id.expect("QoS 1 or 2"), ReasonCode::Success);
@@ -100,7 +101,7 @@ fn take(address: SocketAddr, rounds: usize) {
             Packet::PubRel(rel) => Packet::PubComp(Ack::new(rel.id, ReasonCode::Success)),
             other => panic!("{other:?}"),
         };
-        link.send(&[answer]).expect("the connection stands");
+        link.send(&[answer]).expect("the connection is open");
     }
 }
 
@@ -113,7 +114,7 @@ fn a_bridge_of_mosquitto_loses_nothing_in_either_direction() {
         skip("mosquitto is not installed");
         return;
     }
-    let folder = tempdir().expect("there is room for a folder");
+    let folder = tempdir().expect("a temporary directory can be created");
     let host: IpAddr = host_of(free_net(1), 1).into();
     let (ours, theirs) = (SocketAddr::new(host, 1883), SocketAddr::new(host, 1884));
     let mut broker = quorate(host, folder.path());
@@ -121,7 +122,7 @@ fn a_bridge_of_mosquitto_loses_nothing_in_either_direction() {
     let mut other = mosquitto(host, folder.path());
     subscribe(theirs, "in/#");
     let is_bridged = |line: &str| line.contains("Received SUBACK from local.").then_some(());
-    other.expect("that the bridge subscribes", LIMIT, is_bridged);
+    other.expect("the bridge's SUBACK", LIMIT, is_bridged);
     publish(theirs, "out/a", 0);
     publish(ours, "in/a", 0);
 

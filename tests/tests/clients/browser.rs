@@ -1,4 +1,4 @@
-//! MQTT in a real browser: a page that speaks WebSocket with the browser's own code.
+//! MQTT over the WebSocket implementation of a real browser.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use tests::process::Process;
 /// A browser takes seconds to start on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// Subscribes to `lab`, publishes there, and reports what it hears.
+/// A page that subscribes to `lab`, publishes there, and reports the received messages.
 const PAGE: &str = r#"<!doctype html><script>
 const report = text => fetch("/said/" + encodeURIComponent(text));
 const socket = new WebSocket("ws://ADDRESS/mqtt", ["mqtt"]);
@@ -35,12 +35,12 @@ socket.onmessage = event => {
 </script>"#;
 
 #[test]
-fn a_page_subscribes_and_publishes_and_pages_from_elsewhere_cannot() {
+fn a_page_subscribes_and_publishes_and_other_origins_are_refused() {
     if !runs("chromium", &["--version"]) {
-        skip("there is no Chromium that could load a page");
+        skip("Chromium is not installed");
         return;
     }
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let config = folder.path().join("q.toml");
     let text = "listen = [\"127.0.0.1:0\"]\n[websocket]\nlisten = [\"127.0.0.1:0\"]\n";
     std::fs::write(&config, text).expect("writable");
@@ -48,18 +48,18 @@ fn a_page_subscribes_and_publishes_and_pages_from_elsewhere_cannot() {
     command.arg("serve").arg("--config").arg(&config).arg("--data").arg(folder.path().join("data"));
     let mut broker = Process::start("quorate", &mut command);
     let address = broker
-        .expect("where it listens", LIMIT, |line| line.strip_prefix("listening ws ").map(str::to_owned));
+        .expect("its WebSocket address", LIMIT, |line| line.strip_prefix("listening ws ").map(str::to_owned));
 
     let pages = TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let port = pages.local_addr().expect("it is bound").port();
+    let port = pages.local_addr().expect("the socket is bound").port();
     let page = PAGE.replace("ADDRESS", &address);
     let (report, reports) = channel();
-    // A browser also opens connections on which it says nothing for a while.
+    // A browser also opens connections that stay idle for a while.
     thread::spawn(move || {
         for stream in pages.incoming().map_while(Result::ok) {
             let (page, report) = (page.clone(), report.clone());
             thread::spawn(move || {
-                // The test may have heard enough.
+                // The test may already have dropped the receiver.
                 answer(stream, &page).into_iter().for_each(|said| drop(report.send(said)));
             });
         }
@@ -74,23 +74,25 @@ fn a_page_subscribes_and_publishes_and_pages_from_elsewhere_cannot() {
         assert_eq!(said, expected, "a page from {host}");
         browser.kill_9();
     }
-    broker.expect("why a page was refused", LIMIT, |line| line.contains("websocket.origins").then_some(()));
+    broker.expect("the reason for refusing a page", LIMIT, |line| {
+        line.contains("websocket.origins").then_some(())
+    });
     assert!(broker.stop(LIMIT).status.success());
 }
 
-/// Answers one request. Returns what the page reports with it.
+/// Answers one HTTP request. Returns the report in its path, if there is one.
 fn answer(mut stream: TcpStream, page: &str) -> Option<String> {
     let mut line = String::new();
     BufReader::new(&stream).read_line(&mut line).expect("a request");
     let path = line.split(' ').nth(1).unwrap_or_default().to_owned();
     let body = if path == "/" { page } else { "" };
     let head = "HTTP/1.1 200 OK\r\nContent-Type: text/html; charset=utf-8\r\nConnection: close\r\n";
-    // A browser that has gone needs no answer.
+    // A write fails only if the browser has closed the connection.
     let _ = write!(stream, "{head}Content-Length: {}\r\n\r\n{body}", body.len());
     path.strip_prefix("/said/").map(decoded)
 }
 
-/// The text behind percent signs.
+/// Decodes percent-encoded text.
 fn decoded(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();

@@ -38,7 +38,7 @@ fn node() -> Command {
     command
 }
 
-/// Runs a script to its end. Each of its steps has a timeout.
+/// Runs a script until it exits. Each of its steps has a timeout.
 fn assert_succeeds(command: &mut Command) {
     let output = command.output().expect("Node is installed");
     let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));

@@ -1,4 +1,4 @@
-//! mosquitto_pub and mosquitto_sub work with the broker as they do with their own.
+//! Interoperability with `mosquitto_pub` and `mosquitto_sub`.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,16 +8,15 @@ use tempfile::tempdir;
 use tests::broker::Broker;
 use tests::clients::{Subscriber, VERSIONS, have_mosquitto, leave_session, publish};
 
-/// Runs `story` for both versions of the protocol against one broker, if mosquitto's clients are
-/// here.
-fn with_both_versions(story: impl Fn(&Broker, &str)) {
+/// Runs `test` for both versions of the protocol against one broker, if mosquitto's clients are installed.
+fn with_both_versions(test: impl Fn(&Broker, &str)) {
     if !have_mosquitto() {
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     for version in VERSIONS {
-        story(&broker, version);
+        test(&broker, version);
     }
 }
 
@@ -39,7 +38,7 @@ fn a_message_arrives_with_the_lower_of_both_qos() {
 #[test]
 fn a_message_crosses_from_one_version_to_the_other() {
     with_both_versions(|broker, version| {
-        let other = VERSIONS.into_iter().find(|other| *other != version).expect("there are two");
+        let other = VERSIONS.into_iter().find(|other| *other != version).expect("there are two versions");
         let mut subscriber = Subscriber::start(broker, version, &["-t", "cross", "-q", "2"]);
         publish(broker, other, &["-t", "cross", "-q", "2", "-m", "over"]);
         assert_eq!(subscriber.next_message(), "cross 2 0 over");
@@ -58,20 +57,24 @@ fn a_retained_message_waits_for_subscribers_until_it_is_cleared() {
         let mut subscriber = Subscriber::start(broker, version, &["-t", &all, "-q", "1"]);
         let found = BTreeSet::from([subscriber.next_message(), subscriber.next_message()]);
         assert_eq!(found, BTreeSet::from([format!("{topic} 1 1 kept"), format!("{other} 1 1 too")]));
-        // To a subscription that exists it comes as any other message. [MQTT-3.3.1-9]
+        // An existing subscription receives the message without RETAIN. [MQTT-3.3.1-9]
         publish(broker, version, &["-t", &topic, "-q", "1", "-r", "-m", "live"]);
         assert_eq!(subscriber.next_message(), format!("{topic} 1 0 live"));
 
         publish(broker, version, &["-t", &topic, "-q", "1", "-r", "-n"]);
         let mut late = Subscriber::start(broker, version, &["-t", &all, "-q", "1"]);
-        assert_eq!(late.next_message(), format!("{other} 1 1 too"), "the cleared topic has nothing");
+        assert_eq!(
+            late.next_message(),
+            format!("{other} 1 1 too"),
+            "the cleared topic has no retained message"
+        );
         publish(broker, version, &["-t", &topic, "-m", "end"]);
-        assert_eq!(late.next_message(), format!("{topic} 0 0 end"), "and nothing came in between");
+        assert_eq!(late.next_message(), format!("{topic} 0 0 end"), "no other message arrived in between");
     });
 }
 
 #[test]
-fn wildcards_match_as_the_norm_says() {
+fn wildcards_match_as_specified() {
     with_both_versions(|broker, version| {
         let hears =
             |filter: &str| Subscriber::start(broker, version, &["-t", filter, "-t", "end", "-q", "1"]);
@@ -100,7 +103,7 @@ fn wildcards_match_as_the_norm_says() {
 }
 
 #[test]
-fn a_persistent_session_gets_what_came_while_it_was_away() {
+fn a_persistent_session_receives_its_offline_queue() {
     with_both_versions(|broker, version| {
         let (id, topic) = (format!("{version}-away"), format!("{version}/away"));
         let session = ["-i", &id, "-t", &topic, "-q", "2"];
@@ -111,7 +114,7 @@ fn a_persistent_session_gets_what_came_while_it_was_away() {
         let resumed = [&session[..], &["-c"]].concat();
         let mut subscriber = Subscriber::start(broker, version, &resumed);
         let found: Vec<String> = (0..4).map(|_| subscriber.next_message()).collect();
-        // The client shows a message of QoS 2 at its PUBREL, so the two kinds overtake each other.
+        // The client prints a QoS 2 message only at its PUBREL, so QoS 1 and QoS 2 may be reordered.
         for (qos, numbers) in [("1", ["1", "3"]), ("2", ["2", "4"])] {
             let expected = numbers.map(|number| format!("{topic} {qos} 0 {number}"));
             let of_qos = found.iter().filter(|message| message.starts_with(&format!("{topic} {qos} ")));
@@ -119,7 +122,7 @@ fn a_persistent_session_gets_what_came_while_it_was_away() {
         }
         subscriber.kill_9();
 
-        // What was acknowledged does not come again.
+        // Acknowledged messages are not delivered again.
         publish(broker, version, &["-t", &topic, "-q", "1", "-m", "5"]);
         assert_eq!(Subscriber::start(broker, version, &resumed).next_message(), format!("{topic} 1 0 5"));
     });
@@ -182,7 +185,7 @@ fn properties_of_version_5_reach_the_subscriber() {
     if !have_mosquitto() {
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let format = "%t|%p|%R|%D|%C|%F|%E|%P";
     let mut subscriber =
@@ -214,7 +217,7 @@ fn a_topic_alias_stands_for_the_topic_of_an_earlier_message() {
     if !have_mosquitto() {
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let mut subscriber = Subscriber::start(&broker, "mqttv5", &["-t", "aliased", "-q", "1"]);
     let alias = ["-D", "publish", "topic-alias", "3"];
@@ -230,14 +233,14 @@ fn a_message_that_expired_while_its_subscriber_was_away_is_not_delivered() {
     if !have_mosquitto() {
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let session = ["-i", "sleeper", "-t", "expiring", "-q", "1"];
     leave_session(&broker, "mqttv5", &session);
     let expiry = ["-D", "publish", "message-expiry-interval", "1"];
     publish(&broker, "mqttv5", &[&["-t", "expiring", "-q", "1", "-m", "short"][..], &expiry].concat());
     publish(&broker, "mqttv5", &["-t", "expiring", "-q", "1", "-m", "long"]);
-    // The condition is the passing of time itself.
+    // Sleep, because the test needs the expiry interval to pass.
     thread::sleep(Duration::from_millis(2_100));
     let mut subscriber = Subscriber::start(&broker, "mqttv5", &[&session[..], &["-c"]].concat());
     assert_eq!(subscriber.next_message(), "expiring 1 0 long");
@@ -251,7 +254,7 @@ fn a_payload_that_fills_the_largest_packet_arrives_whole() {
         // version 5.
         let around = 4 + 2 + topic.len() + 2 + usize::from(version == "mqttv5");
         let payload = vec![b'x'; (1 << 20) - around];
-        let folder = tempdir().expect("there is room for a folder");
+        let folder = tempdir().expect("a temporary directory can be created");
         let file = folder.path().join("payload");
         fs::write(&file, &payload).expect("the folder is writable");
         let mut subscriber =

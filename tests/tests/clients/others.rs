@@ -1,5 +1,4 @@
-//! MQTT.js, and Eclipse's client in C, which devices have: each in every version of the protocol
-//! that it speaks.
+//! Interoperability with MQTT.js and the Eclipse Paho C client, in each protocol version that they support.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,11 +8,11 @@ use tests::clients::LIMIT;
 use tests::installed::{runs, skip};
 use tests::process::Process;
 
-/// Where Debian has the modules of node.
+/// The directory of Debian's Node modules.
 const MODULES: &str = "/usr/share/nodejs";
 
 #[test]
-fn mqtt_js_hears_what_it_publishes_behind_its_subscribe() {
+fn mqtt_js_receives_a_publish_pipelined_after_its_subscribe() {
     let node = |arguments: &[&str]| {
         let mut command = Command::new("node");
         command.env("NODE_PATH", MODULES).args(arguments);
@@ -23,7 +22,7 @@ fn mqtt_js_hears_what_it_publishes_behind_its_subscribe() {
         skip("MQTT.js is not installed");
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let (host, port) = (broker.address().ip().to_string(), broker.address().port().to_string());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/mqttjs.js").display().to_string();
@@ -39,7 +38,7 @@ fn the_client_in_c_gets_its_messages_in_each_version() {
         skip("paho_cs_pub and paho_cs_sub are not installed");
         return;
     }
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let (host, port) = (broker.address().ip().to_string(), broker.address().port().to_string());
     for version in ["31", "311", "5"] {

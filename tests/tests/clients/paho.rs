@@ -8,7 +8,7 @@ use tests::broker::Broker;
 use tests::clients::python_with_paho;
 use tests::process::Process;
 
-/// Each case bounds its own waits; this bounds them all together.
+/// The timeout for all cases together. Each case also has its own timeouts.
 const LIMIT: Duration = Duration::from_secs(240);
 
 #[test]
@@ -24,7 +24,7 @@ fn paho_speaks_version_5_0() {
 /// Runs all cases for `version`, of which there must be `count`.
 fn run_cases(version: &str, count: usize) {
     let Some(python) = python_with_paho() else { return };
-    let data = tempdir().expect("there is room for a folder");
+    let data = tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let address = broker.address();
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/run.py");

@@ -1,5 +1,5 @@
-//! Hostile and borderline packets, one a row (hence the length): what the codec says to each, whole
-//! and byte by byte.
+//! Malformed and borderline packets, one in each row, with the decoder's expected result. Each is decoded
+//! whole and byte by byte.
 
 use broker_core::codec::{
     FILTERS_MAX, Framer, Packet, ReasonCode, USER_PROPERTIES_MAX, Version, check_from_client, decode, encode,
@@ -7,31 +7,31 @@ use broker_core::codec::{
 use bytes::{Bytes, BytesMut};
 use tests::wire;
 
-/// What becomes of the bytes.
+/// The expected result of decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fate {
-    /// They are a packet.
+enum Expected {
+    /// The bytes are a valid packet.
     Good,
-    /// More bytes are awaited.
+    /// The packet is incomplete.
     Incomplete,
-    /// They are refused with this reason.
+    /// The packet is rejected with this reason code.
     Refused(ReasonCode),
 }
 
-use Fate::{Good, Incomplete};
-const MALFORMED: Fate = Fate::Refused(ReasonCode::MalformedPacket);
-const PROTOCOL: Fate = Fate::Refused(ReasonCode::ProtocolError);
-const VERSION: Fate = Fate::Refused(ReasonCode::UnsupportedProtocolVersion);
-const TOPIC: Fate = Fate::Refused(ReasonCode::TopicNameInvalid);
-const LARGE: Fate = Fate::Refused(ReasonCode::PacketTooLarge);
-const QUOTA: Fate = Fate::Refused(ReasonCode::QuotaExceeded);
+use Expected::{Good, Incomplete};
+const MALFORMED: Expected = Expected::Refused(ReasonCode::MalformedPacket);
+const PROTOCOL: Expected = Expected::Refused(ReasonCode::ProtocolError);
+const VERSION: Expected = Expected::Refused(ReasonCode::UnsupportedProtocolVersion);
+const TOPIC: Expected = Expected::Refused(ReasonCode::TopicNameInvalid);
+const LARGE: Expected = Expected::Refused(ReasonCode::PacketTooLarge);
+const QUOTA: Expected = Expected::Refused(ReasonCode::QuotaExceeded);
 
 const V3: &[Version] = &[Version::V3];
 const V5: &[Version] = &[Version::V5];
 const BOTH: &[Version] = &[Version::V3, Version::V5];
 
-/// Versions, bytes in the notation of [`wire`], fate.
-type Row = (&'static [Version], &'static str, Fate);
+/// The protocol versions, the bytes in the notation of [`wire`], and the expected result.
+type Row = (&'static [Version], &'static str, Expected);
 
 /// The largest packet accepted here.
 const PACKET_BYTES_MAX: u32 = 1 << 20;
@@ -43,7 +43,7 @@ fn fixed_header() {
         (BOTH, "00 00", MALFORMED),
         (V3, "f0 00", MALFORMED),
         (V5, "f0 00", Good),
-        // Flags other than the norm's.
+        // Invalid flags in the fixed header.
         (BOTH, "11 00", MALFORMED),
         (BOTH, "21 [ 00 00 ]", MALFORMED),
         (BOTH, "41 [ 0001 ]", MALFORMED),
@@ -61,7 +61,7 @@ fn fixed_header() {
         (BOTH, "d4 00", MALFORMED),
         (BOTH, "e2 00", MALFORMED),
         (V5, "f1 00", MALFORMED),
-        // Wrong flags are refused before the rest has come.
+        // Invalid flags are rejected before the body has arrived.
         (BOTH, "47", MALFORMED),
         (BOTH, "16 03", MALFORMED),
         // Remaining length.
@@ -92,8 +92,7 @@ fn connect_of_both_versions() {
         (BOTH, "10 [ 'MQTT' 05 02 003c [ ] 'c' ]", Good),
         (BOTH, "10 [ 'MQTT' 04 02 0000 '' ]", Good),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ ] '' ]", Good),
-        // An empty client identifier without clean session is answered with a return code by the
-        // session.
+        // The gateway, not the codec, refuses an empty client identifier without a clean session.
         (BOTH, "10 [ 'MQTT' 04 00 0000 '' ]", Good),
         // Protocol name and version.
         (BOTH, "10 00", MALFORMED),
@@ -105,7 +104,7 @@ fn connect_of_both_versions() {
         (BOTH, "10 [ 'MQTT' 00 02 0000 'c' ]", VERSION),
         (BOTH, "10 [ 'MQTT' 83 02 0000 'c' ]", VERSION),
         (BOTH, "10 [ 'MQTT' 86 02 0000 [ ] 'c' ]", VERSION),
-        // A bridge says so by the highest bit.
+        // A bridge sets the highest bit of the protocol level.
         (BOTH, "10 [ 'MQTT' 84 02 0000 'c' ]", Good),
         (BOTH, "10 [ 'MQTT' 85 02 0000 [ ] 'c' ]", Good),
         // MQTT 3.1.
@@ -131,7 +130,7 @@ fn connect_of_both_versions() {
         (BOTH, "10 [ 'MQTT' 04 c2 0000 'c' 'user' 'pw' ]", Good),
         (BOTH, "10 [ 'MQTT' 04 c2 0000 'c' 'user' 0002fffe ]", Good),
         (BOTH, "10 [ 'MQTT' 05 c2 0000 [ ] 'c' '' '' ]", Good),
-        // Flags that promise more than follows, and less.
+        // Flags that announce more or fewer fields than follow.
         (BOTH, "10 [ 'MQTT' 04 02 0000 ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 04 82 0000 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 04 c2 0000 'c' 'user' ]", MALFORMED),
@@ -142,7 +141,7 @@ fn connect_of_both_versions() {
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ ] 'c' 'user' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 04 02 0000 0002 =c ]", MALFORMED),
-        // Texts.
+        // Strings with U+0000, invalid UTF-8 or other edge cases.
         (BOTH, "10 [ 'MQTT' 04 02 0000 000100 ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 04 02 0000 0001ff ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ ] 0003eda080 ]", MALFORMED),
@@ -188,7 +187,7 @@ fn connect_properties() {
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 210001 210001 ] 'c' ]", PROTOCOL),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 220001 220001 ] 'c' ]", PROTOCOL),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 15 'm' 15 'm' ] 'c' ]", PROTOCOL),
-        // Properties of other packets, and of none.
+        // Properties of other packet types, and unknown properties.
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 1f 'r' ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 130001 ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 1800000001 ] 'c' ]", MALFORMED),
@@ -205,7 +204,7 @@ fn connect_properties() {
         (BOTH, "10 [ 'MQTT' 05 02 0000 ffffff7f 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 8000 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 8080808001 'c' ]", MALFORMED),
-        // Texts.
+        // Strings with U+0000, invalid UTF-8 or other edge cases.
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 26 000100 'v' ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 26 'k' 0001ff ] 'c' ]", MALFORMED),
         (BOTH, "10 [ 'MQTT' 05 02 0000 [ 15 0003edbfbf ] 'c' ]", MALFORMED),
@@ -378,7 +377,7 @@ fn subscribe() {
     check(&[
         (V3, "82 [ 0001 'a/+' 00 'b/#' 02 ]", Good),
         (V5, "82 [ 0001 [ 0b01 26 'k' 'v' ] 'a/+' 2d ]", Good),
-        // A filter that is not valid is answered filter by filter.
+        // An invalid filter decodes, and is refused in SUBACK.
         (V3, "82 [ 0001 'a/#/b' 00 ]", Good),
         (V3, "82 [ 0001 '' 00 ]", Good),
         (V5, "82 [ 0001 [ ] '$share/' 00 ]", Good),
@@ -492,7 +491,7 @@ fn ping_disconnect_and_auth() {
 }
 
 #[test]
-fn a_client_may_not_say_what_servers_say() {
+fn a_client_may_not_send_what_only_servers_send() {
     let rows = [
         ("20 [ 00 00 [ ] ]", false),
         ("90 [ 0001 [ ] 00 ]", false),
@@ -530,11 +529,11 @@ fn a_client_may_not_say_what_servers_say() {
 }
 
 #[test]
-fn lists_are_as_long_as_accepted_and_no_longer() {
+fn list_lengths_are_limited() {
     let user = |count: usize| format!("30 [ 'a' [ {} ] ]", "26 '' '' ".repeat(count));
     let filters = |count: usize| format!("82 [ 0001 [ ] {} ]", "'' 00 ".repeat(count));
     let filters_off = |count: usize| format!("a2 [ 0001 [ ] {} ]", "'' ".repeat(count));
-    for (notation, fate) in [
+    for (notation, expected) in [
         (user(USER_PROPERTIES_MAX), Good),
         (user(USER_PROPERTIES_MAX + 1), QUOTA),
         (filters(FILTERS_MAX), Good),
@@ -543,38 +542,43 @@ fn lists_are_as_long_as_accepted_and_no_longer() {
         (filters_off(FILTERS_MAX + 1), QUOTA),
     ] {
         let end = notation.len().min(40);
-        assert_eq!(fate_of(Version::V5, &wire::bytes(&notation), usize::MAX), fate, "{}", &notation[..end]);
+        assert_eq!(
+            decode_result(Version::V5, &wire::bytes(&notation), usize::MAX),
+            expected,
+            "{}",
+            &notation[..end]
+        );
     }
 }
 
-/// Checks every row, and that a good packet is written as it is understood.
+/// Checks every row, and that each valid packet survives a round trip.
 fn check(rows: &[Row]) {
-    for (versions, notation, fate) in rows {
+    for (versions, notation, expected) in rows {
         let bytes = wire::bytes(notation);
         for &version in *versions {
             for chunk in [usize::MAX, 1, 3] {
-                let found = fate_of(version, &bytes, chunk);
-                assert_eq!(found, *fate, "{version:?} {notation}, in chunks of {chunk}");
+                let found = decode_result(version, &bytes, chunk);
+                assert_eq!(found, *expected, "{version:?} {notation}, in chunks of {chunk}");
             }
             if let Ok(Some(packet)) = first_packet(version, &bytes, usize::MAX) {
                 let mut again = BytesMut::new();
                 encode(version, &packet, &mut again);
                 let read = first_packet(version, &again, usize::MAX);
-                assert_eq!(read, Ok(Some(packet)), "{version:?} {notation} written and read");
+                assert_eq!(read, Ok(Some(packet)), "{version:?} {notation} after a round trip");
             }
         }
     }
 }
 
-fn fate_of(version: Version, bytes: &[u8], chunk: usize) -> Fate {
+fn decode_result(version: Version, bytes: &[u8], chunk: usize) -> Expected {
     match first_packet(version, bytes, chunk) {
         Ok(Some(_)) => Good,
         Ok(None) => Incomplete,
-        Err(reason) => Fate::Refused(reason),
+        Err(reason) => Expected::Refused(reason),
     }
 }
 
-/// The packet in `bytes`, which come in chunks of `chunk` bytes and are one packet at most.
+/// Decodes `bytes`, which hold at most one packet, in chunks of `chunk` bytes.
 fn first_packet(version: Version, bytes: &[u8], chunk: usize) -> Result<Option<Packet>, ReasonCode> {
     let mut framer = Framer::new(PACKET_BYTES_MAX);
     for part in bytes.chunks(chunk.min(bytes.len().max(1))) {

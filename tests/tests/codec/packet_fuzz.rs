@@ -1,5 +1,5 @@
-//! Streams of nearly valid packets through framer, decoder and encoder, in search of a panic, of a
-//! packet that is not written as it was read, or of memory that the input did not pay for.
+//! Fuzzes the framer, decoder and encoder with streams of mutated packets. It looks for panics, packets that
+//! change in a round trip, and memory use that is out of proportion to the input.
 //!
 //! `cargo test` runs a fixed number of streams, the same each time. `ci/fuzz SECONDS [SEED]` runs
 //! new ones, by way of `QUORATE_FUZZ_SECONDS` and `QUORATE_FUZZ_SEED`.
@@ -16,7 +16,7 @@ use tests::mutate::{Parts, corpus, mutant};
 
 /// How many streams `cargo test` runs.
 const STREAMS: u64 = 40_000;
-/// How many packets mutants are made of, for each version.
+/// The number of valid packets in the corpus of each version.
 const CORPUS: usize = 1_000;
 
 #[test]
@@ -35,8 +35,12 @@ fn nearly_valid_streams_break_nothing() {
         fuzz.refused,
         fuzz.refusals.len()
     );
-    // A fuzzer that no longer reaches the rules, or breaks everything at once, would pass for ever.
-    assert!(seconds.is_some() || fuzz.refusals.len() > 150, "only {} reasons", fuzz.refusals.len());
+    // Guard against a fuzzer that reaches few validation rules, or produces only invalid packets.
+    assert!(
+        seconds.is_some() || fuzz.refusals.len() > 150,
+        "only {} distinct rejection reasons",
+        fuzz.refusals.len()
+    );
     assert!(seconds.is_some() || fuzz.accepted > STREAMS / 2, "only {} accepted", fuzz.accepted);
 }
 
@@ -46,7 +50,7 @@ fn setting(name: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|error| panic!("{name}={text}: {error}")))
 }
 
-/// What the search knows.
+/// The corpus and the statistics of the fuzzer.
 struct Fuzz {
     rng: Rng,
     seed: u64,
@@ -54,7 +58,7 @@ struct Fuzz {
     streams: u64,
     accepted: u64,
     refused: u64,
-    /// Version, culprit and rule of each refusal seen.
+    /// The version, field and rule of each rejection so far.
     refusals: BTreeSet<(Version, &'static str, &'static str)>,
 }
 
@@ -91,7 +95,7 @@ impl Fuzz {
         }
     }
 
-    /// Counts, and keeps the packets of a stream that showed something new to make more of them.
+    /// Updates the statistics, and adds the packets of a stream with a new rejection reason to the corpus.
     fn note(&mut self, version: Version, result: Result<(), DecodeError>, packets: &[Vec<u8>]) {
         let new = match result {
             Ok(()) => {
@@ -120,7 +124,7 @@ fn any_bytes(version: Version, corpus: &[Parts], rng: &mut Rng) -> Vec<u8> {
     }
 }
 
-/// Cuts `stream` into chunks of these sizes, over and over.
+/// Splits `stream` into chunks, cycling through these sizes.
 fn cut(stream: &Bytes, sizes: &[usize]) -> Vec<Bytes> {
     let mut rest = stream.clone();
     let mut chunks = Vec::new();
@@ -133,7 +137,7 @@ fn cut(stream: &Bytes, sizes: &[usize]) -> Vec<Bytes> {
     chunks
 }
 
-/// The frames in the stream, and how it ends.
+/// The frames in the stream, and the error that ends it.
 fn frames(packet_bytes_max: u32, chunks: &[Bytes]) -> (Vec<Frame>, Option<DecodeError>) {
     let mut framer = Framer::new(packet_bytes_max);
     let mut frames = Vec::new();
@@ -146,19 +150,19 @@ fn frames(packet_bytes_max: u32, chunks: &[Bytes]) -> (Vec<Frame>, Option<Decode
                 Ok(Some(frame)) => frames.push(frame),
                 Ok(None) => break,
                 Err(error) => {
-                    assert_eq!(framer.next_frame(), Err(error), "the stream cannot be taken up again");
+                    assert_eq!(framer.next_frame(), Err(error), "the framer must not recover from an error");
                     return (frames, Some(error));
                 }
             }
         }
         let (held, reserved) = (framer.held_bytes(), framer.reserved_bytes());
-        assert!(held <= received, "{held} held of {received}");
-        assert!(reserved <= 2 * held, "{reserved} reserved for {held}");
+        assert!(held <= received, "{held} bytes buffered of {received} received");
+        assert!(reserved <= 2 * held, "{reserved} bytes reserved for {held} buffered");
     }
     (frames, None)
 }
 
-/// Decodes, and if there is a packet, demands of it what holds for all packets.
+/// Decodes a frame, and checks the properties that hold for every packet.
 fn look_at(version: Version, frame: &Frame, rng: &mut Rng) -> Result<(), DecodeError> {
     // Neither may panic, whatever the frame.
     let (named, connect) = (answer_version(frame), decode_connect(frame.clone()));
@@ -166,7 +170,7 @@ fn look_at(version: Version, frame: &Frame, rng: &mut Rng) -> Result<(), DecodeE
 
     let packet = decode(version, frame.clone())?;
     let bytes = written(version, &packet);
-    assert!(bytes.len() <= frame.packet_bytes(), "longer than it came");
+    assert!(bytes.len() <= frame.packet_bytes(), "the encoded packet is longer than the original");
     assert!(footprint(&packet) <= 1_024 + 32 * frame.packet_bytes(), "takes {} bytes", footprint(&packet));
     let again = Frame::whole(&bytes).and_then(|frame| decode(version, frame));
     assert_eq!(again.as_ref(), Ok(&packet), "written as {bytes:02x?}");
@@ -209,7 +213,7 @@ fn check_in_3_1_1(packet: &Packet) {
     );
 }
 
-/// The memory of the lists a packet has, which its sender can make long.
+/// The memory of a packet's lists, whose length the sender controls.
 fn footprint(packet: &Packet) -> usize {
     match packet {
         Packet::Connect(connect) => {
@@ -237,7 +241,7 @@ fn memory<T>(list: &Vec<T>) -> usize {
     list.capacity() * size_of::<T>()
 }
 
-/// Tells which stream it was, if there is a panic.
+/// Prints the current stream after a panic.
 struct OnPanic {
     seed: u64,
     number: u64,

@@ -1,4 +1,4 @@
-//! Whatever the norm lets a packet say is read as it was written.
+//! Every valid packet survives encoding and decoding unchanged.
 
 use broker_core::codec::{
     Frame, Framer, Packet, PublishHead, Version, decode, decode_connect, encode, encoded_len,
@@ -21,7 +21,7 @@ fn any_version() -> impl Strategy<Value = (Version, Packet)> {
     ]
 }
 
-/// The same cases in every run: `ci/fuzz` is for new ones.
+/// The seed is fixed. `ci/fuzz` explores new cases.
 fn config() -> ProptestConfig {
     ProptestConfig {
         cases: 5_000,
@@ -35,7 +35,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn a_packet_is_read_as_it_was_written((version, packet) in any_version()) {
+    fn a_packet_survives_a_round_trip((version, packet) in any_version()) {
         let bytes = written(version, &packet);
         prop_assert_eq!(bytes.len(), encoded_len(version, &packet));
         let frame = Frame::whole(&bytes).expect("a whole frame");
@@ -47,7 +47,7 @@ proptest! {
     }
 
     #[test]
-    fn a_packet_that_is_cut_short_is_refused_or_awaited((version, packet) in any_version(), at in 0..1_000_usize) {
+    fn a_truncated_packet_is_never_accepted((version, packet) in any_version(), at in 0..1_000_usize) {
         let bytes = written(version, &packet);
         let cut = bytes.len() * at / 1_000;
         let part = bytes.slice(..cut);
@@ -61,7 +61,7 @@ proptest! {
     }
 
     #[test]
-    fn a_head_and_its_payload_are_the_packet(publish in publish(Version::V5)) {
+    fn a_separately_encoded_header_and_payload_equal_the_packet(publish in publish(Version::V5)) {
         let mut out = BytesMut::new();
         PublishHead::of(&publish).encode(Version::V5, &mut out);
         out.extend_from_slice(&publish.payload);

@@ -1,4 +1,4 @@
-//! `quorate dev`: a cluster on this machine, of which one can kill parts.
+//! `quorate dev`: a local cluster whose nodes can be killed.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
@@ -12,12 +12,12 @@ use tests::installed::{has_loopback_network, runs, skip};
 use tests::process::Process;
 use tests::sources::root;
 
-/// How long a step may take.
+/// The timeout for each step.
 const LIMIT: Duration = Duration::from_secs(30);
 
 #[test]
-fn a_killed_node_comes_back_and_all_end_with_the_one_that_started_them() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+fn a_killed_node_restarts_and_all_nodes_exit_with_their_supervisor() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let mut dev = start(folder.path());
     let nodes = await_nodes(&mut dev);
     signal("KILL", nodes[1].pid);
@@ -29,8 +29,7 @@ fn a_killed_node_comes_back_and_all_end_with_the_one_that_started_them() {
     dev.expect("cluster ready", LIMIT, |line| (line == "cluster ready").then_some(()));
     dev.kill_9();
 
-    // Its nodes are still ending; the next run waits for that, and the data is that of the same
-    // cluster.
+    // The nodes are still shutting down. The next run waits for them, and reuses their data.
     let mut dev = start(folder.path());
     let nodes = await_nodes(&mut dev);
     signal("TERM", dev.pid());
@@ -44,13 +43,15 @@ fn the_readme_cluster_example_works_on_other_ports() {
     if !have_mosquitto() {
         return;
     }
-    let (_, section) =
-        include_str!("../../../README.md").split_once("\n## Run a cluster\n").expect("it has the section");
+    let (_, section) = include_str!("../../../README.md")
+        .split_once("\n## Run a cluster\n")
+        .expect("the page has the section");
     let mut blocks = section.split("```console\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let shown: Vec<Node> = blocks.next().expect("the start").lines().filter_map(node_line).collect();
-    let mut text = blocks.next().expect("what clients do").to_owned();
+    let shown: Vec<Node> =
+        blocks.next().expect("the block that starts the cluster").lines().filter_map(node_line).collect();
+    let mut text = blocks.next().expect("the block with the clients").to_owned();
 
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let mut dev = start(folder.path());
     let nodes = await_nodes(&mut dev);
     assert_eq!(shown.len(), nodes.len());
@@ -79,16 +80,16 @@ fn the_encrypted_cluster_of_the_guide_serves_and_stops_cleanly() {
     }
     let (_, section) = include_str!("../../../docs/guide/deployment.md")
         .split_once("\n## Three servers\n")
-        .expect("it has the section");
-    let section = section.split_once("\n## ").expect("others follow").0;
-    // Addresses of this machine that no other test uses.
+        .expect("the page has the section");
+    let section = section.split_once("\n## ").expect("another section follows").0;
+    // Loopback addresses that no other test uses.
     let net = format!("127.{}.{}.", 64 + std::process::id() / 250 % 64, 1 + std::process::id() % 250);
-    let folder = tempfile::tempdir().expect("there is room for a folder");
-    let binaries = quorate_binary().parent().expect("it is in a folder").to_owned();
-    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").expect("there is one"));
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
+    let binaries = quorate_binary().parent().expect("the path has a parent").to_owned();
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").expect("the value is present"));
     let shell = |command: &str| {
         let mut shell = Command::new("timeout");
-        // Without this flag it passes SIGTERM on twice, and the second ends a node at once.
+        // Without this flag, `timeout` forwards SIGTERM twice, and the second signal ends a node at once.
         shell.args(["--foreground", "60", "sh", "-c", command]).current_dir(folder.path()).env("PATH", &path);
         shell
     };
@@ -122,10 +123,10 @@ fn the_encrypted_cluster_of_the_guide_serves_and_stops_cleanly() {
 #[test]
 fn the_dashboard_names_the_node_that_is_down() {
     if !runs("chromium", &["--version"]) || !runs("node", &["--version"]) {
-        skip("there is no Chromium, or no Node that could drive it");
+        skip("Chromium or Node is not installed");
         return;
     }
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let mut command = Command::new(quorate_binary());
     command
         .args(["dev", "--no-restart", "--port", &free_port().to_string(), "--data"])
@@ -133,10 +134,15 @@ fn the_dashboard_names_the_node_that_is_down() {
     let mut dev = Process::start("quorate dev", &mut command);
     let nodes = await_nodes(&mut dev);
     let page = dev.expect("the dashboard", LIMIT, |line| line.strip_prefix("dashboard ").map(str::to_owned));
-    // The page is to show this within some seconds.
+    // The dashboard must show this within a few seconds.
     let shows = |expected: &[&str]| {
         let script = root().join("tests/dashboard/check.mjs");
-        let output = Command::new("node").arg(script).arg(&page).args(expected).output().expect("it runs");
+        let output = Command::new("node")
+            .arg(script)
+            .arg(&page)
+            .args(expected)
+            .output()
+            .expect("the process is running");
         assert!(output.status.success(), "{output:?}");
     };
     shows(&[]);
@@ -147,8 +153,8 @@ fn the_dashboard_names_the_node_that_is_down() {
 }
 
 #[test]
-fn a_fourth_node_joins_the_three_that_are_there() {
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+fn a_fourth_node_joins_a_cluster_of_three() {
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let port = free_port();
     let mut dev = start_with(folder.path(), port, 3);
     await_nodes(&mut dev);
@@ -162,14 +168,14 @@ fn a_fourth_node_joins_the_three_that_are_there() {
     signal("TERM", dev.pid());
     assert!(dev.finish(LIMIT).status.success());
 
-    // It is one of them from now on.
+    // The fourth node stays a member after a restart.
     let mut dev = start_with(folder.path(), port, 4);
     dev.expect("cluster ready", LIMIT, |line| (line == "cluster ready").then_some(()));
     assert!(!dev.heard().iter().any(|line| line.ends_with(" joins")), "{}", dev.transcript());
     signal("TERM", dev.pid());
     assert!(dev.finish(LIMIT).status.success());
     let refused = start_with(folder.path(), port, 3).finish(LIMIT);
-    let last = refused.lines.last().expect("it says why");
+    let last = refused.lines.last().expect("the command prints an error");
     assert!(
         last.contains("holds the data of 4 nodes, which does not match the requested 3; pass --nodes 4"),
         "{last}"
@@ -214,7 +220,7 @@ fn signal(name: &str, pid: u32) {
     assert!(status.expect("there is a shell").success());
 }
 
-/// Waits until nobody listens there any more.
+/// Waits until no process listens on the nodes' ports.
 fn await_free(nodes: &[Node]) {
     let end = Instant::now() + LIMIT;
     for node in nodes {
@@ -225,11 +231,11 @@ fn await_free(nodes: &[Node]) {
     }
 }
 
-/// The first of four ports that are free and no other test here has, with those for members 100
-/// above. None that whoever connects from here could borrow.
+/// The first of four consecutive free ports that no other test uses, with free peer ports 100 above them.
+/// They lie below the range of ephemeral ports.
 fn free_port() -> u16 {
     static TAKEN: Mutex<Option<u16>> = Mutex::new(None);
-    let mut taken = TAKEN.lock().expect("nobody panics with it");
+    let mut taken = TAKEN.lock().expect("the mutex is not poisoned");
     let first = 20_000 + u16::try_from(std::process::id() % 1_000).expect("below 1,000") * 10;
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
     let port = (taken.map_or(first, |port| port + 4)..32_000)

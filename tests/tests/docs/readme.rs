@@ -30,7 +30,7 @@ use tests::process::Process;
 
 const README: &str = include_str!("../../../README.md");
 
-/// How long a step may take.
+/// The timeout for each step.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Fails unless the README contains `words`, wherever its lines break.
@@ -68,7 +68,7 @@ fn one_node_speaks_every_version_of_mqtt() {
     if !have_mosquitto() {
         return;
     }
-    let data = tempfile::tempdir().expect("there is room for a folder");
+    let data = tempfile::tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let port = broker.address().port().to_string();
     for version in ["mqttv31", "mqttv311", "mqttv5"] {
@@ -102,7 +102,7 @@ fn any_two_of_three_disks_hold_every_acknowledged_message() {
     let mut cluster = Cluster::found(3, Settings { storage: "", limits: "", ..Settings::default() });
     for (absent, topics) in [(1, ["1/a", "1/b"]), (2, ["2/a", "2/b"]), (3, ["3/a", "3/b"])] {
         let mut subscriber = NumberedSubscriber::new(Version::V5, &topics[0][..1]);
-        subscriber.subscribe(cluster.address(absent), &topics).expect("it may subscribe");
+        subscriber.subscribe(cluster.address(absent), &topics).expect("the subscription is granted");
         publish(cluster.address(absent), topics[0], QoS::AtLeastOnce, COUNT);
         publish(cluster.address(absent), topics[1], QoS::ExactlyOnce, COUNT);
         cluster.nodes().for_each(|node| cluster.kill_9(node));
@@ -118,15 +118,16 @@ fn any_two_of_three_disks_hold_every_acknowledged_message() {
     }
 }
 
-/// Publishes the numbers below `count` with QoS 1, so many at a time that few syncs are needed.
+/// Publishes the numbers below `count` with QoS 1, in batches that need few syncs.
 fn publish_in_batches(address: SocketAddr, topic: &'static str, count: u64) {
-    let (mut link, _) = Link::open(address, Connect::new(Version::V5, "sensor")).expect("it may connect");
+    let (mut link, _) =
+        Link::open(address, Connect::new(Version::V5, "sensor")).expect("the broker accepts the client");
     for numbers in Vec::from_iter(0..count).chunks(1_000) {
         let packet = |(number, id): (&u64, u16)| {
             let publish = Publish::new(topic, number.to_string());
             Packet::Publish(Publish { qos: QoS::AtLeastOnce, id: PacketId::new(id), ..publish })
         };
-        link.send(&Vec::from_iter(numbers.iter().zip(1..).map(packet))).expect("the connection stands");
+        link.send(&Vec::from_iter(numbers.iter().zip(1..).map(packet))).expect("the connection is open");
         for _ in numbers {
             let answer = link.receive();
             assert!(matches!(&answer, Ok(Packet::PubAck(ack)) if !ack.reason.is_error()), "{answer:?}");
@@ -136,10 +137,10 @@ fn publish_in_batches(address: SocketAddr, topic: &'static str, count: u64) {
 
 #[test]
 fn a_queue_keeps_as_many_messages_as_the_readme_says() {
-    let data = tempfile::tempdir().expect("there is room for a folder");
+    let data = tempfile::tempdir().expect("a temporary directory can be created");
     let broker = Broker::start(data.path());
     let mut subscriber = NumberedSubscriber::new(Version::V5, "absent");
-    subscriber.subscribe(broker.address(), &["lab/#"]).expect("it may subscribe");
+    subscriber.subscribe(broker.address(), &["lab/#"]).expect("the subscription is granted");
     assert_claims("(by default, [until the disk is nearly full]");
     let count = u64::from(Limits::default().queue_messages_max) + 1_000;
     publish_in_batches(broker.address(), "lab/kept", count);
@@ -158,7 +159,7 @@ fn the_cluster_example_works_without_any_option() {
         return;
     }
     if !runs("unshare", &["-rn", "ip", "link", "set", "lo", "up"]) {
-        // No package changes that, so it is no failure in CI. Written past the test harness.
+        // No package fixes this, so CI does not fail. The test harness would capture `eprintln!`.
         let skipped = "SKIPPED: this system allows no network namespace; dev.rs runs the same on other ports";
         writeln!(io::stderr(), "{skipped}").expect("standard error is open");
         return;
@@ -168,7 +169,7 @@ fn the_cluster_example_works_without_any_option() {
     let output = blocks.next().and_then(|block| block.strip_prefix("$ cargo run --release\n"));
     let mut commands = blocks.next().expect("the second block has the clients").to_owned();
 
-    let folder = tempfile::tempdir().expect("there is room for a folder");
+    let folder = tempfile::tempdir().expect("a temporary directory can be created");
     let mut unshare = Command::new("unshare");
     unshare.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$0\""]).arg(quorate_binary());
     let mut quorate = Process::start("quorate", unshare.current_dir(folder.path()));

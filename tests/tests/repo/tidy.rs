@@ -49,9 +49,8 @@ const CRATES: [(&str, &[&str]); 12] = [
     ("tests", &["broker-core", "chaos-scenarios", "quorate-common", "quorate-node", "real-runtime", "sim"]),
 ];
 
-/// The floors of broker-core, from the ground up. A module imports from lower floors only, not from
-/// its own.
-const FLOORS: [&[&str]; 13] = [
+/// The layers of broker-core, lowest first. A module imports only from lower layers.
+const LAYERS: [&[&str]; 13] = [
     &["base", "markers"],
     &["topic", "wal"],
     &["membership"],
@@ -67,7 +66,7 @@ const FLOORS: [&[&str]; 13] = [
     &["broker"],
 ];
 
-/// What broker-core's lib.rs shows under a second name, and where it is.
+/// The names that broker-core's lib.rs re-exports, each with its module.
 const SECOND_NAMES: [(&str, &str); 5] =
     [("ids", "base"), ("limits", "base"), ("time", "base"), ("Input", "api"), ("Output", "api")];
 
@@ -86,11 +85,10 @@ const LONG_FILES: [(&str, &str); 2] = [
     ("tests/tests/codec/malformed.rs", "a table: one hostile packet a row, to be read as a whole"),
 ];
 
-/// Crates that are built in several versions, and whose fault it is; in the order of the alphabet.
+/// Crates that are built in several versions, each with the dependency that causes it, in alphabetical order.
 ///
-/// `raft` is at its newest release, and consensus is not written anew for a few small crates.
-/// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
-/// (broker-core/src/replication/raft).
+/// `raft` is at its newest release, and a few duplicated crates do not justify replacing it. Nothing from the
+/// network reaches `protobuf`, and its `rand` never affects behaviour (broker-core/src/replication/raft).
 const SEVERAL_VERSIONS: [(&str, &str); 9] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
@@ -129,38 +127,39 @@ fn crates_depend_one_way() {
 }
 
 #[test]
-fn modules_of_the_core_import_lower_floors_only() {
+fn modules_of_the_core_import_only_lower_layers() {
     let source = root().join("broker-core/src");
-    let floor_of: BTreeMap<&str, usize> = FLOORS
+    let layer_of: BTreeMap<&str, usize> = LAYERS
         .iter()
         .enumerate()
-        .flat_map(|(floor, modules)| modules.iter().map(move |name| (*name, floor)))
+        .flat_map(|(layer, modules)| modules.iter().map(move |name| (*name, layer)))
         .collect();
     let mut seen = BTreeSet::new();
     for path in core_files() {
-        let relative = path.strip_prefix(&source).expect("it is below").with_extension("");
+        let relative = path.strip_prefix(&source).expect("the file is below `src`").with_extension("");
         let module = relative.iter().next().expect("a file has a name").to_string_lossy().into_owned();
         if ["lib", "compat", "internal"].contains(&module.as_str()) {
             continue;
         }
-        let own =
-            *floor_of.get(module.as_str()).unwrap_or_else(|| panic!("{module} has no floor; give it one"));
+        let own = *layer_of
+            .get(module.as_str())
+            .unwrap_or_else(|| panic!("{module} has no layer; add it to the table"));
         for import in imports(&production_code(&read(&path))) {
             let second = SECOND_NAMES.iter().find(|(name, _)| *name == import);
             let import = second.map_or(import.as_str(), |(_, module)| module);
-            let other = *floor_of
+            let other = *layer_of
                 .get(import)
-                .unwrap_or_else(|| panic!("{}: what is crate::{import}?", path.display()));
+                .unwrap_or_else(|| panic!("{}: crate::{import} has no layer", path.display()));
             assert!(
                 import == module || other < own,
-                "{}: {module} (floor {own}) imports {import} (floor {other})",
+                "{}: {module} (layer {own}) imports {import} (layer {other})",
                 path.display()
             );
         }
         seen.insert(module);
     }
-    let expected: BTreeSet<String> = floor_of.keys().map(|name| (*name).to_owned()).collect();
-    assert_eq!(seen, expected, "the table of floors names what is there");
+    let expected: BTreeSet<String> = layer_of.keys().map(|name| (*name).to_owned()).collect();
+    assert_eq!(seen, expected, "the table of layers lists exactly the existing modules");
 }
 
 #[test]
@@ -193,8 +192,8 @@ fn no_folder_has_too_many_source_files() {
 }
 
 #[test]
-fn every_file_says_what_it_is_for() {
-    // A test module is for the module beside it.
+fn every_file_has_module_documentation() {
+    // A test module needs no module documentation.
     for path in sources().into_iter().filter(|path| !is_test_module(path)) {
         assert!(read(&path).starts_with("//! "), "{} does not begin with `//! `", relative(&path));
     }
@@ -205,7 +204,7 @@ fn the_program_can_be_installed_by_its_name() {
     let own = read(&root().join("real-runtime/quorate/Cargo.toml"));
     assert!(!own.contains("[workspace]"), "only a workspace member uses the lock file and the patches");
     assert!(own.contains("version.workspace = true"));
-    assert!(own.contains("path = \"../src/main.rs\""), "it is the same program");
+    assert!(own.contains("path = \"../src/main.rs\""), "both packages build the same program");
     let main = read(&root().join("real-runtime/src/main.rs"));
     let is_path = |word: &&str| word.contains("::");
     let paths: Vec<&str> = main.split([' ', '(', '\n']).filter(is_path).collect();
@@ -218,8 +217,8 @@ fn the_program_can_be_installed_by_its_name() {
 }
 
 #[test]
-fn nothing_is_left_undone() {
-    // Written so that this file does not find itself.
+fn no_source_has_a_marker_for_unfinished_work() {
+    // The markers are split, so that this file does not match them.
     let marks = [["TO", "DO"].concat(), ["FIX", "ME"].concat(), ["XX", "X"].concat()];
     for path in sources() {
         for (number, line) in read(&path).lines().enumerate() {
@@ -230,7 +229,7 @@ fn nothing_is_left_undone() {
 }
 
 #[test]
-fn the_core_names_the_reason_wherever_it_may_panic() {
+fn the_core_has_no_unwrap() {
     for path in core_files() {
         let code = production_code(&read(&path));
         assert!(!code.contains(".unwrap()"), "{}: use expect, and say why it holds", relative(&path));
@@ -238,7 +237,7 @@ fn the_core_names_the_reason_wherever_it_may_panic() {
 }
 
 #[test]
-fn links_between_documents_lead_somewhere() {
+fn links_between_documents_resolve() {
     let mut links = 0;
     for document in documents() {
         let text = read(&document);
@@ -273,14 +272,14 @@ fn the_index_names_every_page() {
     }
 }
 
-/// What `## A heading` is called in a link.
+/// The link anchor of a Markdown heading.
 fn anchor(line: &str) -> Option<String> {
     let heading = line.strip_prefix('#')?.trim_start_matches('#').strip_prefix(' ')?;
     let kept = heading.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     Some(kept.collect::<String>().to_lowercase().replace(' ', "-"))
 }
 
-/// The pages that people read.
+/// The Markdown pages of the manual.
 fn documents() -> Vec<PathBuf> {
     let folders =
         ["", "docs", "docs/guide", "docs/reference", "docs/internals", "docs/report", "docs/gallery"];
@@ -291,28 +290,27 @@ fn documents() -> Vec<PathBuf> {
 }
 
 #[test]
-fn every_deliberate_mistake_can_be_planted() {
+fn every_seeded_bug_patch_applies() {
     if !(runs("patch", &["--version"]) || skip("patch is not installed")) {
         return;
     }
-    let mistakes = files_in(&root().join("chaos-scenarios/mistakes"), "patch");
-    assert!(mistakes.len() > 20, "the mistakes are found");
+    let bugs = files_in(&root().join("chaos-scenarios/mistakes"), "patch");
+    assert!(bugs.len() > 20, "the seeded bugs are found");
     let mut refused = Vec::new();
-    for mistake in &mistakes {
-        // As ci/mistakes plants it: no line may differ, and a mistake that is there already is not
-        // taken back.
-        let planted = Command::new("patch")
+    for bug in &bugs {
+        // Apply the patch as ci/mistakes does: without fuzz, and without reversing an applied patch.
+        let applied = Command::new("patch")
             .args(["--dry-run", "--force", "--fuzz=0", "--strip=1", "--input"])
-            .arg(mistake)
+            .arg(bug)
             .current_dir(root())
             .output()
             .expect("patch can be started");
-        if !planted.status.success() {
-            let said = [planted.stdout, planted.stderr].concat();
-            refused.push(format!("{}: {}", relative(mistake), String::from_utf8_lossy(&said)));
+        if !applied.status.success() {
+            let output = [applied.stdout, applied.stderr].concat();
+            refused.push(format!("{}: {}", relative(bug), String::from_utf8_lossy(&output)));
         }
     }
-    assert!(refused.is_empty(), "make the same mistake in the code of today:\n{}", refused.concat());
+    assert!(refused.is_empty(), "update these patches for the current code:\n{}", refused.concat());
 }
 
 #[test]
@@ -323,21 +321,20 @@ fn a_crate_has_one_version_or_a_reason() {
     let known: Vec<&str> = SEVERAL_VERSIONS.iter().map(|(name, _)| *name).collect();
     assert_eq!(
         several, known,
-        "a crate in two versions is built twice, and has two sets of mistakes:\n{tree}"
+        "a crate in two versions is built twice, and needs two sets of fixes:\n{tree}"
     );
 }
 
 #[test]
-fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
+fn dependencies_come_from_crates_io_with_an_allowed_licence() {
     let allowed = allowed_licences();
     let tree = cargo_tree(&["--prefix", "none", "--format", "{p}|{l}"]);
     let lines: BTreeSet<&str> =
         tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)")).collect();
     assert!(lines.len() > CRATES.len() + 20, "the dependencies are listed");
     for line in lines {
-        let (package, licence) = line.split_once('|').expect("the format has one");
-        // Cargo names the source only where it is another than the registry's: for our own crates,
-        // the folder.
+        let (package, licence) = line.split_once('|').expect("the format has a separator");
+        // Cargo prints a source only for packages outside the registry. For our own crates, it is the folder.
         let package = package.trim_end_matches(" (proc-macro)");
         let ours = CRATES.iter().any(|(folder, _)| package.split(' ').next() == Some(&self::package(folder)));
         let ours = ours || package.contains("broker-core/protobuf-build");
@@ -346,7 +343,7 @@ fn what_is_built_comes_from_crates_io_under_a_licence_of_the_list() {
     }
 }
 
-/// What is built here, as cargo tells it: Cargo.lock also names crates that no build needs.
+/// The output of `cargo tree`. Cargo.lock would also list crates that no build needs.
 fn cargo_tree(more: &[&str]) -> String {
     let arguments = [&["tree", "--offline", "--locked"], more].concat();
     let tree = Command::new(env!("CARGO"))
@@ -355,7 +352,7 @@ fn cargo_tree(more: &[&str]) -> String {
         .output()
         .expect("cargo can be started");
     assert!(tree.status.success(), "cargo {arguments:?}: {}", String::from_utf8_lossy(&tree.stderr));
-    String::from_utf8(tree.stdout).expect("names are text")
+    String::from_utf8(tree.stdout).expect("cargo prints UTF-8")
 }
 
 /// The licences in deny.toml.
@@ -366,16 +363,15 @@ fn allowed_licences() -> BTreeSet<String> {
     list.split('"').skip(1).step_by(2).map(str::to_owned).collect()
 }
 
-/// Whether the SPDX expression `licence` leaves a choice within `allowed`. AND binds closer than
-/// OR.
+/// Whether the SPDX expression `licence` can be satisfied with `allowed`. AND binds tighter than OR.
 fn is_allowed(licence: &str, allowed: &BTreeSet<String>) -> bool {
-    // How crates wrote OR before there were expressions.
+    // Older crates write `/` in place of `OR`.
     let spaced = licence.replace('/', " OR ").replace('(', " ( ").replace(')', " ) ");
     let mut words = spaced.split_whitespace().peekable();
     any_allowed(&mut words, allowed) == Some(true) && words.next().is_none()
 }
 
-/// `None` if it is no expression.
+/// Evaluates an SPDX expression. `None` if it is malformed.
 fn any_allowed<'a>(
     words: &mut Peekable<impl Iterator<Item = &'a str>>,
     allowed: &BTreeSet<String>,
@@ -406,7 +402,7 @@ fn is_name(word: &&str) -> bool {
     !["AND", "OR", "(", ")"].contains(word)
 }
 
-/// What `crate::` is followed by, in `code`.
+/// The modules that follow `crate::` in `code`.
 fn imports(code: &str) -> BTreeSet<String> {
     let word = |text: &str| -> String {
         text.trim_start().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect()

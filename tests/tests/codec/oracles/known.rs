@@ -1,26 +1,27 @@
-//! Where the other codecs differ from ours, each with an example, and why ours is right.
+//! The known differences between the oracles and our codec, each with an example and the reason why ours is
+//! right.
 
 use super::Difference;
 use broker_core::codec::{Packet, PacketType, Version};
 use tests::oracle::Oracle::{self, MqttBytes, MqttProto};
 
-/// A difference that is known and decided.
+/// A known difference.
 pub(crate) struct Known {
     pub(crate) oracle: Oracle,
     pub(crate) versions: &'static [Version],
-    /// Bytes that show it in the first of the versions, in the notation of [`tests::wire`].
+    /// An example for the first of the versions, in the notation of [`tests::wire`].
     pub(crate) example: &'static str,
     kind: Kind,
-    /// What the other codec does not look at, or why we take what it does not.
+    /// The check that the oracle omits, or the reason why our codec accepts the packet.
     pub(crate) because: &'static str,
 }
 
 enum Kind {
-    /// It takes what the norm forbids: the culprit and the rule, as our error names them.
+    /// The oracle accepts an invalid packet. The values are the field and the rule in our error.
     Takes(&'static str, &'static str),
-    /// It refuses what the norm allows: the packet, and its error.
+    /// The oracle rejects a valid packet. The values are the packet type and the oracle's error.
     Refuses(PacketType, &'static str),
-    /// It reads, or writes, another packet than was sent, if the packet is such.
+    /// The oracle decodes or encodes a different packet, if the packet satisfies this predicate.
     Differs(fn(&Packet) -> bool),
 }
 
@@ -41,8 +42,8 @@ impl Known {
     }
 }
 
-/// A foreign property is taken where a subscription identifier was counted twice, so only where
-/// there can be one.
+/// The oracle accepts a misplaced property only after miscounting a Subscription Identifier, so only in
+/// packets that can have one.
 fn can_miscount(packet: PacketType, why: &str) -> bool {
     let by_miscounting = [FOREIGN, UNKNOWN].contains(&why);
     !by_miscounting || matches!(packet, PacketType::Publish | PacketType::Subscribe)
@@ -51,7 +52,7 @@ fn can_miscount(packet: PacketType, why: &str) -> bool {
 const V3: &[Version] = &[Version::V3];
 const V5: &[Version] = &[Version::V5];
 const BOTH: &[Version] = &[Version::V3, Version::V5];
-/// Any culprit.
+/// Matches any field.
 const ANY: &str = "*";
 
 const FLAGS: &str = "has other flags than its packet type demands";
@@ -101,21 +102,21 @@ const fn differs(
     Known { oracle, versions, example, kind: Kind::Differs(is_such), because }
 }
 
-/// All that is known.
+/// All known differences.
 pub(crate) const KNOWN: &[Known] = &[
     refuses(
         MqttBytes,
         BOTH,
         (PacketType::Connect, "InvalidProtocolLevel"),
         "10 [ 'MQTT' 84 02 0000 'c' ]",
-        "the highest bit of the level says that it is a bridge",
+        "the highest bit of the protocol level marks a bridge",
     ),
     refuses(
         MqttProto,
         BOTH,
         (PacketType::Connect, "InvalidProtocol"),
         "10 [ 'MQTT' 84 02 0000 'c' ]",
-        "the highest bit of the level says that it is a bridge",
+        "the highest bit of the protocol level marks a bridge",
     ),
     takes(MqttBytes, BOTH, ("fixed header", FLAGS), "c1 00", "[MQTT-2.1.3-1]"),
     takes(MqttBytes, BOTH, ("remaining length", LONG), "c0 8000", "[MQTT-1.5.5-1]"),
@@ -145,7 +146,7 @@ pub(crate) const KNOWN: &[Known] = &[
     takes(MqttBytes, V5, ("topic name", NO_TOPIC), "30 [ '' [ ] ]", "[MQTT-3.3.2-8]"),
     takes(MqttBytes, V5, ("response topic", WILDCARD), "30 [ 'a' [ 08 '#' ] ]", "[MQTT-3.3.2-14]"),
     takes(MqttBytes, V5, ("response topic", "is empty"), "30 [ 'a' [ 08 '' ] ]", "[MQTT-4.7.3-1]"),
-    takes(MqttBytes, BOTH, ("packet identifier", "is 0"), "40 [ 0000 ]", "[MQTT-2.2.1-3], but in PUBLISH"),
+    takes(MqttBytes, BOTH, ("packet identifier", "is 0"), "40 [ 0000 ]", "[MQTT-2.2.1-3], except in PUBLISH"),
     takes(MqttBytes, BOTH, ("topic filter", "is missing"), "82 [ 0001 ]", "[MQTT-3.8.3-2]"),
     takes(MqttBytes, BOTH, ("subscription options", RESERVED), "82 [ 0001 'a' 80 ]", "[MQTT-3.8.3-5]"),
     takes(
@@ -165,14 +166,14 @@ pub(crate) const KNOWN: &[Known] = &[
         V5,
         (ANY, FOREIGN),
         "30 [ 'a' [ 0b01 11 ] =abc ]",
-        "counts a subscription identifier twice, and so does not come to it",
+        "counts a subscription identifier twice, and so never reads the next property",
     ),
     takes(
         MqttBytes,
         V5,
         ("property identifier", UNKNOWN),
         "30 [ 'a' [ 0b01 ff ] =abc ]",
-        "counts a subscription identifier twice, and so does not come to it",
+        "counts a subscription identifier twice, and so never reads the next property",
     ),
     takes(
         MqttBytes,
@@ -197,13 +198,19 @@ pub(crate) const KNOWN: &[Known] = &[
         "e0 01 8c",
         "the table of 2.4 lists 0x8C, that of 3.14.2.1 does not",
     ),
-    refuses(MqttBytes, V5, (PacketType::Auth, "InvalidPacketType"), "f0 [ 18 [ 15 'm' ] ]", "it has no AUTH"),
+    refuses(
+        MqttBytes,
+        V5,
+        (PacketType::Auth, "InvalidPacketType"),
+        "f0 [ 18 [ 15 'm' ] ]",
+        "the oracle does not support AUTH",
+    ),
     differs(
         MqttBytes,
         BOTH,
         login_is_empty,
         "10 [ 'MQTT' 04 82 0000 'c' '' ]",
-        "a user name or password without a byte is left out",
+        "the oracle omits an empty user name or password",
     ),
     differs(
         MqttBytes,
@@ -219,7 +226,7 @@ pub(crate) const KNOWN: &[Known] = &[
         "20 [ 00 00 [ ] ]",
         "leaves the property length out where there are no properties",
     ),
-    takes(MqttProto, BOTH, ("packet", TRAILING), "c0 01 00", "the remaining length is not looked at"),
+    takes(MqttProto, BOTH, ("packet", TRAILING), "c0 01 00", "the remaining length is not checked"),
     takes(MqttProto, BOTH, ("remaining length", LONG), "c0 8000", "[MQTT-1.5.5-1]"),
     takes(MqttProto, V5, ("property length", LONG), "40 [ 0001 00 8000 ]", "[MQTT-1.5.5-1]"),
     takes(
@@ -227,7 +234,7 @@ pub(crate) const KNOWN: &[Known] = &[
         BOTH,
         ("connect flags", NO_WILL),
         "10 [ 'MQTT' 04 22 0000 'c' ]",
-        "[MQTT-3.1.2-13], but the QoS",
+        "[MQTT-3.1.2-13], except for the QoS",
     ),
     takes(MqttProto, V3, ("connect flags", PASSWORD), "10 [ 'MQTT' 04 42 0000 'c' 'p' ]", "[MQTT-3.1.2-22]"),
     takes(
@@ -242,8 +249,14 @@ pub(crate) const KNOWN: &[Known] = &[
     takes(MqttProto, V3, ("topic name", "is empty"), "30 [ '' ]", "[MQTT-4.7.3-1]"),
     takes(MqttProto, V5, ("topic name", NO_TOPIC), "30 [ '' [ ] ]", "[MQTT-3.3.2-8]"),
     takes(MqttProto, V5, ("response topic", "is empty"), "30 [ 'a' [ 08 '' ] ]", "[MQTT-4.7.3-1]"),
-    takes(MqttProto, BOTH, ("reason code", "is missing"), "90 [ 0001 ]", "one is due for each filter"),
-    takes(MqttProto, BOTH, (ANY, NULL), "10 [ 'MQTT' 04 02 0000 000100 ]", "[MQTT-1.5.4-2], but in topics"),
+    takes(MqttProto, BOTH, ("reason code", "is missing"), "90 [ 0001 ]", "each filter needs a reason code"),
+    takes(
+        MqttProto,
+        BOTH,
+        (ANY, NULL),
+        "10 [ 'MQTT' 04 02 0000 000100 ]",
+        "[MQTT-1.5.4-2], except in topics",
+    ),
     takes(MqttProto, V5, ("topic alias", "is 0"), "30 [ 'a' [ 230000 ] ]", "[MQTT-3.3.2-8]"),
     takes(MqttProto, V5, ("subscription identifier", "is 0"), "30 [ 'a' [ 0b00 ] ]", "[MQTT-3.3.2.3.8]"),
     takes(
@@ -268,14 +281,14 @@ pub(crate) const KNOWN: &[Known] = &[
         BOTH,
         (PacketType::Subscribe, "InvalidTopicFilter"),
         "82 [ 0001 'a#' 00 ]",
-        "answered filter by filter with 0x8F",
+        "an invalid filter is refused in SUBACK with 0x8F",
     ),
     refuses(
         MqttProto,
         BOTH,
         (PacketType::Unsubscribe, "InvalidTopicFilter"),
         "a2 [ 0001 'a#' ]",
-        "answered filter by filter with 0x8F",
+        "an invalid filter is refused in SUBACK with 0x8F",
     ),
     refuses(
         MqttProto,
@@ -296,14 +309,14 @@ pub(crate) const KNOWN: &[Known] = &[
         V5,
         (PacketType::Publish, "InvalidPayloadFormat"),
         "30 [ 'a' [ 0101 ] ff ]",
-        "a receiver may look, and need not [MQTT-3.3.2.3.2]",
+        "validating the payload is optional [MQTT-3.3.2.3.2]",
     ),
     refuses(
         MqttProto,
         V5,
         (PacketType::Connect, "InvalidPayloadFormat"),
         "10 [ 'MQTT' 05 06 0000 [ ] 'c' [ 0101 ] 'w' 0001ff ]",
-        "a receiver may look, and need not [MQTT-3.1.3.2.3]",
+        "validating the payload is optional [MQTT-3.1.3.2.3]",
     ),
     differs(MqttProto, V3, refuses_filters, "90 [ 0001 80 ]", "writes a refused filter as 0x03"),
 ];

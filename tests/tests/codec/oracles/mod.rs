@@ -1,5 +1,5 @@
-//! Our codec beside two others, on valid packets and on mutants of them: every difference must be
-//! one that is known, with the reason why ours is right, and every known one must still be there.
+//! Differential test of our codec against two others, on valid packets and their mutants. Every difference
+//! must be a known one, and every known difference must still occur.
 
 mod known;
 
@@ -13,7 +13,7 @@ use tests::wire;
 
 /// How many valid packets are compared for each codec and version.
 const VALID: usize = 1_500;
-/// How many mutants.
+/// The number of mutants for each codec and version.
 const MUTANTS: usize = 50_000;
 
 #[test]
@@ -39,11 +39,11 @@ fn mqtt_proto_in_5_0() {
 /// A difference between the two codecs.
 #[derive(Debug)]
 enum Difference {
-    /// We refuse what it takes.
+    /// Our codec rejects a packet that the oracle accepts.
     Lenient(PacketType, DecodeError),
-    /// We take what it refuses, with the name of its error.
+    /// Our codec accepts a packet that the oracle rejects with this error.
     Strict(PacketType, String),
-    /// It understands, or writes, another packet.
+    /// The oracle decodes or encodes a different packet.
     Other(Box<Packet>),
 }
 
@@ -67,11 +67,11 @@ fn compare(oracle: Oracle, version: Version) {
     }
     assert!(
         unknown.is_empty(),
-        "{oracle:?} in {version:?} has {} new: {:#?}",
+        "{oracle:?} in {version:?} has {} unknown differences: {:#?}",
         unknown.len(),
         shortest(unknown)
     );
-    assert!(agreed > MUTANTS / 2, "the mutants go too far: agreement on {agreed} only");
+    assert!(agreed > MUTANTS / 2, "too few mutants are valid: the codecs agree on only {agreed}");
 }
 
 fn is_known(oracle: Oracle, version: Version, difference: &Difference) -> bool {
@@ -100,8 +100,8 @@ fn is_shown(known: &Known) -> bool {
 
 /// The difference on `bytes`, if there is one.
 fn differ(oracle: Oracle, version: Version, bytes: &Bytes) -> Option<Difference> {
-    // How a stream is cut into frames is not compared: with a length that promises more than there
-    // is, mqtt-proto would allocate it. What is left of the fixed header's rules is.
+    // Framing is not compared, because mqtt-proto would allocate an oversized Remaining Length. The other
+    // rules of the fixed header are compared.
     if !whole_frame(bytes) || !comparable(oracle, version, bytes) {
         return None;
     }
@@ -118,7 +118,7 @@ fn differ(oracle: Oracle, version: Version, bytes: &Bytes) -> Option<Difference>
     }
 }
 
-/// Whether the remaining length is what follows it.
+/// Whether the Remaining Length matches the bytes that follow it.
 fn whole_frame(bytes: &[u8]) -> bool {
     let length = &bytes[1..bytes.len().min(5)];
     let Some(last) = length.iter().position(|byte| byte & 0x80 == 0) else { return false };
@@ -126,13 +126,13 @@ fn whole_frame(bytes: &[u8]) -> bool {
     2 + last + body == bytes.len()
 }
 
-/// Whether the other codec can be asked at all.
+/// Whether the oracle can be used for this packet.
 fn comparable(oracle: Oracle, version: Version, bytes: &Bytes) -> bool {
     let packet = bytes[0] >> 4;
-    // We read a CONNECT in the version it names, mqttbytes in that of the module.
+    // Our codec decodes a CONNECT in the version that it names. mqttbytes uses the version of its module.
     let other_version =
         Frame::whole(bytes).is_ok_and(|frame| answer_version(&frame).is_some_and(|named| named != version));
-    // It prints every UNSUBSCRIBE of 5.0 to standard error.
+    // The oracle prints every MQTT 5.0 UNSUBSCRIBE to standard error.
     let noisy = oracle == Oracle::MqttBytes && version == Version::V5 && packet == 10;
     !other_version && !noisy
 }
