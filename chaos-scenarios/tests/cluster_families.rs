@@ -1,5 +1,5 @@
-//! Runs the families of several nodes on a stand-in for a cluster: one broker, and nodes that relay
-//! to it. Whatever happens, no checker may find fault with the stand-in.
+//! Runs the families of several nodes on a stand-in for a cluster: one broker, and nodes that relay to it. No
+//! checker may report a violation for the stand-in.
 
 mod relay;
 
@@ -67,7 +67,7 @@ fn run_on(cluster: &Relayed, family: &ScenarioFamily, seed: u64) -> Trial {
     trial
 }
 
-/// What was wrong with a run, if anything was.
+/// The failure of a run, if it has one.
 fn failure(trial: &Trial) -> Option<String> {
     let crash = trial.crash.as_ref().map(|words| format!("crash: {words}"));
     let broken = trial.broken.first().map(|broken| format!("{}: {}", broken.name, broken.because));
@@ -95,10 +95,7 @@ fn cluster_families_hold_and_reach_every_situation_that_needs_no_second_leader()
         return;
     }
     let missing: Vec<&str> = situations::names_of_cluster().filter(|name| !reached.contains(name)).collect();
-    assert_eq!(
-        missing, NEVER,
-        "the stand-in has one leader for ever, no leases, no replicas and no members that know each other"
-    );
+    assert_eq!(missing, NEVER, "the stand-in has no elections, leases, replicas or membership");
 }
 
 #[test]
@@ -124,10 +121,7 @@ fn premature_acknowledgement_by_a_gateway_is_detected() {
         cluster::all().iter().find(|family| family.name == "split-views").expect("the family exists");
     let cluster = Relayed { acknowledges: true };
     let loses = |seed| run_on(&cluster, family, seed).broken.iter().any(|broken| broken.name == "AckOwned");
-    assert!(
-        (0..200).any(loses),
-        "two hundred partitions, and what was acknowledged and not kept was never missed"
-    );
+    assert!((0..200).any(loses), "no checker detected a premature acknowledgement in 200 partitions");
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn a_campaign_does_not_depend_on_the_number_of_threads() {
 }
 
 #[test]
-fn the_command_says_what_scripts_rely_on() {
+fn the_last_line_has_its_released_form() {
     let chaos = |arguments: &[&str]| {
         let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments).output();
         let output = output.expect("the chaos command can be started");

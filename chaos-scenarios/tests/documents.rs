@@ -10,6 +10,7 @@ use chaos_scenarios::check::architectures;
 use chaos_scenarios::check::checkers;
 
 use chaos_scenarios::explain::diagram;
+use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::generate::families;
 
 use sim::scenario::FaultKind;
@@ -37,12 +38,12 @@ fn hold(page: &str, mark: &str, generated: &str) {
     }
 }
 
-/// What `chaos` prints when it runs in the root of the repository.
+/// The output of `chaos`, run in the root of the repository.
 fn chaos(arguments: &str) -> String {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut command = Command::new(env!("CARGO_BIN_EXE_chaos"));
-    let output = command.args(arguments.split(' ')).current_dir(root).output().expect("it can be run");
-    let text = String::from_utf8(output.stdout).expect("it prints text");
+    let output = command.args(arguments.split(' ')).current_dir(root).output().expect("chaos starts");
+    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     // Leave out the commit, which differs each time.
     let lines = text.lines().map(|line| line.split("   (at ").next().unwrap_or_default());
     lines.map(|line| format!("{line}\n")).collect()
@@ -60,13 +61,13 @@ fn the_page_about_chaos_shows_what_its_commands_print() {
             let _ = writeln!(text, "{line}");
         });
     };
-    show("run --scenario queued-at-crash --mistake early-acknowledgement --from 5 --until-failure", 1);
-    show("shrink queued-at-crash 5 --mistake early-acknowledgement", usize::MAX);
+    show("run --scenario queued-at-crash --seeded-bug early-acknowledgement --from 5 --until-failure", 1);
+    show("shrink queued-at-crash 5 --seeded-bug early-acknowledgement", usize::MAX);
     show("why target/findings/queued-at-crash-5/run.json", usize::MAX);
-    show("replay target/findings/queued-at-crash-5/run.json --mistake none", usize::MAX);
+    show("replay target/findings/queued-at-crash-5/run.json --seeded-bug none", usize::MAX);
     text.push_str("```\n");
     assert!(text.contains("first: queued-at-crash 5:"), "the page shrinks another seed than it finds");
-    assert!(text.contains("it is decided between"), "the page shows no moment that decides");
+    assert!(text.contains("the failure is decided between"), "the page shows no decisive moment");
     hold("guide/chaos.md", "a seeded bug", &text);
 }
 
@@ -94,17 +95,19 @@ fn the_page_of_the_simulation_lists_every_fault() {
     assert_eq!(
         known.keys().copied().collect::<Vec<_>>(),
         FaultKind::ALL_NAMES,
-        "each has a story, and a name in the list"
+        "each fault kind occurs in a scenario, and is listed in `ALL_NAMES`"
     );
     let mut table = String::from("| fault | while it lasts |\n|---|---|\n");
     for (name, about) in known {
-        let _ = writeln!(table, "| {name} | {about} |");
+        let printed = label(name);
+        let key = if printed == name { String::new() } else { format!(" (in JSON: `{name}`)") };
+        let _ = writeln!(table, "| {printed}{key} | {about} |");
     }
     hold("internals/simulation.md", "faults", &table);
 }
 
 #[test]
-fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
+fn the_page_of_the_simulation_lists_every_cluster_scenario() {
     let mut table = String::from("| scenario family | failure | origin |\n|---|---|---|\n");
     for story in families::cluster::all().iter().filter(|story| !story.name.starts_with("cluster/")) {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
@@ -113,7 +116,7 @@ fn the_page_of_the_simulation_lists_every_story_of_several_nodes() {
 }
 
 #[test]
-fn the_page_of_the_simulation_lists_every_story() {
+fn the_page_of_the_simulation_lists_every_single_node_scenario() {
     let mut table = String::from("| scenario family | failure | origin |\n|---|---|---|\n");
     for story in families::ALL {
         let _ = writeln!(table, "| `{}` | {} | {} |", story.name, story.about, story.source);
@@ -128,7 +131,7 @@ fn the_page_of_publishing_shows_an_exchange_as_it_is() {
 
 #[test]
 fn the_page_of_architectures_says_what_each_cannot_do() {
-    let mut table = String::from("| what | in | can break |\n|---|---|---|\n");
+    let mut table = String::from("| limitation | architectures | exempt invariants |\n|---|---|---|\n");
     let mut told = Vec::new();
     for shortcoming in architectures::ALL.iter().flat_map(|architecture| architecture.shortcomings) {
         if told.contains(&shortcoming) {

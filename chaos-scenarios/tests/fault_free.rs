@@ -11,7 +11,9 @@ fn assert_holds(kind: &str, seeds: Range<u64>) {
     for architecture in architectures::ALL {
         let check = Check::find(&format!("{kind}/{}", architecture.name)).expect("the check exists");
         for seed in seeds.clone() {
-            let report = check.run(seed, false, |_| unreachable!("no process is profiled")).expect("it runs");
+            let report = check
+                .run(seed, false, |_| unreachable!("no process is profiled"))
+                .expect("the process is running");
             assert_eq!(report.violation, None, "chaos replay {check} {seed}\n{}", report.lines.join("\n"));
         }
     }
@@ -30,8 +32,12 @@ fn io_and_turns_grow_linearly_in_every_architecture() {
 #[test]
 fn a_seed_selects_the_same_script_every_time() {
     let check = Check::find("reference/ownership").expect("the check exists");
-    let lines =
-        |seed| check.run(seed, true, |_| unreachable!("no process is profiled")).expect("it runs").lines;
+    let lines = |seed| {
+        check
+            .run(seed, true, |_| unreachable!("no process is profiled"))
+            .expect("the process is running")
+            .lines
+    };
     assert_eq!(lines(7), lines(7));
     assert_ne!(lines(7), lines(8));
 }
@@ -40,7 +46,9 @@ fn a_seed_selects_the_same_script_every_time() {
 fn cluster_delivers_whatever_a_single_node_delivers() {
     let check = Check::find("differential/ownership").expect("the check exists");
     for seed in 0..short_or_full(2, 24) {
-        let report = check.run(seed, false, |_| unreachable!("no process is profiled")).expect("it runs");
+        let report = check
+            .run(seed, false, |_| unreachable!("no process is profiled"))
+            .expect("the process is running");
         assert_eq!(report.violation, None, "chaos replay {check} {seed}");
     }
 }
@@ -48,8 +56,8 @@ fn cluster_delivers_whatever_a_single_node_delivers() {
 #[test]
 fn comparison_finds_the_queue_limit_that_clean_sessions_share_at_level_3() {
     let level_3 = |setup, recovered, now| Production.open_as(FeatureLevel::new(3), setup, recovered, now);
-    let architecture = architectures::find("single-log").expect("it exists").kind;
-    let lines = compare_with_single_node(architecture, 0, &level_3).expect("it runs").lines;
+    let architecture = architectures::find("single-log").expect("the check exists").kind;
+    let lines = compare_with_single_node(architecture, 0, &level_3).expect("the process is running").lines;
     for receiver in ["'device", "'dashboard"] {
         assert!(lines.iter().any(|line| line.starts_with(receiver) && line.contains("lacks")), "{lines:#?}");
     }

@@ -10,7 +10,7 @@ const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 /// Options that select a cheap scenario.
 pub(crate) const PASSING: &str = "--scenario pubcomp-without-delivery";
 /// Options whose first seed violates an invariant.
-pub(crate) const FAILING: &str = "--scenario queued-at-crash --mistake early-acknowledgement --from 5";
+pub(crate) const FAILING: &str = "--scenario queued-at-crash --seeded-bug early-acknowledgement --from 5";
 
 /// A temporary directory in which shell commands run. Its `bin` directory, with `chaos`, is on the `PATH`.
 pub(crate) struct Sandbox(TempDir);
@@ -130,7 +130,7 @@ fn parts_with_different_parameters_are_refused() {
         (format!("{PASSING} --seeds 6 --from 1"), "--from: not set and 1"),
         (format!("{PASSING} --seeds 6 --engine turmoil"), "--engine: not set and turmoil"),
         (format!("{PASSING} --seeds 6 --until-failure"), "--until-failure: not set and set"),
-        (format!("{FAILING} --seeds 6"), "--mistake: not set and early-acknowledgement"),
+        (format!("{FAILING} --seeds 6"), "--seeded-bug: not set and early-acknowledgement"),
         (
             "--scenario lost-pubrel --seeds 6".to_owned(),
             "--scenario: pubcomp-without-delivery and lost-pubrel",
@@ -163,7 +163,7 @@ fn a_violation_in_one_part_decides_the_merged_result() {
     sandbox.expect(&format!("chaos run {FAILING} --seeds 1 --shard 1/2 --json a"), 1, &[]);
     sandbox.expect(&format!("chaos run {FAILING} --seeds 1 --shard 2/2 --json b"), 0, &[]);
     sandbox.expect("chaos merge a", 2, &["of which 1 failed"]);
-    let replay = "chaos replay queued-at-crash 5 --mistake early-acknowledgement";
+    let replay = "chaos replay queued-at-crash 5 --seeded-bug early-acknowledgement";
     sandbox.expect(
         "chaos merge a b",
         1,
@@ -236,7 +236,11 @@ fn checkpoints_are_reused_only_for_the_same_runs() {
     sandbox.expect(&run("--seeds 4"), 0, &[]);
     sandbox.expect(&run("--seeds 6"), 0, &["resumed 4 of 6 runs"]);
     sandbox.expect(&run("--seeds 6 --shard 1/2"), 2, &[first, "--shard: not set and 1/2"]);
-    sandbox.expect(&run("--seeds 6 --mistake early-acknowledgement"), 2, &["--mistake: not set and early"]);
+    sandbox.expect(
+        &run("--seeds 6 --seeded-bug early-acknowledgement"),
+        2,
+        &["--seeded-bug: not set and early"],
+    );
 
     sandbox.remove_manifest(first);
     let caveat = "not verified: build and seeds of 2 runs";

@@ -17,7 +17,8 @@ fn package() -> &'static Path {
 
 fn files() -> Vec<PathBuf> {
     let entries = fs::read_dir(package().join("regressions")).expect("the directory exists");
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("it is readable").path()).collect();
+    let mut files: Vec<PathBuf> =
+        entries.map(|entry| entry.expect("the directory is readable").path()).collect();
     files.sort();
     assert!(!files.is_empty());
     files

@@ -1,5 +1,7 @@
 //! The `chaos` commands with a scenario file.
 
+use chaos_scenarios::generate::scenario_file::ScenarioFile;
+use chaos_scenarios::generate::seeded_bugs::SeededBug;
 use std::path::Path;
 use std::process::Command;
 
@@ -31,12 +33,12 @@ fn a_failure_of_a_file_replays_and_shrinks_to_a_file_with_the_same_trace() {
         (0, "0 violations, 0 liveness failures, 0 crashes")
     );
 
-    let (status, text) = run("chaos run 'my queue.toml' --seeds 20 --mistake early-acknowledgement");
+    let (status, text) = run("chaos run 'my queue.toml' --seeds 20 --seeded-bug early-acknowledgement");
     assert_eq!(status, 1, "{text}");
     let (arguments, _cause) = line_after(&text, "chaos replay ").split_once(": ").unwrap();
     assert_eq!(run(&format!("chaos replay {arguments}")).0, 1);
     let (status, text) = run(&format!("chaos why {arguments} --points 2 --runs 2"));
-    assert!(status == 0 && text.starts_with("it fails, because "), "{text}");
+    assert!(status == 0 && text.starts_with("the run fails because "), "{text}");
 
     let (status, text) = run(&format!("chaos shrink {arguments}"));
     assert_eq!(status, 1, "{text}");
@@ -48,7 +50,30 @@ fn a_failure_of_a_file_replays_and_shrinks_to_a_file_with_the_same_trace() {
     assert_eq!(line_after(&from_toml.1, "trace "), line_after(&from_json.1, "trace "));
     for file in [toml, &json] {
         assert_eq!(run(&format!("chaos run {file} --seeds 50")).0, 1, "{file} keeps its seeded bug");
-        assert_eq!(run(&format!("chaos run {file} --seeds 5 --mistake none")).0, 0, "{file}");
+        assert_eq!(run(&format!("chaos run {file} --seeds 5 --seeded-bug none")).0, 0, "{file}");
+    }
+}
+
+#[test]
+fn a_passing_file_has_a_short_summary_in_milliseconds_and_tables_on_request() {
+    let folder = tempfile::tempdir().unwrap();
+    let scenario = "duration = \"1s\"\nnetwork.client_latency = \"20ms\"\n\
+                    [[client]]\nname = \"c\"\npublish = \"a\"\nqos = 1\nevery = \"200ms\"\n";
+    std::fs::write(folder.path().join("a.toml"), scenario).unwrap();
+    let (status, text) = shell(folder.path(), "chaos run a.toml --seeds 2");
+    assert!(status == 0 && text.lines().count() <= 10 && !text.contains("never reached"), "{text}");
+    let (median, _) = line_after(&text, "time to PUBACK or PUBREC: p50 ").split_once(" ms").unwrap();
+    assert!((40.0..60.0).contains(&median.parse::<f64>().unwrap()), "one round trip takes 40 ms:\n{text}");
+    let (status, text) = shell(folder.path(), "chaos run a.toml --seeds 2 --verbose");
+    assert!(status == 0 && text.contains("never reached"), "{text}");
+}
+
+#[test]
+fn the_seeded_bug_of_a_file_has_its_current_and_its_released_key() {
+    for key in ["seeded_bug", "mistake"] {
+        let text = format!("{key} = \"early-acknowledgement\"\n{EXAMPLE}");
+        let file = ScenarioFile::parse("a.toml".as_ref(), &text).unwrap();
+        assert_eq!(file.mistake(), SeededBug::EarlyAcknowledgement, "{key}");
     }
 }
 

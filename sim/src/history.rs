@@ -15,6 +15,8 @@ mod packet;
 mod state_violation;
 
 pub use backup::{BackupEvent, RestoreRun};
+#[doc(hidden)]
+pub use display::group_name;
 pub use index::{Connection, Index, Session};
 pub use packet::{
     Ack, ConnAck, Connect, Disconnect, Granted, Packet, Publish, Qos, Subscribe, Subscription, Tag,

@@ -42,7 +42,7 @@ pub trait Opener {
         now: Instant,
     ) -> Result<Box<dyn Broker>, String> {
         let _ = (federation, setup, recovered, now);
-        Err("it knows no federation".to_owned())
+        Err("this core does not support federation".to_owned())
     }
 
     /// Like [`Opener::open_as`], with the shard key for a new cluster.

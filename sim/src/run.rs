@@ -230,9 +230,10 @@ fn simulate(
     let _installed = extras.measured.is_none().then(|| install(system.hooks.clone()));
     let mut crash = match world.run(&mut system) {
         Ending::Panic(_, message) => Some(message),
-        Ending::Livelock => {
-            Some("time does not pass: the broker and its driver keep each other busy".to_owned())
-        }
+        Ending::Livelock => Some(
+            "livelock: the broker and its driver keep waking each other, and simulated time does not advance"
+                .to_owned(),
+        ),
         _ => None,
     };
     system.finish(&mut world.context);

@@ -246,13 +246,13 @@ impl Scenario {
     pub fn check(&self) -> Result<(), String> {
         let nodes: Vec<NodeId> = self.topology.nodes.iter().map(|node| node.node).collect();
         if nodes.is_empty() {
-            return Err("it has no node".to_owned());
+            return Err("the scenario has no node".to_owned());
         }
         let is_client = |client: ClientNo| client.index() < self.clients.len();
         for (index, client) in self.clients.iter().enumerate() {
             if client.nodes.is_empty() || !client.nodes.iter().all(|node| nodes.contains(node)) {
                 return Err(format!(
-                    "client {index} is to connect to {:?}, and the nodes are {nodes:?}",
+                    "client {index} connects to {:?}, but the nodes are {nodes:?}",
                     client.nodes
                 ));
             }
@@ -260,13 +260,13 @@ impl Scenario {
         for step in &self.steps {
             let requested = if let Action::Connect { node, .. } = &step.action { *node } else { None };
             if !is_client(step.client) || requested.is_some_and(|node| !nodes.contains(&node)) {
-                return Err(format!("step {} is about a client or a node that is not there", step.id.0));
+                return Err(format!("step {} names a client or a node that does not exist", step.id.0));
             }
         }
         for fault in &self.faults {
             let has_client = fault.kind.client().is_none_or(is_client);
             if !has_client || fault.kind.clone().among(&nodes).as_ref() != Some(&fault.kind) {
-                return Err(format!("fault {} is about a client or a node that is not there", fault.id));
+                return Err(format!("fault {} names a client or a node that does not exist", fault.id));
             }
         }
         Ok(())

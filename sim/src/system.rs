@@ -402,8 +402,9 @@ impl<'a> BrokerSystem<'a> {
                 }
             }
             Output::Members { version, members } => {
-                // A node that has left its cluster is switched off. An older directory is no sign of
-                // that: a power loss can undo the directory in which a new node first appeared.
+                // A node that has left its cluster is shut down. Only a newer directory without the node
+                // proves that it has left: after a power loss, a new node may report an older directory from
+                // before its join.
                 if members.contains_key(&self.id(node)) {
                     self.member_in[node.0] = self.member_in[node.0].max(Some(version));
                 } else if self.member_in[node.0].take_if(|listed| *listed < version).is_some() {

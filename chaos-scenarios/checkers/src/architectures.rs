@@ -102,45 +102,46 @@ const IN_FLIGHT_MAX: Duration = Duration::from_secs(1);
 
 /// Each node picks a member on its own.
 const SHARED: Shortcoming = Shortcoming {
-    what: "each node gives a message to one of its own members of a shared subscription",
+    what: "each node delivers a message to one of its own members of a shared subscription",
     breaks: &[34],
     when: Occasion::Always,
 };
 
 /// Retained messages have no order across nodes.
 const RETAINED: Shortcoming = Shortcoming {
-    what: "nodes disagree on a retained message that was replaced at two of them, or while one was away",
+    what: "nodes disagree on a retained message that was replaced at two of them, or while one was \
+           unreachable",
     breaks: &[27],
     when: Occasion::Always,
 };
 
 /// MQTT allows this.
 const TWICE: Shortcoming = Shortcoming {
-    what: "a message in transit on a link that breaks comes late or expired, and QoS 1 may come twice",
+    what: "a message in transit on a link that breaks arrives late or expired, and QoS 1 may be duplicated",
     breaks: &[15, 28, 29, MESSAGE_EXPIRY],
     when: Occasion::Always,
 };
 
 const LOST: Shortcoming = Shortcoming {
-    what: "an acknowledged message is lost, or comes expired, for the clients of a node that cannot be reached",
+    what: "an acknowledged message is lost, or arrives expired, for the clients of an unreachable node",
     breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29, MESSAGE_EXPIRY],
     when: Occasion::Unrest,
 };
 
 const REROUTED: Shortcoming = Shortcoming {
-    what: "a message comes twice, and late, when the tree changes while it is under way",
+    what: "a message is duplicated and late if the tree changes while it is in transit",
     breaks: &[3, 15, 28, 29, 35],
     when: Occasion::Unrest,
 };
 
 const LATE: Shortcoming = Shortcoming {
-    what: "a subscription counts at other nodes when they have heard of it, which is after SUBACK",
+    what: "a subscription takes effect at other nodes only after SUBACK, once it has propagated",
     breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29],
     when: Occasion::Untold,
 };
 
 const STRANDED: Shortcoming = Shortcoming {
-    what: "what waits for a node that cannot be reached is lost for a client that moves away from there meanwhile",
+    what: "messages queued for an unreachable node are lost for a client that leaves that node meanwhile",
     breaks: &[1, 2, 4, 5, 21, 22, 24, 25, 28, 29],
     when: Occasion::Unrest,
 };
@@ -152,7 +153,8 @@ const TWO_SESSIONS: Shortcoming = Shortcoming {
 };
 
 const HALVES: Shortcoming = Shortcoming {
-    what: "a session stays at both nodes when a link breaks while it moves, and its client gets what is in both",
+    what: "a session stays at both nodes if a link breaks during its migration, and its client receives both \
+           queues",
     breaks: &[3, 6, 7, 8, 13, 15, 18, 26, 32, 35, 38],
     when: Occasion::Apart,
 };

@@ -1,5 +1,5 @@
-//! What runs covered: which packets passed, with which reason codes, and what was under way when a
-//! fault began.
+//! The coverage of runs: packet types with their reason codes, and the protocol phase at the start of each
+//! fault.
 
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
@@ -9,10 +9,10 @@ use sim::history::{ClientNo, History, Packet, Qos, What};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a node that came up, or a shard's new leader, counts as new.
+/// The time for which a restarted node, or a shard's new leader, counts as new.
 const RECENT: Duration = Duration::from_millis(500);
 
-/// What can be under way when a fault begins.
+/// The protocol phases in which a fault can begin. The names are keys in result files.
 pub const PHASES: [&str; 10] = [
     "nothing of these",
     "CONNECT not answered",
@@ -59,18 +59,18 @@ const PACKETS: [&str; 26] = [
 /// The start of the keys in [`Coverage::faults`] that hold latency histograms.
 pub(crate) const HISTOGRAM_PREFIX: &str = "latency: ";
 
-/// What one run covered, or many runs together.
+/// The coverage of one run, or of many runs together.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
-    /// How often each kind of packet passed. Refusals and errors are listed with their reason code.
+    /// The count of each packet type. Refusals and errors are listed with their reason code.
     pub packets: BTreeMap<String, u64>,
-    /// For each fault and each thing that was under way when the fault began: how often that
-    /// happened. A key that starts with `latency: ` holds a histogram instead.
+    /// For each fault kind, its count by the protocol phase at its start. A key that starts with `latency: `
+    /// holds a histogram instead.
     pub faults: BTreeMap<String, BTreeMap<String, u64>>,
 }
 
 impl Coverage {
-    /// What the run with this history covered.
+    /// The coverage of the run with this history.
     pub fn of(scenario: &Scenario, history: &History) -> Self {
         let mut watch = UnderWay::default();
         let mut packets: BTreeMap<(&'static str, u8), u64> = BTreeMap::new();
@@ -97,7 +97,7 @@ impl Coverage {
         coverage
     }
 
-    /// Adds what `other` covered. Returns whether any of that was new.
+    /// Adds the coverage of `other`. Returns whether any of it was new.
     pub fn join(&mut self, other: &Coverage) -> bool {
         let before = self.breadth();
         for (name, count) in &other.packets {
@@ -112,13 +112,13 @@ impl Coverage {
         self.breadth() > before
     }
 
-    /// How many different things were covered.
+    /// The number of distinct covered items.
     fn breadth(&self) -> usize {
         let faults = self.faults.iter().filter(|(name, _)| !name.starts_with(HISTOGRAM_PREFIX));
         self.packets.len() + faults.map(|(_, phases)| phases.len()).sum::<usize>()
     }
 
-    /// The packets that never passed.
+    /// The packet types that never occurred.
     pub fn packets_missing(&self) -> impl Iterator<Item = &'static str> + '_ {
         let has = |name: &str| self.packets.keys().any(|known| known.starts_with(name));
         PACKETS.into_iter().filter(move |name| !has(name))
@@ -156,7 +156,7 @@ fn named(packet: &Packet, sent: bool) -> (&'static str, u8) {
     }
 }
 
-/// What is under way.
+/// The operations in progress.
 #[derive(Default)]
 struct UnderWay {
     connecting: BTreeSet<ConnId>,

@@ -40,6 +40,10 @@ const ACKNOWLEDGEMENT: Metric = Metric { name: "healthy acknowledgement", unit: 
 const CONNACK: Metric = Metric { name: "healthy CONNACK", unit: "%", bounds: [250, 800] };
 const METRICS: [Metric; 5] = [AFTER_EXIT, AFTER_SILENCE, TRANSFER, ACKNOWLEDGEMENT, CONNACK];
 
+/// The response times that clients saw, faults included. They are only reported, so they have no bounds.
+const CONNACK_TIME: Metric = Metric { name: "time to CONNACK", unit: "µs", bounds: [u64::MAX; 2] };
+const ACK_TIME: Metric = Metric { name: "time to PUBACK or PUBREC", unit: "µs", bounds: [u64::MAX; 2] };
+
 impl Metric {
     fn key(&self) -> String {
         format!("{HISTOGRAM_PREFIX}{}", self.name)
@@ -67,23 +71,24 @@ pub struct Distribution {
 impl Distribution {
     /// The distributions that have samples.
     pub fn all(coverage: &Coverage) -> Vec<Self> {
-        let distribution = |metric: Metric| {
-            let buckets = coverage.faults.get(&metric.key())?.iter();
-            let mut buckets: Vec<(u64, u64)> =
-                buckets.filter_map(|(value, count)| Some((value.parse().ok()?, *count))).collect();
-            buckets.sort_unstable();
-            let samples: u64 = buckets.iter().map(|(_, count)| count).sum();
-            let percentiles = PERCENTS.map(|percent| {
-                let mut missing = (samples * percent).div_ceil(100);
-                let reached = buckets.iter().find(|(_, count)| {
-                    missing = missing.saturating_sub(*count);
-                    missing == 0
-                });
-                reached.map_or(0, |(value, _)| *value)
+        METRICS.into_iter().filter_map(|metric| Self::of(metric, coverage)).collect()
+    }
+
+    fn of(metric: Metric, coverage: &Coverage) -> Option<Self> {
+        let buckets = coverage.faults.get(&metric.key())?.iter();
+        let mut buckets: Vec<(u64, u64)> =
+            buckets.filter_map(|(value, count)| Some((value.parse().ok()?, *count))).collect();
+        buckets.sort_unstable();
+        let samples: u64 = buckets.iter().map(|(_, count)| count).sum();
+        let percentiles = PERCENTS.map(|percent| {
+            let mut missing = (samples * percent).div_ceil(100);
+            let reached = buckets.iter().find(|(_, count)| {
+                missing = missing.saturating_sub(*count);
+                missing == 0
             });
-            Some(Distribution { metric, samples, percentiles })
-        };
-        METRICS.into_iter().filter_map(distribution).collect()
+            reached.map_or(0, |(value, _)| *value)
+        });
+        Some(Distribution { metric, samples, percentiles })
     }
 
     /// Describes the first percentile that has enough samples and exceeds its bound.
@@ -147,6 +152,31 @@ pub fn sample(model: &Model<'_>, coverage: &mut Coverage) {
             metric.add(coverage, percent(until.saturating_since(*from), unit));
         }
     }
+}
+
+/// Adds the response time of each CONNECT and PUBLISH of a run.
+#[doc(hidden)]
+pub fn sample_times(model: &Model<'_>, coverage: &mut Coverage) {
+    for request in model.conns.values().flat_map(|conn| requests::of(model, conn)) {
+        let (metric, answered) = match (request.kind, request.answered) {
+            (RequestKind::Connect, Some(answered)) => (CONNACK_TIME, answered),
+            (RequestKind::Publish(_), Some(answered)) => (ACK_TIME, answered),
+            _ => continue,
+        };
+        metric.add(coverage, model.at(answered).saturating_since(model.at(request.sent)).as_micros());
+    }
+}
+
+/// One line for each response time and failover time that has samples, in milliseconds.
+#[doc(hidden)]
+pub fn times(coverage: &Coverage) -> Vec<String> {
+    let line = |(metric, units_per_ms): (Metric, f64)| {
+        let Distribution { samples, percentiles, .. } = Distribution::of(metric, coverage)?;
+        let [p50, p99] = percentiles.map(|value| value as f64 / units_per_ms);
+        Some(format!("{}: p50 {p50} ms, p99 {p99} ms (n = {samples})", metric.name))
+    };
+    let metrics = [(CONNACK_TIME, 1e3), (ACK_TIME, 1e3), (AFTER_EXIT, 1.0), (AFTER_SILENCE, 1.0)];
+    metrics.into_iter().filter_map(line).collect()
 }
 
 fn percent(time: Duration, unit: Duration) -> u128 {

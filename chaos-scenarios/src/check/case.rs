@@ -58,8 +58,7 @@ impl Case {
             FAMILY_FROM_FILE => {
                 ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
             }
-            name => families::find(name)
-                .ok_or_else(|| failed(format!("this program has no scenario '{name}'")))?,
+            name => families::find(name).ok_or_else(|| failed(format!("unknown scenario '{name}'")))?,
         };
         Ok(Case { story, scenario: written.scenario, mistake: written.mistake })
     }

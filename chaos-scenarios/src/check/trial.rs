@@ -1,4 +1,4 @@
-//! One run, with its judgement.
+//! Runs one scenario, and checks its invariants.
 
 #[doc(hidden)]
 pub use crate::compat::names::trial::*;
@@ -36,22 +36,22 @@ pub struct Trial {
     pub faults: BTreeMap<&'static str, u64>,
     /// The invariants that were violated, in the order of their numbers.
     pub broken: Vec<ViolatedInvariant>,
-    /// The message of the program under test, if it panicked or did not come to an end.
+    /// The panic message of the broker, or the report of a livelock.
     pub crash: Option<String>,
     /// The situations that were reached, and how often.
     pub situations: BTreeMap<&'static str, u32>,
-    /// What the run covered.
+    /// The packets and fault phases that the run covered.
     pub coverage: Coverage,
 }
 
 /// An invariant that was violated.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ViolatedInvariant {
-    /// Its number.
+    /// The invariant's number.
     pub number: u8,
-    /// Its name.
+    /// The invariant's name.
     pub name: &'static str,
-    /// Why.
+    /// The details of the violation.
     pub because: Violation,
 }
 
@@ -64,21 +64,21 @@ pub struct Cause {
     pub reason: String,
 }
 
-/// How a run ended, the gravest first.
+/// The outcome of a run, the most severe first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Ending {
     /// The program under test panicked.
     Crash,
     /// An invariant was violated.
     Violation,
-    /// Nothing false was seen, but something stayed stuck.
+    /// No safety invariant was violated, but the run did not converge.
     Liveness,
     /// All invariants hold.
     Holds,
 }
 
 impl Trial {
-    /// The result of a run that left no history, and why.
+    /// The result of a run that left no history, with the reason.
     pub fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
         Trial {
             story: story.name,
@@ -169,7 +169,7 @@ impl Trial {
         Some(diagnosis)
     }
 
-    /// When the root cause could be seen. For a crash that is the end of the run.
+    /// The time at which the root cause became visible. For a crash, that is the end of the run.
     pub fn seen_at(&self) -> Instant {
         let end = Instant::from_millis(self.simulated_ms);
         self.finding().map_or(end, |broken| broken.because.at)
@@ -246,6 +246,10 @@ pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> 
     if scenario.bridge_count() == 0 {
         chaos_checkers::latency::sample(&model, &mut coverage);
     }
+    // Absolute times mean nothing over built-in scenarios, whose seeds vary latencies by orders of magnitude.
+    if story.is_from_file() {
+        chaos_checkers::latency::sample_times(&model, &mut coverage);
+    }
     Trial {
         story: story.name,
         seed: scenario.seed,
@@ -273,8 +277,8 @@ fn crash(story: &ScenarioFamily, outcome: &Outcome) -> Option<String> {
     Some(crash)
 }
 
-/// A sentence without what is particular to one run. Words that contain a digit, a quotation mark,
-/// a slash or a dollar sign are replaced.
+/// Removes the run-specific details from a sentence. Words that contain a digit, a quotation mark, a slash or
+/// a dollar sign are replaced.
 fn general(sentence: &str) -> String {
     let particular =
         |word: &str| word.contains(|letter: char| letter.is_ascii_digit() || "'/$".contains(letter));
@@ -282,7 +286,7 @@ fn general(sentence: &str) -> String {
     words.collect::<Vec<&str>>().join(" ")
 }
 
-/// An invariant that the history should decide and cannot. That is as bad as a violated invariant.
+/// The violation for an invariant that the family requires, but that the history leaves undecided.
 fn unjudged(model: &Model<'_>, why: &str) -> Violation {
     Violation {
         what: format!("the scenario family requires a verdict, but the history is inconclusive: {why}"),

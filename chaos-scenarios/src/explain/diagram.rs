@@ -45,7 +45,7 @@ struct ObservedBroker {
 /// node 2 leads.
 ///
 /// # Panics
-/// If node 2 leads in none of a hundred seeds, which is as good as impossible.
+/// If node 2 leads in none of a hundred seeds, which is practically impossible.
 pub fn exchange(from: u64) -> String {
     let found = (from..from + 100).find_map(|seed| {
         let seen = Rc::new(RefCell::new(DiagramState::default()));

@@ -2,6 +2,8 @@
 //! [`report`] presents it as text or as a timeline.
 
 pub mod diagram;
+#[doc(hidden)]
+pub mod labels;
 pub mod report;
 pub mod shrink;
 pub mod why;

@@ -1,4 +1,4 @@
-//! Campaigns: many seeds, run on several threads. Each run has a world of its own. The results are
+//! Campaigns: many seeds, run on several threads. Each run has its own simulated world. The results are
 //! merged in the order of the seeds, so they do not depend on the number of threads.
 
 pub mod pieces;
@@ -21,7 +21,7 @@ use chaos_checkers::situations;
 use sans_io_sim::search::{Runner, Schedule, Target};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// One run to be made.
+/// One planned run.
 #[derive(Clone, Copy, Debug)]
 pub struct Task {
     /// The family.
@@ -81,8 +81,7 @@ fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<Task> {
     known.collect()
 }
 
-/// Makes all runs on `jobs` threads. Calls `done` for each run when it ends, in no particular
-/// order.
+/// Executes all runs on `jobs` threads. Calls `done` for each run when it ends, in no particular order.
 pub fn run(tasks: &[Task], jobs: usize, done: impl FnMut(&Trial)) -> Summary {
     run_by(tasks, jobs, |task| trial::run(task.story, task.seed), done)
 }
@@ -153,8 +152,7 @@ fn is_failure(trial: &Trial) -> bool {
     trial.ending() != Ending::Holds
 }
 
-/// Removes the tasks that are known to have failed once. If the others find a seeded bug, they find it
-/// by searching, not because somebody knew the seed.
+/// Removes the known regression seeds, so that a seeded bug must be found by search.
 pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
     let known: BTreeSet<(&'static str, u64)> =
         known(|_| true).iter().map(|task| (task.story.name, task.seed)).collect();

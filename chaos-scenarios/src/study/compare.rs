@@ -78,7 +78,7 @@ const BASELINE: Setting = Setting {
     trouble: FaultClass::None,
 };
 
-/// How much is compared.
+/// The extent of a comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     /// Only the settings that answer the main questions. This takes minutes.
@@ -203,7 +203,8 @@ mod tests {
     use super::*;
 
     fn figures(name: &str, trouble: FaultClass) -> Figures {
-        let architecture = architectures::ALL.iter().position(|one| one.name == name).expect("it is one");
+        let architecture =
+            architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
         let setting = Setting { architecture, trouble, ..BASELINE };
         compare(&[setting], 2, 2, || {}).remove(0).figures
     }
@@ -227,7 +228,8 @@ mod tests {
     #[test]
     fn messages_are_missed_after_suback_only_with_asynchronous_route_propagation() {
         let missed_ms = |name: &str| {
-            let architecture = architectures::ALL.iter().position(|one| one.name == name).expect("it is one");
+            let architecture =
+                architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
             compare(&[Setting { architecture, delay_ms: 25, ..BASELINE }], 1, 1, || {})
                 .remove(0)
                 .figures
@@ -240,9 +242,9 @@ mod tests {
     #[test]
     fn architectures_are_serialized_by_name() {
         let text =
-            serde_json::to_string(&Setting { architecture: 1, ..BASELINE }).expect("it can be written");
+            serde_json::to_string(&Setting { architecture: 1, ..BASELINE }).expect("the file is writable");
         assert!(text.contains(architectures::ALL[1].name), "{text}");
-        let read: Setting = serde_json::from_str(&text).expect("it is one");
+        let read: Setting = serde_json::from_str(&text).expect("the architecture exists");
         assert_eq!(read.architecture, 1);
         let unknown = text.replace(architectures::ALL[1].name, "star");
         let error = serde_json::from_str::<Setting>(&unknown).expect_err("there is none").to_string();

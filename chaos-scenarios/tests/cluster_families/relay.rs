@@ -1,8 +1,8 @@
 //! A stand-in for a cluster: one broker, and nodes that relay their clients to it over the links
 //! between nodes.
 //!
-//! The stand-in keeps every invariant, but does not survive the loss of its first node. That is
-//! enough to test the network and the families, and to test that the checkers find no fault with it.
+//! The stand-in keeps every invariant, but does not survive the loss of its first node. That is enough to
+//! test the network and the families, and to test that the checkers report no false violations.
 
 use broker_core::auth::{AuthAnswer, AuthRequest, Permissions};
 use broker_core::event::Event;
@@ -67,7 +67,7 @@ impl Opener for Relayed {
     }
 }
 
-/// What relays and the first node send to each other.
+/// The frames between the relays and the first node.
 #[derive(Debug, Serialize, Deserialize)]
 enum Frame {
     Opened { conn: ConnId, peer: String },
@@ -109,14 +109,14 @@ impl Broker for Hub {
                     self.broker.handle(now, Input::ClientBytes { conn, bytes: bytes.into() });
                 }
                 Frame::Taken { conn, bytes } => {
-                    let bytes = usize::try_from(bytes).expect("a length");
+                    let bytes = usize::try_from(bytes).expect("a length fits in the type");
                     self.broker.handle(now, Input::ClientSent { conn, bytes });
                 }
                 Frame::Closed { conn } => {
                     self.relayed.remove(&conn);
                     self.broker.handle(now, Input::ClientClosed { conn });
                 }
-                Frame::Read { .. } => unreachable!("a relay does not say when to read"),
+                Frame::Read { .. } => unreachable!("a relay has no read flow control"),
             },
             Input::PeerDown { peer } => {
                 let lost: Vec<ConnId> =

@@ -10,15 +10,15 @@ fn data(name: &str) -> PathBuf {
 
 /// The exit status, and the lines of standard output.
 fn chaos(arguments: &[&str]) -> (Option<i32>, Vec<String>) {
-    let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments).output().expect("it can be run");
-    let text = String::from_utf8(output.stdout).expect("it prints text");
+    let output = Command::new(env!("CARGO_BIN_EXE_chaos")).args(arguments).output().expect("chaos starts");
+    let text = String::from_utf8(output.stdout).expect("the output is UTF-8");
     (output.status.code(), text.lines().map(str::to_owned).collect())
 }
 
 #[test]
 fn every_command_takes_its_flags() {
     let commands = ["commands.txt", "../../8076adcb/programs/commands.txt"]
-        .map(|list| std::fs::read_to_string(data(list)).expect("it is in the repository"))
+        .map(|list| std::fs::read_to_string(data(list)).expect("the fixture exists"))
         .concat();
     for command in commands.lines().filter_map(|line| line.strip_prefix("chaos ")) {
         // With `--help`, `chaos` reads the arguments before it and does nothing else.
@@ -57,7 +57,7 @@ fn gallery_runs_replay_without_violations() {
 #[test]
 fn a_campaign_ends_with_its_sum_and_wrong_use_has_its_own_status() {
     let (code, lines) = chaos(&["run", "--scenario", "qos2-replay", "--seeds", "2", "--jobs", "1"]);
-    let last = lines.last().expect("it says something");
+    let last = lines.last().expect("chaos prints a summary");
     assert_eq!((code, last.as_str()), (Some(0), "2 seeds, 0 violations, 0 liveness failures, 0 crashes"));
     assert_eq!(chaos(&["replay", "no-such-scenario", "1"]).0, Some(2));
 }

@@ -15,7 +15,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// The first `count` seeds of clusters that `engine` can play.
+/// The first `count` seeds of clusters that `engine` supports.
 fn tasks(engine: Engine, count: usize) -> Vec<Task> {
     let tasks =
         (0..).map(|seed| Task { story: cluster::turn(seed).for_other_engines(), seed, regression: false });
@@ -34,10 +34,11 @@ pub(crate) fn seeds_hold(engine: Engine, count: usize) {
 /// Checks that a seed gives the same run, event by event, in another process.
 pub(crate) fn runs_repeat(engine: Engine, count: usize) {
     for Task { story, seed, .. } in tasks(engine, count) {
-        let account = || subprocess::run(program(), engine, story, seed, true).expect("it gives an account");
+        let account =
+            || subprocess::run(program(), engine, story, seed, true).expect("the subprocess reports its run");
         let [one, other] = [account(), account()];
         let [first, second] =
-            [&one, &other].map(|account| account.lines.as_deref().expect("it was asked for"));
+            [&one, &other].map(|account| account.lines.as_deref().expect("the trace was requested"));
         assert!(first.len() > 100, "{} {seed}: {} events", story.name, first.len());
         if let Some(difference) = subprocess::first_difference(first, second) {
             panic!("{} {seed}: {difference}", story.name);
@@ -46,10 +47,11 @@ pub(crate) fn runs_repeat(engine: Engine, count: usize) {
     }
 }
 
-/// Checks that each script gives its clients the same as in the simulator.
+/// Checks that the clients of each script observe the same behaviour as in the simulator.
 pub(crate) fn agrees_with_the_simulator(engine: Engine) {
     let account = |engine, script: &ScenarioFamily| {
-        let account = subprocess::run(program(), engine, script, 1, false).expect("it gives an account");
+        let account =
+            subprocess::run(program(), engine, script, 1, false).expect("the subprocess reports its run");
         assert!(
             account.trial.broken.is_empty(),
             "{} under {}: {:#?}",

@@ -325,7 +325,7 @@ fn logs_agree(history: &History<Replica>) -> Result<(), Violation> {
         if let (Request::Append(value), Some(_)) = (operation.request, operation.answer)
             && let Some((node, _)) = logs.iter().find(|(_, log)| !log.contains(value))
         {
-            let message = format!("{value:?} was decided, and is not in the log of node {node}");
+            let message = format!("{value:?} was decided, but is missing from the log of node {node}");
             return Err(Violation::from(message).about([operation.id]));
         }
     }
@@ -335,6 +335,6 @@ fn logs_agree(history: &History<Replica>) -> Result<(), Violation> {
 fn main() {
     Campaign::<Replica>::new(|random| Request::Append(Value(random.below(1 << 40))))
         .last(Request::Read, Duration::from_secs(5))
-        .check("logs agree, and keep what was decided", logs_agree)
+        .check("logs agree and contain all decided values", logs_agree)
         .run(10_000);
 }

@@ -163,8 +163,7 @@ fn acknowledged_entries_survive(history: &History<Log>) -> Result<(), Violation>
             let (node, Some((_, answer))) = (read.node, read.answer) else { continue };
             let present = matches!(answer, Answer::Entries(entries) if entries.contains(entry));
             if !present {
-                let message =
-                    format!("the client was told that entry {entry} is kept, and node {node} lacks it");
+                let message = format!("entry {entry} was acknowledged as durable, but node {node} lacks it");
                 return Err(Violation::from(message).about([*id, read.id]));
             }
         }
@@ -175,6 +174,6 @@ fn acknowledged_entries_survive(history: &History<Log>) -> Result<(), Violation>
 fn main() {
     Campaign::<Log>::new(|random| Request::Append(random.below(1_000)))
         .last(Request::Read, Duration::from_secs(2))
-        .check("what was kept is there", acknowledged_entries_survive)
+        .check("acknowledged entries are durable", acknowledged_entries_survive)
         .run(10_000);
 }

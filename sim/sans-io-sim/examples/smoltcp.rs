@@ -174,9 +174,9 @@ fn stream_is_delivered(history: &History<Host>) -> Result<(), Violation> {
     let last = history.last_answers();
     let (sent, Answer { received, wrong, .. }) = (last[0].1.sent, last[1].1);
     match wrong {
-        Some(offset) => Err(format!("byte {offset} is another one").into()),
+        Some(offset) => Err(format!("byte {offset} differs from the sent byte").into()),
         None if *received != sent => {
-            Err(format!("{received} of {sent} bytes have arrived two minutes later").into())
+            Err(format!("only {received} of {sent} bytes have arrived after two minutes").into())
         }
         None => Ok(()),
     }
@@ -190,6 +190,6 @@ fn main() {
         .datagrams()
         .fault_classes(&classes)
         .last(Request::Read, Duration::from_secs(120))
-        .check("all that was sent arrives, in order", stream_is_delivered)
+        .check("all sent bytes arrive in order", stream_is_delivered)
         .run(20_000);
 }

@@ -51,7 +51,7 @@ impl Rng {
     /// # Panics
     /// If `len` is 0.
     pub fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("below a length")
+        usize::try_from(self.below(len as u64)).expect("an index fits in usize")
     }
 
     /// A number in `low..=high`.

@@ -55,7 +55,11 @@ impl Add<Duration> for Instant {
 
 /// Conversions for state machines that take the standard library's `Instant`. Only differences
 /// between converted values are meaningful, because each process has a different origin.
-#[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it is read once, as an origin")]
+#[expect(
+    clippy::disallowed_types,
+    clippy::disallowed_methods,
+    reason = "the clock is read once, as the origin"
+)]
 mod std_instant {
     use super::{Duration, Instant};
     use std::sync::OnceLock;

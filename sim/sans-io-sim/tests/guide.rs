@@ -1,7 +1,7 @@
-//! Does what the guide says, as somebody who has nothing but the guide: a new project, the example
-//! in it, the example with its mistake, and the log with its mistake mended.
+//! Follows the guide as a new user would: creates a project, and runs the example, the example with its bug,
+//! and the log example before and after its fix.
 //!
-//! `UPDATE_DOCS=1` writes into the guide what came out.
+//! `UPDATE_DOCS=1` writes the output into the guide.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -99,7 +99,7 @@ fn what_the_guide_says_happens() {
         return;
     }
     let (holds, said) = run(&project, "log");
-    assert!(!holds && said.contains("broken: what was kept is there"), "{said}");
+    assert!(!holds && said.contains("broken: acknowledged entries are durable"), "{said}");
     let (holds, said) = run(&project, "mended");
     assert!(holds && said.contains("10000 runs hold"), "{said}");
 }

@@ -3,7 +3,7 @@
 use sans_io_sim::{Campaign, Duration, Failure, Halt, Input, Io, Machine, Node, Summary, Trouble};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// What is odd about a machine.
+/// The misbehaviour of a test machine.
 const PANICS: u8 = 0;
 const DIFFERS: u8 = 1;
 const IS_BUSY: u8 = 2;
@@ -139,7 +139,7 @@ impl Machine for Numbers {
     }
 }
 
-/// What node 1 has heard, in runs without faults.
+/// The messages that node 1 has received, in runs without faults.
 fn heard(campaign: Campaign<Numbers>) -> Vec<Vec<u32>> {
     let (sender, receiver) = std::sync::mpsc::channel();
     let campaign = campaign.nodes(2).clients(1, 1).troubles(&[]).last((), Duration::from_millis(100));

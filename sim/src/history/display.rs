@@ -1,11 +1,19 @@
 //! Formats a record as one line for human readers. The alternate form, `{:#}`, does not truncate
 //! payloads.
 
-use super::{Ack, Packet, Publish, Record, Subscription, What};
+use super::{Ack, Closer, NodeDown, Packet, Publish, Record, Subscription, What};
 use broker_core::codec::ReasonCode;
 use broker_core::event::Event;
+use broker_core::ids::ShardId;
+use broker_core::membership::META;
 use bytes::Bytes;
 use std::fmt;
+
+/// The name of a Raft group: a shard, or the meta group, which holds the cluster's directory.
+#[doc(hidden)]
+pub fn group_name(group: ShardId) -> String {
+    if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
+}
 
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -37,18 +45,27 @@ impl fmt::Display for What {
                 write!(f, "{client} opens connection {conn} to node {node}")
             }
             What::Closed { client, conn, by } => {
-                write!(f, "connection {conn} of {client} is closed by {by:?}")
+                let closer = match by {
+                    Closer::Client => "the client",
+                    Closer::Broker => "the broker",
+                    Closer::Network => "the network",
+                };
+                write!(f, "connection {conn} of {client} is closed by {closer}")
             }
             What::Sent { client, conn, packet } => write!(f, "{client} sends {packet} on connection {conn}"),
             What::Received { client, conn, packet } => {
                 write!(f, "{client} receives {packet} on connection {conn}")
             }
             What::ClientDown { client, keeps_session } => {
-                write!(f, "{client} crashes{}", if *keeps_session { "" } else { " and forgets its session" })
+                write!(
+                    f,
+                    "{client} crashes{}",
+                    if *keeps_session { "" } else { " and loses its session state" }
+                )
             }
-            What::ClientUp { client } => write!(f, "{client} runs again"),
+            What::ClientUp { client } => write!(f, "{client} restarts"),
             What::Undecodable { client, conn, why } => {
-                write!(f, "{client} cannot read the broker on connection {conn}: {why}")
+                write!(f, "{client} receives a malformed packet on connection {conn}: {why}")
             }
             What::FaultStarted { fault } => write!(f, "fault {fault} begins"),
             What::FaultEnded { fault } => write!(f, "fault {fault} ends"),
@@ -63,33 +80,42 @@ impl fmt::Display for What {
                 }
             }
             What::NodeUp { node } => write!(f, "node {node} is up"),
-            What::NodeDown { node, why } => write!(f, "node {node} is down: {why:?}"),
+            What::NodeDown { node, why } => match why {
+                NodeDown::Killed => write!(f, "node {node} is killed"),
+                NodeDown::PowerLost => write!(f, "node {node} loses power"),
+                NodeDown::DiskFailed(error) => write!(f, "node {node} exits after a disk error: {error}"),
+                NodeDown::Panicked(message) => write!(f, "node {node} panics: {message}"),
+                NodeDown::Stopped => write!(f, "node {node} has shut down"),
+            },
             What::PeerUp { node, peer } => write!(f, "node {node} has a link to node {peer}"),
             What::PeerDown { node, peer } => write!(f, "node {node} lost its link to node {peer}"),
             What::NodeRefused { node, why } => write!(f, "node {node} refuses to start: {why}"),
             What::Healed => f.write_str("all faults have ended"),
-            What::End { restless } if restless.is_empty() => f.write_str("the end; all have come to rest"),
-            What::End { restless } => write!(f, "the end; without rest: {restless:?}"),
+            What::End { restless } if restless.is_empty() => f.write_str("the run ends"),
+            What::End { restless } => {
+                let clients: Vec<String> = restless.iter().map(ToString::to_string).collect();
+                write!(f, "the run ends; unfinished clients: {}", clients.join(", "))
+            }
             What::Broker { node, event: Event::Leading { shard, term } } => {
-                write!(f, "node {node} leads shard {shard}, in term {term}")
+                write!(f, "node {node} leads {} in term {term}", group_name(*shard))
             }
             What::Broker { node, event: Event::Dropped { client_id, topic, payload, reason } }
                 if !f.alternate() =>
             {
-                write!(f, "node {node} says Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
+                write!(f, "node {node} reports Dropped {{ client_id: {client_id:?}, topic: {topic:?}, ")?;
                 write!(f, "payload: {:?}, reason: {reason:?} }}", PayloadPrefix(payload))
             }
-            What::Broker { node, event } => write!(f, "node {node} says {event:?}"),
+            What::Broker { node, event } => write!(f, "node {node} reports {event:?}"),
             What::Cluster { node, level, members } => {
                 let members: Vec<String> = members.iter().map(ToString::to_string).collect();
-                write!(f, "node {node} knows a cluster of level {level}, of nodes {}", members.join(", "))
+                write!(f, "node {node} reports feature level {level} and the members {}", members.join(", "))
             }
             What::StateViolation(violation) => {
-                write!(f, "the state monitor finds {:?} violated", violation.invariant)?;
+                write!(f, "the state monitor reports a violation of {:?}", violation.invariant)?;
                 if f.alternate() { write!(f, ": {}", violation.message) } else { Ok(()) }
             }
             What::Backup(event) => event.fmt(f),
-            What::ExactTiming => write!(f, "all times are exact"),
+            What::ExactTiming => write!(f, "the simulator made this run, so all times are exact"),
             What::Health(health) => {
                 let ready = health.why_unready().unwrap_or_else(|| "ready".to_owned());
                 write!(f, "node {} reports its health: {ready}", health.node)?;
@@ -216,7 +242,7 @@ mod tests {
         let record = dropped(&[&b"p0.1|"[..], &[b'x'; 95]].concat());
         assert_eq!(
             record.to_string(),
-            "     7.000 ms  node 1 says Dropped { client_id: None, topic: \"a/b\", \
+            "     7.000 ms  node 1 reports Dropped { client_id: None, topic: \"a/b\", \
              payload: b\"p0.1|xxxxxxxxxxx\"... of 100 bytes, reason: QueueFull }"
         );
         assert!(format!("{record:#}").contains(&"x".repeat(95)));

@@ -2,7 +2,7 @@
 
 use super::appends::Appends;
 use super::difference::Difference;
-use super::group::{Commit, GroupHistory, describe, group_name, names_group};
+use super::group::{Commit, GroupHistory, describe, names_group};
 use super::image::{Image, ReplicaImage, describe_vote};
 use super::journal::position;
 use super::prefixes::{Cut, RecordKind};
@@ -14,7 +14,7 @@ use crate::history::StateInvariant::{
     DurableBeforeSend, DurableCommit, ElectionSafety, LogMatching, MembershipAgrees, RecoveryComplete,
     SnapshotRestores, StateConsistent,
 };
-use crate::history::StateViolation;
+use crate::history::{StateViolation, group_name};
 use broker_core::Output;
 use broker_core::ids::{Index, Lsn, NodeId, ShardId, Term};
 use broker_core::internal::inspect::{self, MemberRecord, MemberSnapshot, RaftClaim, RaftView, ReplicaView};

@@ -2,9 +2,9 @@
 //!
 //! An unjustified vote or leader does harm only if a second fault follows, so both are checked at once.
 
-use super::group::{GroupHistory, describe, group_name};
+use super::group::{GroupHistory, describe};
 use crate::history::StateInvariant::{ElectionSafety, MembershipAgrees, StateConsistent};
-use crate::history::StateViolation;
+use crate::history::{StateViolation, group_name};
 use broker_core::ids::{Index, NodeId, Term};
 use broker_core::internal::inspect::{RaftClaim, ReplicaView};
 

@@ -2,12 +2,11 @@
 
 use super::reference::{Reference, State};
 use crate::history::StateInvariant::{ElectionSafety, LogMatching, MembershipAgrees};
-use crate::history::StateViolation;
+use crate::history::{StateViolation, group_name};
 use broker_core::ids::{Index, NodeId, ShardId, Term};
 use broker_core::internal::inspect::RaftView;
 use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry, SnapshotMeta};
-use broker_core::membership::META;
 use std::collections::BTreeMap;
 
 /// The highest commit index that any replica has reached.
@@ -202,10 +201,6 @@ pub(super) fn reconfigured(current: &Configuration, change: &Reconfigure) -> Opt
     next.voters.sort_unstable();
     next.learners.sort_unstable();
     (!next.voters.is_empty()).then_some(next)
-}
-
-pub(super) fn group_name(group: ShardId) -> String {
-    if group == META { "the meta group".to_owned() } else { format!("shard {group}") }
 }
 
 /// Whether `message` has the name of `group`.

@@ -4,10 +4,10 @@
 //! The reference replica applies the meta group's log with the broker's own code, so it cannot find a wrong
 //! transition. The rules here are independent of that code.
 
-use super::group::{GroupHistory, describe, group_name};
+use super::group::{GroupHistory, describe};
 use super::replica::{ReplicaTracker, Transition};
 use crate::history::StateInvariant::MembershipAgrees;
-use crate::history::StateViolation;
+use crate::history::{StateViolation, group_name};
 use broker_core::ids::{Index, NodeId, ShardId};
 use broker_core::internal::replication::configuration::{Configuration, MemberStep, Reconfigure};
 use broker_core::internal::replication::replica::{EntryKind, LogEntry};

@@ -5,9 +5,10 @@
 //! itself. It samples them by the kinds of the records on both sides of the cut.
 
 use super::difference::Difference;
-use super::group::{GroupHistory, group_name};
+use super::group::GroupHistory;
 use super::image::Image;
 use super::{core_of, replicas_of};
+use crate::history::group_name;
 use crate::markers::CoreHooks;
 use crate::{Opener, Production};
 use broker_core::ids::{Index, ShardId};

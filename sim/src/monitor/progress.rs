@@ -4,9 +4,10 @@
 //! no node or link changes, is stuck or leaked.
 
 use super::cluster::Cluster;
-use super::group::{GroupHistory, describe, group_name};
+use super::group::{GroupHistory, describe};
 use super::membership::CAUGHT_UP_ENTRIES;
 use crate::history::StateInvariant::{NoLeak, ReplicasCatchUp};
+use crate::history::group_name;
 use crate::history::{StateInvariant, StateViolation};
 use broker_core::Broker;
 use broker_core::broker::Node;

@@ -2,10 +2,10 @@
 //! hold.
 
 use super::difference::Difference;
-use super::group::{GroupHistory, describe, group_name};
+use super::group::{GroupHistory, describe};
 use super::image::Image;
 use super::reference::{Occurrence, Reference, State};
-use crate::history::{StateInvariant, StateViolation};
+use crate::history::{StateInvariant, StateViolation, group_name};
 use broker_core::ids::{Index, ShardId};
 use broker_core::internal::inspect::MemberSnapshot;
 use broker_core::internal::replication::replica::{Replica, SnapshotMeta};

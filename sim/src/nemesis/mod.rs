@@ -60,7 +60,7 @@ pub(crate) struct Nemesis {
     outages: Vec<Instant>,
     /// The start of the window in which the next injection of a chain is likely.
     chain: Option<Instant>,
-    /// The end of the faults that put recovered state to use.
+    /// The end of the faults that exercise recovered state.
     recovery_until: Instant,
     injected_at: Instant,
 }
@@ -123,7 +123,7 @@ impl Nemesis {
     }
 
     fn decide(&mut self, scenario: &Scenario, now: Instant, point: Point) {
-        let (credit, occurrences) = self.shares.spend(point.site, now);
+        let site::Spent { credit, occurrences } = self.shares.spend(point.site, now);
         self.latest_client = point.client.unwrap_or(self.latest_client);
         self.policy.waits_for_client &= point.site != Site::PacketSent(CONNACK);
         // The points of one turn are the same moment for a fault.

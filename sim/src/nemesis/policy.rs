@@ -26,7 +26,7 @@ pub(super) struct Policy {
     pub(super) pair_percent: u64,
     /// The rate of additional power losses that follow an acknowledgement or a vote, while writes are unsynced.
     pub(super) unsynced_rate: u64,
-    /// The probability that recovered state is put to use.
+    /// The probability of a plan that exercises recovered state.
     pub(super) recovery_percent: u64,
     /// Whether injections begin only when a client is connected, so that there is state to lose.
     pub(super) waits_for_client: bool,

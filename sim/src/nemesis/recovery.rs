@@ -1,5 +1,5 @@
-//! Puts recovered state to use. A replica that has restored wrong state does no visible harm while it
-//! only follows, so it must restart again, lead, or be needed for a majority.
+//! Makes the cluster depend on recovered state. A replica that has restored wrong state does no visible harm
+//! while it only follows, so it must restart again, lead, or be needed for a majority.
 
 use super::action::{Length, SNAPSHOT_WINDOW, Targets};
 use super::site::Site;

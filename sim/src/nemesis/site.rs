@@ -87,9 +87,17 @@ struct Bucket {
     occurrences: u64,
 }
 
+/// The result of [`Shares::spend`].
+pub(super) struct Spent {
+    /// The tokens that this occurrence has taken from its site's bucket.
+    pub(super) credit: u64,
+    /// The occurrences of the site so far, including this one.
+    pub(super) occurrences: u64,
+}
+
 impl Shares {
-    /// Returns the credit that this occurrence of `site` spends, and the number of occurrences so far.
-    pub(super) fn spend(&mut self, site: Site, now: Instant) -> (u64, u64) {
+    /// Counts an occurrence of `site`, and takes half of the tokens in its bucket.
+    pub(super) fn spend(&mut self, site: Site, now: Instant) -> Spent {
         let bucket =
             self.0.entry(site).or_insert(Bucket { credit: CREDIT_MAX, refilled_at: now, occurrences: 0 });
         let elapsed = now.saturating_since(bucket.refilled_at).min(REFILL_TIME);
@@ -97,7 +105,7 @@ impl Shares {
         let credit = (bucket.credit + refill).min(CREDIT_MAX);
         *bucket =
             Bucket { credit: credit - credit / 2, refilled_at: now, occurrences: bucket.occurrences + 1 };
-        (credit / 2, bucket.occurrences)
+        Spent { credit: credit / 2, occurrences: bucket.occurrences }
     }
 
     /// The number of distinct sites so far.
@@ -115,7 +123,7 @@ mod tests {
         let share = |period_ms: usize| {
             let mut shares = Shares::default();
             let times = (0..8_000).step_by(period_ms).map(Instant::from_millis);
-            times.map(|now| shares.spend(Site::Written, now).0).sum::<u64>()
+            times.map(|now| shares.spend(Site::Written, now).credit).sum::<u64>()
         };
         let (once, thousands) = (share(8_000), share(1));
         assert!(once < thousands && thousands <= 4 * once, "{once} and {thousands}");

@@ -123,7 +123,7 @@ impl fmt::Display for Action {
             Action::Disconnect(disconnect) => write!(f, "disconnects with 0x{:02X}", disconnect.reason),
             Action::Drop => f.write_str("drops its connection"),
             Action::Ping => f.write_str("pings"),
-            Action::Misdeed(misdeed) => write!(f, "misbehaves: {misdeed:?}"),
+            Action::Misdeed(misdeed) => write!(f, "violates the protocol: {misdeed:?}"),
         }
     }
 }

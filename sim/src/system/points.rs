@@ -66,7 +66,7 @@ impl BrokerSystem<'_> {
         let Some(nemesis) = &mut self.nemesis else { return };
         let is_unsynced = self.processes[node.0].as_deref().is_some_and(Process::has_unsynced_writes);
         let disk = nemesis.on_disk_state(id, is_unsynced);
-        // A marker concerns the node that the same turn sends its first frame to, more often than others.
+        // A fault at a marker most often targets the peer that receives the first frame of the same turn.
         let peer = outputs.iter().find_map(|output| match output {
             Output::SendPeer { peer, .. } => Some(Remote::Peer(*peer)),
             _ => None,

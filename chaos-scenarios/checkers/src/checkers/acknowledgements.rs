@@ -22,7 +22,7 @@ pub(super) const NACK_FINAL: Checker = Checker {
 pub(super) const ACK_ID_MATCHES: Checker = Checker {
     number: 14,
     name: "AckIdMatches",
-    statement: "an acknowledgement is of the kind, and carries the identifier, of what it answers",
+    statement: "an acknowledgement has the packet type and the identifier that its request requires",
     clause: "MQTT-2.2.1-5, MQTT-2.2.1-6",
     check: |model| Verdict::first(model.conns.values().find_map(|conn| ack_id_matches(model, conn))),
 };
@@ -33,7 +33,7 @@ pub(super) const ACK_ID_MATCHES: Checker = Checker {
 pub(super) const WELL_FORMED: Checker = Checker {
     number: 40,
     name: "WellFormed",
-    statement: "what the broker sends are packets, and their topics can be resolved",
+    statement: "the broker sends only well-formed packets, whose topic aliases can be resolved",
     clause: "ours",
     check: well_formed,
 };
@@ -57,7 +57,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
             }
             What::Received { packet: Packet::PubRel(ack), .. } => {
                 if let Some(refusal) = refused.get(&ack.id) {
-                    let what = format!("PUBREL {} came although PUBREC had refused the message", ack.id);
+                    let what = format!("PUBREL {} arrived although PUBREC had refused the message", ack.id);
                     return Some(Violation::at(model, place, what).after([*refusal]));
                 }
             }
@@ -67,7 +67,7 @@ fn nack_final(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
     None
 }
 
-/// The answer that a client waits for.
+/// The acknowledgement that a client waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Awaited {
     PubAck,
@@ -118,8 +118,7 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
                 };
                 let Some((count, filters)) = awaited.get_mut(&(kind, id)).filter(|(count, _)| *count > 0)
                 else {
-                    let what =
-                        format!("{name} {id} came, and nothing that was sent on the connection waits for it");
+                    let what = format!("{name} {id} arrived, but matches no request on its connection");
                     return Some(Violation::at(model, place, what).after(conn.accepted()));
                 };
                 if reasons.is_some_and(|reasons| reasons != *filters) {
@@ -138,7 +137,7 @@ fn ack_id_matches(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
 fn well_formed(model: &Model<'_>) -> Verdict {
     let found = model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::Undecodable { why, .. } => {
-            Some(Violation::at(model, place, format!("the broker sent bytes that are no packet: {why}")))
+            Some(Violation::at(model, place, format!("the broker sent a malformed packet: {why}")))
         }
         What::Received { packet: Packet::Publish(publish), .. } if publish.topic.is_empty() => Some(
             Violation::at(model, place, "a PUBLISH has a topic alias that was never set".to_owned())

@@ -58,7 +58,8 @@ pub(super) const ACK_OWNED: Checker = Checker {
 pub(super) const NO_SILENT_DROP: Checker = Checker {
     number: 2,
     name: "NoSilentDrop",
-    statement: "an acknowledged message that a session never got has a recorded reason, and the reason is true",
+    statement: "an acknowledged message that a session never received has a recorded drop reason, and that \
+                reason applied",
     clause: "MQTT-4.5.0-1",
     check: no_silent_drop,
 };
@@ -193,7 +194,7 @@ fn out_of_turn(model: &Model<'_>) -> Option<Violation> {
             && model.reasons(life.client_id, message.tag).next().is_none()
         {
             let what = format!(
-                "{} on '{}' did not come back to '{}', which had sent SUBSCRIBE '{}' before it",
+                "{} on '{}' was not delivered back to '{}', which had sent SUBSCRIBE '{}' before it",
                 message.tag, message.topic, life.client_id, sub.options.filter
             );
             return Some(Violation::at(model, first.place, what).about(message.tag).after([sub.requested]));
@@ -221,7 +222,7 @@ fn report(model: &Model<'_>, owed: &Owed) -> Violation {
         owed.tag, message.topic, message.qos as u8, sub.options.filter,
     );
     let answered = sub.granted().map(|(place, _)| place);
-    let conn = &model.conns[life.conns.last().expect("a life has a connection")];
+    let conn = &model.conns[life.conns.last().expect("a session lifetime has a connection")];
     let mut because = Violation::at(model, owed.acknowledged, what)
         .about(owed.tag)
         .after(message.sent.iter().map(|sending| sending.place))
@@ -254,8 +255,8 @@ fn while_resubscribing(model: &Model<'_>, owed: &Owed) -> bool {
     })
 }
 
-/// How long a QoS 0 message may take where nothing is at fault.
-pub(super) const CALM: Duration = Duration::from_secs(2);
+/// The maximum delivery time of a QoS 0 message while no fault is active.
+pub(super) const QOS0_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The first QoS 0 message that did not reach a subscription although no fault was active.
 /// `concerned` picks the subscriptions.
@@ -311,7 +312,8 @@ fn missed(
                 && model.reasons(life.client_id, message.tag).next().is_none()
             {
                 let what = format!(
-                    "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although nothing was at fault",
+                    "{} on '{}' did not reach '{}', subscribed to '{}' and connected, although no fault was \
+                     active",
                     message.tag, message.topic, life.client_id, sub.options.filter
                 );
                 let mut because = Violation::at(model, first.place, what).about(message.tag);
@@ -341,18 +343,17 @@ fn was_read_before_disconnect(
     is_admitted && publisher.goodbye_heard && is_deliverable(model, message, publisher, sent_at)
 }
 
-/// Whether nothing was at fault when the message was sent, and no rule keeps it from its
-/// subscribers.
+/// Whether no fault was active when the message was sent, and no access rule keeps it from its subscribers.
 fn is_deliverable(
     model: &Model<'_>,
     message: &Published<'_>,
     publisher: &Conn<'_>,
     sent_at: Instant,
 ) -> bool {
-    let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(CALM.as_nanos() as u64));
+    let started_at = Instant::from_nanos(sent_at.as_nanos().saturating_sub(QOS0_DELAY_MAX.as_nanos() as u64));
     message.refused.is_none()
         && !model.may_have_expired(message, model.ground.last_at)
-        && model.ground.calm(started_at, sent_at + CALM)
+        && model.ground.calm(started_at, sent_at + QOS0_DELAY_MAX)
         && model.may(publisher, Action::Publish, &message.topic) == Some(true)
 }
 
@@ -365,7 +366,7 @@ pub(super) fn reachable(model: &Model<'_>, message: &Published<'_>, conn: &Conn<
 
 /// Whether `conn` was open at `at` and stayed open for long enough after it.
 fn stays(model: &Model<'_>, conn: &Conn<'_>, at: Instant) -> bool {
-    model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + CALM
+    model.ground.end.is_some() && conn.opened_at <= at && conn.kept_until >= at + QOS0_DELAY_MAX
 }
 
 /// The messages that each session has received.
@@ -378,7 +379,7 @@ fn arrivals(model: &Model<'_>) -> BTreeSet<(LifetimeId, Tag)> {
 
 fn no_silent_drop(model: &Model<'_>) -> Verdict {
     if !model.has_events() {
-        return Verdict::Unknown("the broker's own account is not in the history".to_owned());
+        return Verdict::Unknown("the history contains no broker events".to_owned());
     }
     if let Some(because) = super::causes::first_unjustified_drop(model) {
         return Verdict::Violated(because);

@@ -3,7 +3,7 @@
 use super::{Checker, Verdict, Violation};
 use crate::model::Model;
 use broker_core::event::Event;
-use sim::history::What;
+use sim::history::{What, group_name};
 use sim::scenario::FaultKind;
 
 /// Exemptions:
@@ -32,7 +32,8 @@ fn first_report(model: &Model<'_>) -> Option<Violation> {
         let what = match event {
             Event::ReplicaDiverged { shard, leader, index } => {
                 format!(
-                    "node {node} and node {leader} committed different entries up to {index} in shard {shard}"
+                    "node {node} and node {leader} committed different entries up to {index} in {}",
+                    group_name(*shard)
                 )
             }
             Event::ForeignCluster { peer, .. } if !loses_data => {

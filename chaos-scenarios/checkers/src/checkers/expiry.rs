@@ -18,7 +18,8 @@ use sim::history::{Packet, What};
 pub(super) const MESSAGE_EXPIRY: Checker = Checker {
     number: 31,
     name: "MessageExpiry",
-    statement: "an expired message that was not sent yet is dropped, and the interval shrinks by the time it waited",
+    statement: "an expired message whose delivery has not begun is dropped, and the forwarded interval is \
+                reduced by the waiting time",
     clause: "MQTT-3.3.2-5, MQTT-3.3.2-6",
     check: |model| Verdict::first(model.lives.iter().find_map(|lifetime| message_expiry(model, lifetime))),
 };
@@ -28,7 +29,7 @@ pub(super) const MESSAGE_EXPIRY: Checker = Checker {
 pub(super) const NO_EXPIRY_INFLIGHT: Checker = Checker {
     number: 32,
     name: "NoExpiryInflight",
-    statement: "a delivery that was begun is finished, even if its message expires meanwhile",
+    statement: "a delivery that has begun is completed, even if its message expires meanwhile",
     clause: "MQTT-4.3.3-7, MQTT-4.3.3-13",
     check: |model| {
         let expires = |tag| model.published.get(&tag).is_some_and(|message| message.expiry_s.is_some());
@@ -60,7 +61,7 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
                 None => return Some(because(format!("{} lost its expiry interval", message.tag))),
                 Some(left_s) if left_s > expiry_s => {
                     return Some(because(format!(
-                        "{} had {expiry_s} s to live and was sent with {left_s} s",
+                        "{} had an expiry interval of {expiry_s} s and was delivered with {left_s} s",
                         message.tag
                     )));
                 }
@@ -85,7 +86,7 @@ fn message_expiry(model: &Model<'_>, lifetime: &SessionLifetime<'_>) -> Option<V
         if waited > Duration::from_secs(expiry_s.into()) + slack {
             let waited_s = waited.as_secs_f64();
             return Some(because(format!(
-                "{} had {expiry_s} s to live and was sent first after {waited_s:.1} s",
+                "{} had an expiry interval of {expiry_s} s and was first delivered after {waited_s:.1} s",
                 message.tag
             )));
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const ID_UNIQUE: Checker = Checker {
     number: 13,
     name: "IdUnique",
-    statement: "a packet identifier in flight means one message, across reconnects and wraps",
+    statement: "an in-flight packet identifier refers to one message, across reconnects and wraparounds",
     clause: "MQTT-2.2.1-4",
     check: |model| if_durable(model, || model.lives.iter().find_map(|life| id_unique(model, life))),
 };
@@ -22,14 +22,14 @@ pub(super) const ID_UNIQUE: Checker = Checker {
 pub(super) const RECEIVE_MAXIMUM: Checker = Checker {
     number: 33,
     name: "ReceiveMaximum",
-    statement: "never more unacknowledged QoS 1 and 2 messages than the client's Receive Maximum, after a resume either",
+    statement: "unacknowledged QoS 1 and 2 deliveries never exceed the client's Receive Maximum, even after \
+                a resume",
     clause: "MQTT-3.3.4-9, MQTT-4.9.0-2",
     check: |model| Verdict::first(model.conns.values().find_map(|conn| receive_maximum(model, conn))),
 };
 
 fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
-    // What each identifier in flight stands for: its message, or its topic if the message has no
-    // name.
+    // The message of each in-flight identifier, or its topic if the message has no tag.
     let mut open: BTreeMap<u16, (Option<Tag>, &ByteString, RecordIndex)> = BTreeMap::new();
     let mut places: Vec<RecordIndex> =
         life.conns.iter().flat_map(|conn| model.conns[conn].places.iter().copied()).collect();
@@ -65,7 +65,7 @@ fn id_unique(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation>
 fn receive_maximum(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     let (place, tag, count) = beyond(model, conn, conn.receive_max())?;
     let what =
-        format!("{count} messages are in flight, the client's Receive Maximum is {}", conn.receive_max());
+        format!("{count} messages are in flight, but the client's Receive Maximum is {}", conn.receive_max());
     let because = Violation::at(model, place, what).about(tag);
     Some(because.after(conn.connect.map(|(place, _, _)| place)))
 }

@@ -56,7 +56,7 @@ impl HistoryBuilder {
         (checker.check)(&Model::new(&self.scenario, &self.history))
     }
 
-    /// What the checker with this number finds. It must find a violation.
+    /// The violation that the checker with this number must find.
     pub(crate) fn violation(&self, number: u8) -> Violation {
         match self.verdict(number) {
             Verdict::Violated(because) => because,
@@ -142,7 +142,7 @@ impl HistoryBuilder {
         conn
     }
 
-    /// A will for a CONNECT, with its name.
+    /// A will for a CONNECT, with its tag.
     pub(crate) fn will(&mut self, client: ClientNo, topic: &str, delay_s: u32) -> (Tag, Will) {
         let tag = self.name(client);
         let will = Will {
@@ -239,7 +239,7 @@ impl HistoryBuilder {
         self.sends(client, Packet::Publish(publish));
     }
 
-    /// PUBACK, or the whole QoS 2 handshake, for what the client published with `id`.
+    /// PUBACK, or the whole QoS 2 handshake, for the client's publish with `id`.
     pub(crate) fn acknowledged(&mut self, client: ClientNo, tag: Tag) {
         let publish = self.sent[&tag].clone();
         match publish.qos {
@@ -283,7 +283,7 @@ impl HistoryBuilder {
         self.got(client, Packet::Publish(publish))
     }
 
-    /// A message arrives, and the client answers to the end.
+    /// A message arrives, and the client completes its exchange.
     pub(crate) fn takes(&mut self, client: ClientNo, tag: Tag, id: u16) {
         let publish = self.copy(tag, id);
         self.takes_as(client, publish);
@@ -332,7 +332,7 @@ impl HistoryBuilder {
         }
     }
 
-    /// Everything heals and the run ends at rest.
+    /// All faults end, and the run ends with all clients idle.
     pub(crate) fn ends(&mut self) {
         self.ends_with(&[]);
     }

@@ -19,7 +19,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) const LEVEL_OF_ALL: Checker = Checker {
     number: 42,
     name: "LevelOfAll",
-    statement: "a cluster uses a level only when the program of every member knows it, and no member falls back to a lower one",
+    statement: "a cluster uses a feature level only if every member supports it, and no member returns to a \
+                lower level",
     clause: "ours",
     check: |model| Verdict::first(too_early(model).or_else(|| falls_back(model))),
 };
@@ -36,7 +37,7 @@ pub(super) const UNDERSTOOD: Checker = Checker {
     check: |model| Verdict::first(not_understood(model)),
 };
 
-/// What a member reported about its cluster.
+/// A member's report of its cluster.
 #[derive(Clone, Copy)]
 struct MemberReport<'a> {
     place: RecordIndex,
@@ -57,8 +58,9 @@ fn too_early(model: &Model<'_>) -> Option<Violation> {
         let mut stay = account.members.iter().filter(|member| before.members.contains(member));
         if let Some(old) = stay.find(is_old) {
             let (node, level) = (account.node, account.level);
-            let what =
-                format!("node {node} used level {level}, which the program of node {old} did not know");
+            let what = format!(
+                "node {node} used feature level {level}, which the version on node {old} does not support"
+            );
             return Some(Violation::at(model, account.place, what).after([before.place]));
         }
     }
@@ -81,7 +83,7 @@ fn falls_back(model: &Model<'_>) -> Option<Violation> {
             // Unsynced writes may be lost or were never made.
             _ => true,
         });
-        let what = format!("node {node} used level {level}, and level {} before", before.level);
+        let what = format!("node {node} used feature level {level} after level {}", before.level);
         (!may_fall).then(|| Violation::at(model, account.place, what).after([before.place]))
     })
 }
@@ -132,7 +134,9 @@ pub(super) fn left_behind(model: &Model<'_>, end: RecordIndex) -> Option<Violati
             true => (highest, "the cluster had reached"),
             false => (FeatureLevel::NEWEST, "all members could use"),
         };
-        let what = format!("when the time was up node {node} used level {level}, and {reason} {expected}");
+        let what = format!(
+            "at the recovery timeout, node {node} used feature level {level}, but {reason} {expected}"
+        );
         (level < expected).then(|| Violation::at(model, end, what).after([account.place]))
     })
 }

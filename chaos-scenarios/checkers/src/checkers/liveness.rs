@@ -7,7 +7,7 @@ use broker_core::auth::Action;
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What};
+use sim::history::{ClientNo, Closer, NodeDown, Packet, Qos, What, group_name};
 use sim::scenario::{Direction, FaultKind};
 use std::collections::BTreeMap;
 
@@ -80,7 +80,8 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
         let disturbed = model.ground.disturbed(model.at(before), model.at(place));
         if too_soon && delayed.is_none() && !unheard && !disturbed {
             let what = format!(
-                "{} was closed for its silence after {:.1} s; its keep alive is {keep_alive_s} s ({})",
+                "{} was closed for a keep-alive timeout after {:.1} s; its keep alive is {keep_alive_s} s \
+                 ({})",
                 conn.id,
                 silent.as_secs_f64(),
                 dismissed.reason
@@ -112,14 +113,14 @@ fn keep_alive(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
     });
     let (from, until) = silent?;
     let silent_s = until.saturating_since(model.at(from)).as_secs_f64();
-    let what =
-        format!("a client was silent for {silent_s:.1} s and kept; its keep alive is {keep_alive_s} s");
+    let what = format!(
+        "a client was silent for {silent_s:.1} s and stayed connected; its keep alive is {keep_alive_s} s"
+    );
     Some(Violation::at(model, from, what).after([accepted]))
 }
 
-/// A client that was silent for longer than `limit` and was answered afterwards, so the broker had
-/// kept its connection. This finds clients that stood still, and clients whose bytes were held up
-/// on their way.
+/// A client that was silent for longer than `limit` and was answered afterwards, so the broker had kept its
+/// connection. This finds suspended clients, and clients whose bytes were held up on their way.
 fn served_after_silence(
     model: &Model<'_>,
     conn: &Conn<'_>,
@@ -131,8 +132,7 @@ fn served_after_silence(
         FaultKind::Stall { client, direction } => *client == conn.client && *direction != Direction::ToClient,
         _ => false,
     };
-    // Faults that delay single bytes blur when the silence began. A node that stands still notices
-    // no silence.
+    // Faults that delay single bytes blur when the silence began. A paused node notices no silence.
     let blurred = model.ground.windows.iter().any(|window| {
         let about = window.from <= until && conn.opened_at <= window.until;
         about
@@ -158,8 +158,9 @@ fn served_after_silence(
         until.saturating_since(*from) > limit && conn.alive_at >= *until && conn.opened_at <= *from
     })?;
     let silent_s = kept.1.saturating_since(kept.0).as_secs_f64();
-    let what =
-        format!("a client that had been silent for {silent_s:.1} s was answered, instead of being closed");
+    let what = format!(
+        "a client that had been silent for {silent_s:.1} s got a response instead of being disconnected"
+    );
     Some(Violation::at(model, accepted, what).after(conn.places.last().copied()))
 }
 
@@ -175,8 +176,7 @@ fn converges(model: &Model<'_>) -> Verdict {
             .map(|window| window.kind)
             .any(|kind| matches!(kind, FaultKind::BitRot { node: rotten, .. } if *rotten == node))
     };
-    // Another member replaces a cluster member with a damaged disk, and nobody waits for the old
-    // one.
+    // A member with a damaged disk is replaced, so it need not restart.
     let is_expected = |node: NodeId| rotten(node) && model.ground.is_gone_for_good(node);
     let refused = model.history.records.iter().enumerate().find_map(|(place, record)| match &record.what {
         What::NodeRefused { node, why } if !is_expected(*node) => Some((place, *node, why)),
@@ -190,14 +190,14 @@ fn converges(model: &Model<'_>) -> Verdict {
         return Verdict::Violated(Violation::at(model, place, what));
     }
     let Some(end) = model.ground.end else {
-        return Verdict::Unknown("the history has no end".to_owned());
+        return Verdict::Unknown("the history has no end record".to_owned());
     };
     let downs = model.ground.downs.iter();
     let stays_down = downs
         .filter(|down| !model.ground.is_gone_for_good(down.node))
         .find(|down| !model.ground.ups.iter().any(|(place, node)| *place > down.place && *node == down.node));
     if let Some(down) = stays_down.filter(|down| !matches!(down.why, NodeDown::Panicked(_))) {
-        let what = format!("node {} went down and did not come back", down.node);
+        let what = format!("node {} went down and never restarted", down.node);
         return Verdict::Violated(Violation::at(model, down.place, what));
     }
     let What::End { restless } = &model.record(end).what else { return Verdict::Holds };
@@ -205,7 +205,7 @@ fn converges(model: &Model<'_>) -> Verdict {
     if let Some(client) = restless.iter().find(|client| !excused(**client)) {
         if let Some(why) = model.ground.forgetful() {
             return Verdict::Unknown(format!(
-                "{client} waits for the end of an exchange that may be forgotten: {why}"
+                "{client} waits for the end of an exchange that the broker may have lost: {why}"
             ));
         }
         return Verdict::Violated(unfinished_client(model, end, *client, restless.len()));
@@ -215,7 +215,7 @@ fn converges(model: &Model<'_>) -> Verdict {
     let draining = draining.filter(|conn| conn.closed.is_none() && model.ground.healed.is_some());
     if let Some(conn) = draining.into_iter().find(|conn| conn.hears_until_the_end(&model.ground)) {
         let what = format!(
-            "what was queued for '{}' was still being delivered when the time was up",
+            "the queue of '{}' was still being delivered at the recovery timeout",
             conn.client_id().unwrap_or_default()
         );
         let mut because = Violation::at(model, end, what).after(conn.accepted());
@@ -240,7 +240,7 @@ fn wrong_leader(model: &Model<'_>, end: RecordIndex) -> Option<Violation> {
         let led = leaders.get(&shard);
         let who = led.map_or("nobody".to_owned(), |(_, node)| format!("node {node}"));
         let what =
-            format!("when the time was up {who} led shard {shard}, which node {wanted} should have led");
+            format!("at the recovery timeout, {who} led {} instead of node {wanted}", group_name(shard));
         let wrong = led.is_none_or(|(_, node)| *node != wanted);
         wrong.then(|| Violation::at(model, end, what).after(led.map(|(place, _)| *place)))
     };
@@ -323,7 +323,10 @@ fn is_shut_out(model: &Model<'_>, client: ClientNo) -> bool {
 fn unfinished_client(model: &Model<'_>, end: RecordIndex, client: ClientNo, count: usize) -> Violation {
     let (client_id, waits_for) = last_connection(model, client);
     let clients = if count == 1 { "client" } else { "clients" };
-    let what = format!("{count} {clients} did not come to rest, first {client} ('{client_id}'), {waits_for}");
+    let what = format!(
+        "{count} {clients} had unfinished work at the recovery timeout, first {client} ('{client_id}'), \
+         {waits_for}"
+    );
     let mut because = Violation::at(model, end, what);
     because.client = Some(client);
     let own =

@@ -19,14 +19,15 @@ use std::collections::BTreeSet;
 pub(super) const BOUNDED: Checker = Checker {
     number: 39,
     name: "Bounded",
-    statement: "what is held for a client never passes its limit: connections, subscriptions, queue, messages in flight, packet size",
+    statement: "no client exceeds the limits on connections, subscriptions, queued messages, in-flight \
+                messages and packet size",
     clause: "ours; MQTT-3.1.2-24",
     check: bounded,
 };
 
 fn bounded(model: &Model<'_>) -> Verdict {
     let Some(limits) = model.scenario.topology.nodes.first().map(|node| &node.limits) else {
-        return Verdict::Unknown("the limits are not known".to_owned());
+        return Verdict::Unknown("the limits are unknown".to_owned());
     };
     let by_conn = model
         .conns
@@ -43,7 +44,7 @@ fn bounded(model: &Model<'_>) -> Verdict {
 
 fn in_flight(model: &Model<'_>, conn: &Conn<'_>, limits: &Limits) -> Option<Violation> {
     let (place, _, count) = beyond(model, conn, limits.inflight_max)?;
-    let what = format!("{count} messages are in flight, inflight_max is {}", limits.inflight_max);
+    let what = format!("{count} messages are in flight, but inflight_max is {}", limits.inflight_max);
     Some(Violation::at(model, place, what))
 }
 
@@ -56,7 +57,10 @@ fn packet_size(model: &Model<'_>, conn: &Conn<'_>) -> Option<Violation> {
             let topic = if publish.topic_on_wire { publish.topic.len() } else { 0 };
             let least = publish.payload.len() + topic;
             (least as u64 > u64::from(largest)).then(|| {
-                let what = format!("a PUBLISH of more than {least} bytes came, the client takes {largest}");
+                let what = format!(
+                    "a PUBLISH of more than {least} bytes was delivered, \
+                     but the client's Maximum Packet Size is {largest}"
+                );
                 Violation::at(model, *place, what).about(publish.tag())
             })
         }
@@ -72,7 +76,7 @@ fn subscriptions(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits)
     let filters: BTreeSet<&str> = kept.iter().map(|sub| &sub.options.filter[..]).collect();
     let last = kept.last().filter(|_| filters.len() > limits.subscriptions_max as usize)?;
     let what = format!(
-        "{} subscriptions were granted, subscriptions_max is {}",
+        "{} subscriptions were granted, but subscriptions_max is {}",
         filters.len(),
         limits.subscriptions_max
     );
@@ -109,7 +113,7 @@ fn queue(model: &Model<'_>, life: &SessionLifetime<'_>, limits: &Limits) -> Opti
         });
         let places: Vec<RecordIndex> = waiting.map(|delivery| delivery.place).collect();
         (places.len() > most).then(|| {
-            let what = format!("{} messages were queued at once, {most} is the most", places.len(),);
+            let what = format!("{} messages were queued at once, but the limit is {most}", places.len(),);
             Violation::at(model, places[places.len() - 1], what).after([asked])
         })
     })
@@ -128,7 +132,7 @@ fn connections(model: &Model<'_>, limits: &Limits) -> Option<Violation> {
         let count = held.count();
         (count > limits.connections_max as usize).then(|| {
             let what =
-                format!("{count} connections were open, connections_max is {}", limits.connections_max);
+                format!("{count} connections were open, but connections_max is {}", limits.connections_max);
             Violation::at(model, place, what)
         })
     })

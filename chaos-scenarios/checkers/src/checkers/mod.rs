@@ -1,10 +1,10 @@
 //! The invariants that a broker must keep. Each checker judges one invariant, as a pure function of the
 //! history.
 //!
-//! A checker judges only what the history proves, and mostly what clients saw. An operation without
-//! an answer may or may not have happened. So a checker neither demands its effect nor blames the
-//! broker for it. Some checkers also look at more. For example, `NoSilentDrop` reads the recorded
-//! reasons, `Converges` whether the run came to rest, and `Bounded` the configured limits.
+//! A checker judges only what the history proves, and mostly what clients saw. An operation without an answer
+//! may or may not have happened. So a checker neither demands its effect nor blames the broker for it. Some
+//! checkers also look at more. For example, `NoSilentDrop` reads the recorded reasons, `Converges` whether
+//! the run converged, and `Bounded` the configured limits.
 
 mod acknowledgements;
 pub(crate) mod backup;
@@ -57,42 +57,42 @@ pub struct Checker {
     pub name: &'static str,
     /// The invariant, in a sentence.
     pub statement: &'static str,
-    /// Where the invariant comes from: clauses of MQTT 5.0, or `ours`.
+    /// The source of the invariant: clauses of MQTT 5.0, or `ours` for this broker's own guarantees.
     pub clause: &'static str,
     /// The function that judges it.
     pub check: fn(&Model<'_>) -> Verdict,
 }
 
-/// What a checker says about a run.
+/// The result of a checker for one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Verdict {
     /// The history does not contradict the invariant.
     Holds,
     /// The history contradicts the invariant.
     Violated(Violation),
-    /// The history cannot tell.
+    /// The history neither confirms nor contradicts the invariant.
     Unknown(String),
 }
 
-/// Why an invariant is violated.
+/// The details of a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
-    /// What is wrong, in one sentence.
+    /// The violation, in one sentence.
     pub what: String,
-    /// The client that saw it.
+    /// The client that observed the violation.
     pub client: Option<ClientNo>,
-    /// The connection on which it was seen.
+    /// The connection on which the violation was observed.
     pub conn: Option<ConnId>,
-    /// When it was seen.
+    /// The time at which the violation was observed.
     pub at: Instant,
-    /// The message that it is about.
+    /// The affected message.
     pub message: Option<Tag>,
-    /// Places in the history that led to it, rising.
+    /// The indexes of the history records that led to the violation, in ascending order.
     pub causes: Vec<RecordIndex>,
 }
 
-/// The number of the invariant in [`liveness`] that is counted apart. Its violation means that
-/// something is stuck, not that a client saw something false.
+/// The number of the liveness invariant in [`liveness`]. Its violations are counted separately from those of
+/// safety invariants.
 pub const CONVERGES: u8 = 38;
 
 /// Separates the message of a violation from the events of its run that may explain it.
@@ -258,7 +258,7 @@ impl Violation {
         self.what.split_once(CAUSE_SEPARATOR).map(|(_, cause)| cause)
     }
 
-    /// A finding that the record at `place` shows.
+    /// A violation that the record at `place` proves.
     fn at(model: &Model<'_>, place: RecordIndex, what: String) -> Self {
         let record = model.record(place);
         Violation {

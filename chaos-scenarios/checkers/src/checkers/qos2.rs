@@ -116,7 +116,7 @@ fn no_publish_after_rel(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// Packets that the connections of a life processed, in order.
+/// The packets that the connections of a session lifetime processed, in order.
 fn received_in<'a>(
     model: &Model<'a>,
     life: &SessionLifetime<'_>,
@@ -124,7 +124,7 @@ fn received_in<'a>(
     packets(model, life).filter_map(|(place, sent, _, packet)| (!sent).then_some((place, packet)))
 }
 
-/// Packets of a life in order: place, whether the client sent it, connection, packet.
+/// The packets of a session lifetime in order: record index, whether the client sent it, connection, packet.
 fn packets<'a>(
     model: &Model<'a>,
     life: &SessionLifetime<'_>,
@@ -144,28 +144,29 @@ fn packets<'a>(
 struct Qos2Exchange {
     tag: Option<Tag>,
     published: RecordIndex,
-    /// Where the client sent PUBREC.
+    /// The record of the client's PUBREC.
     received: Option<RecordIndex>,
-    /// Where PUBREL came, and on which connection.
+    /// The record and the connection of the PUBREL.
     released: Option<(RecordIndex, ConnId)>,
     /// Whether the client sent PUBCOMP.
     completed: bool,
 }
 
-/// The first QoS 2 exchange that the broker left unfinished with a client at rest, among the
-/// messages that `concerned` picks.
+/// The first QoS 2 exchange that the broker left unfinished with an idle client, among the messages that
+/// `concerned` picks.
 pub(super) fn unfinished(model: &Model<'_>, concerned: impl Fn(Tag) -> bool) -> Option<Violation> {
     for life in model.lives.iter().filter(|life| life.at_rest) {
-        let last = &model.conns[life.conns.last().expect("a life has a connection")];
-        let accepted = last.accepted().expect("a connection of a life is accepted");
+        let last = &model.conns[life.conns.last().expect("a session lifetime has a connection")];
+        let accepted = last.accepted().expect("each connection of a session lifetime was accepted");
         for (id, exchange) in exchanges(model, life) {
             let silent = exchange.received.is_some() && exchange.released.is_none();
             let again = exchange.released.is_some_and(|(_, conn)| conn != last.id) && !exchange.completed;
             if (silent || again) && exchange.tag.is_none_or(&concerned) {
                 let what = match silent {
-                    true => format!("PUBREC {id} was sent and PUBREL never came"),
+                    true => format!("PUBREC {id} was sent, but PUBREL never arrived"),
                     false => format!(
-                        "PUBREL {id} was not sent again after the reconnect, its PUBCOMP was never sent"
+                        "PUBREL {id} was not resent after the reconnect, although the client had not sent \
+                         PUBCOMP"
                     ),
                 };
                 let mut because = Violation::at(model, exchange.published, what).about(exchange.tag);

@@ -1,4 +1,4 @@
-//! What nodes report about themselves (checker 41).
+//! The `$SYS` reports of nodes (checker 41).
 
 use super::{Checker, Verdict, Violation};
 use crate::model::{Model, RecordIndex, SessionLifetime};
@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 pub(super) const NODES_TELL: Checker = Checker {
     number: 41,
     name: "NodesTell",
-    statement: "what comes under $SYS is told by a node that there is, with QoS 0, and in the order in which it was told",
+    statement: "$SYS messages name an existing node, have QoS 0, and arrive in the order of their \
+                publication",
     clause: "ours; MQTT-4.6.0-6",
     check: |model| Verdict::first(model.lives.iter().find_map(|life| nodes_tell(model, life))),
 };
@@ -30,25 +31,25 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
         let Some(rest) = publish.topic.strip_prefix("$SYS/") else { continue };
         let wrong = |what: String| Some(Violation::at(model, place, what));
         if publish.qos != Qos::AtMostOnce {
-            return wrong(format!("{} came with a QoS above 0", publish.topic));
+            return wrong(format!("{} was delivered with a QoS above 0", publish.topic));
         }
         // The node that the client is connected to reports this, in mosquitto's form.
         if let Some(name) = rest.strip_prefix("broker/") {
             let told = std::str::from_utf8(&publish.payload).unwrap_or_default();
             let uptime = told.strip_suffix(" seconds").and_then(|seconds| seconds.parse::<u64>().ok());
             if name == "uptime" && uptime.is_none() {
-                return wrong(format!("{} is {told:?}, and not so many seconds", publish.topic));
+                return wrong(format!("{} is {told:?} instead of a number of seconds", publish.topic));
             }
             continue;
         }
         let Some((node, name)) = teller(model, rest) else {
-            return wrong(format!("{} is of no node of this cluster", publish.topic));
+            return wrong(format!("{} names no node of this cluster", publish.topic));
         };
         if name != "uptime" {
             continue;
         }
         let Some(uptime) = seconds(publish) else {
-            return wrong(format!("{} is no number of seconds", publish.topic));
+            return wrong(format!("{} is not a number of seconds", publish.topic));
         };
         let known = uptimes.entry(node).or_insert((uptime, 0));
         let falls = known.1 + usize::from(uptime < known.0);
@@ -56,7 +57,8 @@ fn nodes_tell(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation
         // The first start is not a restart.
         if falls >= begun.max(1) {
             return wrong(format!(
-                "node {node} had run for {} s and then for {uptime} s, and began {begun} times only",
+                "the uptime of node {node} fell from {} s to {uptime} s, but the node started only {begun} \
+                 times",
                 known.0
             ));
         }

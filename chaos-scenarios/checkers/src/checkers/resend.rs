@@ -61,9 +61,9 @@ pub(super) const FIRST_SEND_DUP0: Checker = Checker {
 /// A delivery that the client has not answered.
 #[derive(Clone, Copy)]
 struct Unanswered<'a> {
-    /// Where it was received last.
+    /// The record of its latest arrival.
     place: RecordIndex,
-    /// Where it was received first. A lost answer does not change its place in the order.
+    /// The record of its first arrival. A lost acknowledgement does not change its position in the order.
     first: RecordIndex,
     publish: &'a Publish,
     tag: Tag,
@@ -147,11 +147,11 @@ fn resends_on(
         }
         let wrong = if publish.id != open.publish.id {
             Some(format!(
-                "was sent again as PUBLISH {}, after PUBLISH {} was not answered",
+                "was resent as PUBLISH {}, although PUBLISH {} was unacknowledged",
                 publish.id, open.publish.id
             ))
         } else if !publish.dup {
-            Some(format!("was sent again as PUBLISH {} without DUP", publish.id))
+            Some(format!("was resent as PUBLISH {} without DUP", publish.id))
         } else {
             let key = (&open.publish.topic[..], open.publish.qos);
             let before = last.insert(key, open).filter(|before| before.first > open.first);
@@ -172,7 +172,7 @@ fn resends_on(
             !again.contains(&open.place) && !answered_early.contains(&open.publish.id) && !excused
         })?;
     let what = format!(
-        "{} was not answered and, after the reconnect, PUBLISH {} was not sent again",
+        "{} was unacknowledged, but PUBLISH {} was not resent after the reconnect",
         forgotten.tag, forgotten.publish.id
     );
     Some(Violation::at(model, forgotten.place, what).about(forgotten.tag).after([accepted]))
@@ -249,10 +249,7 @@ fn first_with_dup(model: &Model<'_>, concerned: impl Fn(&Published<'_>) -> bool)
                 && model.ground.caught_up_at(model.at(accepted)).is_some_and(|at| at <= model.at(sent))
         };
         if concerned(message) && accepted.is_some_and(known) {
-            let what = format!(
-                "{} was sent with DUP on the connection that was open when it was published, and never before",
-                message.tag
-            );
+            let what = format!("{} had DUP set on its first transmission", message.tag);
             let sent = message.sent.iter().map(|sending| sending.place);
             return Some(
                 Violation::at(model, delivery.place, what).about(message.tag).after(sent).after(accepted),

@@ -64,7 +64,8 @@ pub(super) const RETAINED_LATEST: Checker = Checker {
 pub(super) const RETAIN_HANDLING: Checker = Checker {
     number: 28,
     name: "RetainHandling",
-    statement: "Retain Handling 0, 1 and 2 and Retain As Published are respected; around SUBACK there is neither gap nor duplicate between retained and live",
+    statement: "Retain Handling 0, 1 and 2 and Retain As Published are respected; around SUBACK, no message \
+                is missing or delivered both as retained and live",
     clause: "MQTT-3.3.1-9, MQTT-3.3.1-10, MQTT-3.3.1-11, MQTT-3.3.1-12, MQTT-3.3.1-13",
     check: |model| {
         if let Some(because) = model.lives.iter().find_map(|life| flags_and_counts(model, life)) {
@@ -86,7 +87,8 @@ fn stale(model: &Model<'_>, writes: &Writes<'_>, life: &SessionLifetime<'_>) -> 
         };
         let newer = writes[topic].iter().find(|other| precedes(other) && other.surely_done(requested))?;
         let how = newer.tag.map_or("deleted".to_owned(), |newer| format!("replaced by {newer}"));
-        let what = format!("{tag} on '{topic}' was given as the retained message after it had been {how}");
+        let what =
+            format!("{tag} on '{topic}' was delivered as the retained message after it had been {how}");
         Some(Violation::at(model, delivered, what).about(tag).after([requested, newer.first()]))
     })
 }
@@ -219,7 +221,8 @@ fn absent(model: &Model<'_>, all: &Writes<'_>, life: &SessionLifetime<'_>) -> Op
                 let tag = write.tag;
                 let name = tag.map_or("a retained message".to_owned(), |tag| tag.to_string());
                 let what = format!(
-                    "{name} was retained on '{topic}' when '{}' subscribed to '{}', which was given nothing",
+                    "{name} was retained on '{topic}' when '{}' subscribed to '{}', but no retained message \
+                     was delivered",
                     life.client_id, sub.options.filter
                 );
                 let because = Violation::at(model, answered, what).about(tag);
@@ -320,7 +323,7 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
         };
         let Some(message) = model.published.get(&tag) else { continue };
         if !message.retain {
-            let what = format!("{tag} came with RETAIN, and was published without");
+            let what = format!("{tag} was delivered with RETAIN, but published without it");
             return Some(
                 Violation::at(model, delivery.place, what).about(tag).after([message.first().place]),
             );
@@ -330,7 +333,8 @@ fn flags_and_counts(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vio
         let allowed = retained_copies_allowed(model, subs, &topic, message, delivery.place);
         if *count > allowed {
             let what = format!(
-                "{tag} on '{topic}' was given as a retained message {count} times, {allowed} at most were asked for"
+                "{tag} on '{topic}' was delivered as a retained message {count} times, but at most {allowed} \
+                 were requested"
             );
             let asked = subs.iter().filter(|sub| sub.matches(&topic)).map(|sub| sub.requested);
             return Some(Violation::at(model, delivery.place, what).about(tag).after(asked));
@@ -389,7 +393,7 @@ fn live_and_retained(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Vi
         if !plain || message.was_resent() {
             return None;
         }
-        let what = format!("{tag} came both as the retained message and live, by one SUBSCRIBE");
+        let what = format!("{tag} was delivered both as a retained and as a live message for one SUBSCRIBE");
         Some(Violation::at(model, retained.place, what).about(tag).after([live.place, only.requested]))
     })
 }
@@ -433,7 +437,8 @@ fn gap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
                         continue;
                     }
                     let what = format!(
-                        "{tag} was retained while '{}' subscribed, and came neither retained nor live",
+                        "{tag} was retained while '{}' subscribed, and was delivered neither as a retained \
+                         nor as a live message",
                         life.client_id
                     );
                     let because = Violation::at(model, answered, what).about(tag);

@@ -93,9 +93,9 @@ fn is_perhaps_the_same(one: &SessionLifetime<'_>, other: &SessionLifetime<'_>) -
     one.client_id == other.client_id && other.began == Began::Perhaps
 }
 
-/// Whether a message that one member had may lawfully have gone to another. The first member's
-/// session may have ended, it may have left the group, or it may have reconnected without the right
-/// to the topic, before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
+/// Whether a message that one member had may legitimately have gone to another. The first member's session
+/// may have ended, it may have left the group, or it may have reconnected without the right to the topic,
+/// before it acknowledged a QoS 1 delivery. Only the broker knows when it noticed that.
 fn may_be_reassigned(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
@@ -106,7 +106,7 @@ fn may_be_reassigned(
     if given.publish.qos == Qos::ExactlyOnce && anew.publish.qos == Qos::ExactlyOnce {
         return false;
     }
-    // QoS 0 is sent once and cannot be given back.
+    // QoS 0 is sent once and is never redispatched.
     if given.publish.qos == Qos::AtMostOnce {
         return false;
     }

@@ -22,14 +22,14 @@ pub(super) const ANSWERED_IN_TIME: Checker = Checker {
     check: |model| Verdict::first(unanswered(model).or_else(|| shut_out(model))),
 };
 
-/// How long an answer may take while nothing is at fault.
+/// The maximum response time while no fault is active.
 const RESPONSE_MAX: Duration = Duration::from_secs(3);
 
 /// The reason codes that tell a client to try again: server unavailable, server busy, server
 /// shutting down, use another server, server moved.
 const TRY_AGAIN: [u8; 5] = [0x88, 0x89, 0x8b, 0x9c, 0x9d];
 
-/// A request that a client waits to have answered.
+/// A request that awaits its response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Request {
     Publish(u16),
@@ -95,15 +95,15 @@ fn unanswered(model: &Model<'_>) -> Option<Violation> {
         let late = late
             .or_else(|| waiting.into_values().find(|asked| waited(model, conn, (*asked, answered_at), end)));
         if let Some(asked) = late {
-            let what = "a request was not answered within 3 s, although nothing was at fault".to_owned();
+            let what = "a request was not answered within 3 s, although no fault was active".to_owned();
             return Some(Violation::at(model, asked, what).after([accepted]));
         }
     }
     None
 }
 
-/// Whether the client sent bytes that are no packet. The broker may take the next packet for the
-/// rest of those bytes.
+/// Whether the client sent a malformed packet. The broker may take the next packet for the rest of those
+/// bytes.
 fn is_garbled(model: &Model<'_>, conn: &Conn<'_>) -> bool {
     let mut places = conn.places.iter();
     places.any(|place| matches!(model.record(*place).what, What::Sent { packet: Packet::Garbage { .. }, .. }))
@@ -130,7 +130,7 @@ fn is_faultless(model: &Model<'_>, conn: &Conn<'_>, from: Instant, until: Instan
         && !ground.half_open(conn.client, conn.opened_at, until)
 }
 
-/// A client that tried to connect again and again, and was not let in.
+/// A client whose repeated connection attempts were not accepted.
 fn shut_out(model: &Model<'_>) -> Option<Violation> {
     let mut attempts: BTreeMap<_, Vec<&Conn<'_>>> = BTreeMap::new();
     for conn in model.conns.values().filter(|conn| conn.connect.is_some()) {
@@ -139,7 +139,7 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
     for (client, conns) in attempts {
         let conduct = &model.scenario.clients[client.index()].conduct;
         if conduct.patience_ms == 0 {
-            continue; // It does not wait to be let in.
+            continue; // This client does not wait for CONNACK.
         }
         let pause = Duration::from_millis(conduct.backoff.max_ms + conduct.patience_ms);
         for (number, first) in conns.iter().enumerate() {
@@ -166,7 +166,8 @@ fn shut_out(model: &Model<'_>) -> Option<Violation> {
             {
                 let waited_s = due_at.saturating_since(first.opened_at).as_secs_f64();
                 let what = format!(
-                    "{client} tried to connect for {waited_s:.1} s and was not let in, although nothing was at fault"
+                    "{client} tried to connect for {waited_s:.1} s and was not accepted, although no fault \
+                     was active"
                 );
                 let tries = meanwhile.iter().map(|conn| conn.opened);
                 return Some(Violation::at(model, first.opened, what).after(tries));

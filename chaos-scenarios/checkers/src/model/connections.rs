@@ -1,4 +1,4 @@
-//! Connections as their clients saw them, with places in the history.
+//! Connections as their clients saw them, with their record indexes.
 
 use super::RecordIndex;
 use super::fault_timeline::FaultTimeline;
@@ -24,13 +24,13 @@ pub struct Conn<'a> {
     pub client: ClientNo,
     /// The node that it leads to.
     pub node: NodeId,
-    /// Where it was opened.
+    /// The record of its opening.
     pub opened: RecordIndex,
     /// When it was opened.
     pub opened_at: Instant,
-    /// The CONNECT, with where and when it was sent.
+    /// The CONNECT, with its record and time.
     pub connect: Option<(RecordIndex, Instant, &'a Connect)>,
-    /// The CONNACK, with where and when the client processed it.
+    /// The CONNACK, with the record and the time at which the client processed it.
     pub connack: Option<(RecordIndex, Instant, &'a ConnAck)>,
     /// The DISCONNECT that the client sent.
     pub left: Option<(RecordIndex, &'a Disconnect)>,
@@ -38,7 +38,7 @@ pub struct Conn<'a> {
     pub goodbye_heard: bool,
     /// The DISCONNECT that the broker sent.
     pub dismissed: Option<(RecordIndex, &'a Disconnect)>,
-    /// Where, when and by whom it was closed.
+    /// The record and the time of its close, and the closing party.
     pub closed: Option<(RecordIndex, Instant, Closer)>,
     /// A time at which the broker surely still held the connection: the time at which the client
     /// sent the last request that was answered.
@@ -48,9 +48,9 @@ pub struct Conn<'a> {
     pub kept_until: Instant,
     /// When the last PUBLISH or PUBREL arrived. Reports of a node about itself do not count.
     pub heard_at: Option<Instant>,
-    /// Whether CONNACK said that the node could not find out in time.
+    /// Whether CONNACK reported a timeout, which leaves the outcome of the CONNECT open.
     pub put_off: bool,
-    /// The places of all its records, in rising order.
+    /// The indexes of all its records, in ascending order.
     pub places: Vec<RecordIndex>,
 }
 
@@ -66,7 +66,7 @@ impl<'a> Conn<'a> {
         connack.assigned_client_id.as_deref()
     }
 
-    /// Where CONNACK with reason 0 was processed.
+    /// The record of the successful CONNACK.
     pub fn accepted(&self) -> Option<RecordIndex> {
         self.connack.filter(|(_, _, connack)| connack.reason == 0).map(|(place, _, _)| place)
     }
@@ -76,9 +76,8 @@ impl<'a> Conn<'a> {
         self.connack.is_some_and(|(_, _, connack)| connack.reason == 0 && connack.session_present)
     }
 
-    /// Whether CONNECT was sent and its outcome is unknown. Either the answer never came, or it
-    /// said that the node could not find out in time. In the second case the cluster may still
-    /// carry out the CONNECT.
+    /// Whether CONNECT was sent and its outcome is unknown. Either the answer never came, or it reported a
+    /// timeout. In the second case the cluster may still carry out the CONNECT.
     pub fn unanswered(&self) -> bool {
         self.connect.is_some() && (self.connack.is_none() || self.put_off)
     }
@@ -129,9 +128,8 @@ impl<'a> Conn<'a> {
         ground.settles_at(self.noticed_at(ground)?)
     }
 
-    /// When the session surely counted as detached, which means without a connection. This is known
-    /// only if nothing was at fault from the end of the connection until `until`. Otherwise see
-    /// [`Conn::settled_at`].
+    /// When the session surely counted as detached, which means without a connection. This is known only if
+    /// no fault was active from the end of the connection until `until`. Otherwise see [`Conn::settled_at`].
     pub fn detached_at(&self, ground: &FaultTimeline<'_>, until: Instant) -> Option<Instant> {
         let (_, closed_at, _) = self.closed?;
         // A node that went down lost the connection before its client noticed.
@@ -246,8 +244,8 @@ pub(super) fn read<'a>(history: &'a History, in_cluster: bool) -> BTreeMap<ConnI
     conns
 }
 
-/// Marks the DISCONNECTs that the broker surely received. Nothing was at fault around them, and the
-/// connection was in order until then.
+/// Marks the DISCONNECTs that the broker surely received: no fault was active around them, and the connection
+/// was healthy until then.
 pub(super) fn note_goodbyes(
     ground: &FaultTimeline<'_>,
     conns: &mut BTreeMap<ConnId, Conn<'_>>,

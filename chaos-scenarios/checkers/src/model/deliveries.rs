@@ -1,4 +1,4 @@
-//! What each life received: first copies, resends, and further copies.
+//! The deliveries to each session lifetime: first copies, resends, and further copies.
 
 use super::{LifetimeId, Model, RecordIndex};
 use broker_core::ids::ConnId;
@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// One PUBLISH that a client processed.
 #[derive(Clone, Debug)]
 pub struct Delivery<'a> {
-    /// Where the client processed it.
+    /// The record at which the client processed it.
     pub place: RecordIndex,
     /// The connection that it came on.
     pub conn: ConnId,
@@ -18,28 +18,28 @@ pub struct Delivery<'a> {
     pub publish: &'a Publish,
     /// The message; `None` for an empty payload.
     pub tag: Option<Tag>,
-    /// What kind of copy it is.
+    /// Whether it is a first copy, a resend or a further copy.
     pub copy: Copy,
     /// Whether it may be a retained message that a SUBSCRIBE asked for. Such a message has RETAIN
     /// set.
     pub retained: bool,
 }
 
-/// What a PUBLISH is to the life that receives it.
+/// The relation of a PUBLISH to the earlier deliveries of its session lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Copy {
     /// The first copy of its message of this kind (live or retained).
     First,
-    /// A resend in an exchange that this life had begun. It has the same identifier and message,
+    /// A resend in an exchange that this session lifetime had begun. It has the same identifier and message,
     /// QoS 1 or 2, and the exchange was not seen to end.
     Resend {
-        /// Where the exchange began.
+        /// The record at which the exchange began.
         of: RecordIndex,
     },
-    /// A further copy of a message that this life already had. It is neither the first copy nor a
+    /// A further copy of a message that this session lifetime already had. It is neither the first copy nor a
     /// resend.
     Further {
-        /// Where the first was.
+        /// The record of the first copy.
         of: RecordIndex,
     },
 }
@@ -52,7 +52,7 @@ impl Delivery<'_> {
 }
 
 impl<'a> Model<'a> {
-    /// What a life received.
+    /// The deliveries to a session lifetime.
     pub fn deliveries_of(&self, life: LifetimeId) -> &[Delivery<'a>] {
         &self.deliveries[life.0]
     }
@@ -81,7 +81,7 @@ fn read_life<'a>(model: &Model<'a>, conns: &[ConnId]) -> Vec<Delivery<'a>> {
     let mut seen_on: BTreeSet<(ConnId, u16, Option<Tag>)> = BTreeSet::new();
     for place in places {
         match &model.record(place).what {
-            // Nobody published what a node reports about itself.
+            // A node's `$SYS` report has no publishing client.
             What::Received { packet: Packet::Publish(publish), .. } if publish.is_report() => {}
             What::Received { client, conn, packet: Packet::Publish(publish) } => {
                 let tag = publish.tag();

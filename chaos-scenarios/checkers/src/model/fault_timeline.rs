@@ -47,7 +47,7 @@ pub struct FaultTimeline<'a> {
     pub(super) gateway_closes: BTreeMap<ConnId, Instant>,
     clock_errors: ClockErrors,
     has_exact_timing: bool,
-    /// When everything healed.
+    /// The time at which all faults ended.
     pub healed: Option<RecordIndex>,
     /// The end of the run, if it has one.
     pub end: Option<RecordIndex>,
@@ -58,11 +58,11 @@ pub struct FaultTimeline<'a> {
 /// A fault and the time during which it was active.
 #[derive(Debug)]
 pub struct Window<'a> {
-    /// What it was.
+    /// The kind of the fault.
     pub kind: &'a FaultKind,
-    /// From when.
+    /// The start of the fault.
     pub from: Instant,
-    /// Until when.
+    /// The end of the fault.
     pub until: Instant,
 }
 
@@ -76,13 +76,13 @@ impl Window<'_> {
 /// A node that went down.
 #[derive(Debug)]
 pub struct Down<'a> {
-    /// Where in the history.
+    /// The index of the record.
     pub place: RecordIndex,
-    /// When.
+    /// The time.
     pub at: Instant,
-    /// Which.
+    /// The node.
     pub node: NodeId,
-    /// Why.
+    /// The reason.
     pub why: &'a NodeDown,
 }
 
@@ -143,15 +143,15 @@ impl<'a> FaultTimeline<'a> {
         self.scenario.architecture != Architecture::Centralized
     }
 
-    /// When everything that any node had received or noticed by `at` had surely taken effect. On a
-    /// single node that is at once. In a cluster it is once the nodes had stayed undisturbed for
-    /// long enough. `None` if they never did.
+    /// The time by which all inputs of the nodes up to `at` had surely taken effect. On a single node that is
+    /// at once. In a cluster it is once the nodes had stayed undisturbed for long enough. `None` if they
+    /// never did.
     pub fn settles_at(&self, at: Instant) -> Option<Instant> {
         self.undisturbed_for(at, SETTLING)
     }
 
-    /// When every shard had surely learned what any shard had decided by `at`. `None` if that may
-    /// never have happened.
+    /// The time by which every shard had surely learned all decisions up to `at`. `None` if that may never
+    /// have happened.
     pub fn caught_up_at(&self, at: Instant) -> Option<Instant> {
         self.undisturbed_for(at, CATCHING_UP)
     }
@@ -178,17 +178,16 @@ impl<'a> FaultTimeline<'a> {
         }
     }
 
-    /// Why this run cannot demand that acknowledged data stayed on disk, or `None` if it can. One
-    /// reason is a crash of a node that writes in the background. The other is flipped bits at the
-    /// end of a single node's log, where damage looks the same as a torn write.
+    /// Why this run cannot demand that acknowledged data stayed on disk, or `None` if it can. One reason is a
+    /// crash of a node with asynchronous durability. The other is flipped bits at the end of a single node's
+    /// log, where damage looks the same as a torn write.
     pub fn forgetful(&self) -> Option<&'static str> {
         let background = self.scenario.topology.nodes.iter().any(|node| node.durability == Durability::Async);
         if background && self.crashes().next().is_some() {
-            return Some("writes are made in the background and a node crashed");
+            return Some("a node crashed with asynchronous durability");
         }
         let rot = self.windows.iter().any(|window| matches!(window.kind, FaultKind::BitRot { .. }));
-        (rot && !self.is_cluster())
-            .then_some("bits flipped on the disk, which may look like a torn last write")
+        (rot && !self.is_cluster()).then_some("bit rot on the disk can look like a torn last write")
     }
 
     /// The times that a node went down without an orderly stop.
@@ -196,20 +195,20 @@ impl<'a> FaultTimeline<'a> {
         self.downs.iter().filter(|down| *down.why != NodeDown::Stopped)
     }
 
-    /// Whether a node went down between two places, by an orderly stop or otherwise.
+    /// Whether a node crashed or shut down between two records.
     pub fn went_down(&self, from: RecordIndex, until: RecordIndex) -> bool {
         self.downs.iter().any(|down| (from..until).contains(&down.place))
     }
 
-    /// Whether nothing at all was wrong from `from` to `until`.
+    /// Whether no fault or disturbance was active from `from` to `until`.
     pub fn calm(&self, from: Instant, until: Instant) -> bool {
         let faulty = self.windows.iter().any(|window| window.from <= until && from <= window.until);
         let down = self.downs.iter().any(|down| from <= down.at && down.at <= until);
         !faulty && !down && !self.disturbed(from, until)
     }
 
-    /// Whether a node is gone for good: its operator switched it off, or it was lost. Another node
-    /// takes its place, or the cluster does without it.
+    /// Whether a node is permanently gone: it was removed, or its host was lost. Another node takes its
+    /// place, or the cluster does without it.
     pub fn is_gone_for_good(&self, node: NodeId) -> bool {
         self.windows.iter().any(|window| match window.kind {
             FaultKind::Leave { node: gone } | FaultKind::Replace { old: gone, .. } => *gone == node,
@@ -274,8 +273,8 @@ impl<'a> FaultTimeline<'a> {
             + peers
     }
 
-    /// When a node had surely handed to its operating system what it decided to write at `at`. Such a write
-    /// waits in the process for the sync that runs, and for the end of a pause.
+    /// The time by which a write that a node issued at `at` had surely reached its operating system. Such a
+    /// write waits in the process for the sync that runs, and for the end of a pause.
     pub(crate) fn written_at(&self, node: NodeId, at: Instant) -> Instant {
         let spec = self.scenario.topology.nodes.iter().find(|spec| spec.node == node);
         let extra_ms = self.windows.iter().filter_map(|window| match window.kind {
@@ -348,7 +347,7 @@ impl<'a> FaultTimeline<'a> {
     }
 }
 
-/// From when until when each node was down.
+/// The intervals in which each node was down.
 fn outages(ground: &FaultTimeline<'_>, history: &History) -> Vec<(NodeId, Instant, Instant)> {
     let outage = |down: &Down<'_>| {
         let up = ground.ups.iter().find(|(place, node)| *place > down.place && *node == down.node);

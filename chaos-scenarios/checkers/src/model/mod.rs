@@ -40,10 +40,10 @@ use sim::history::{ClientNo, History, Packet, Record, Tag, What};
 use sim::scenario::Scenario;
 use std::collections::BTreeMap;
 
-/// A place in `History::records`: earlier places happened before later ones.
+/// An index into `History::records`, called a *place*. A lower place happened earlier.
 pub type RecordIndex = usize;
 
-/// A place in [`Model::lives`].
+/// An index into [`Model::lives`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LifetimeId(pub usize);
 
@@ -52,12 +52,12 @@ pub struct LifetimeId(pub usize);
 /// another node.
 pub type Drops<'a> = BTreeMap<(Option<&'a str>, Tag), Vec<(RecordIndex, DropReason)>>;
 
-/// A history, with all that is derived from it.
+/// A history, with the data that is derived from it.
 #[derive(Debug)]
 pub struct Model<'a> {
     /// The settings of the run (limits, access lists, durability) and its faults.
     pub scenario: &'a Scenario,
-    /// What happened.
+    /// The history of the run.
     pub history: &'a History,
     /// Faults, crashes, and how far clocks can be trusted.
     pub ground: FaultTimeline<'a>,
@@ -65,22 +65,22 @@ pub struct Model<'a> {
     pub conns: BTreeMap<ConnId, Conn<'a>>,
     /// Connections by MQTT client identifier, in the order of their CONNECT.
     pub by_client_id: BTreeMap<&'a str, Vec<ConnId>>,
-    /// Lives of sessions, those of one identifier together and in order.
+    /// The session lifetimes, grouped by client identifier and in order.
     pub lives: Vec<SessionLifetime<'a>>,
-    /// The life each accepted connection belongs to.
+    /// The session lifetime of each accepted connection.
     pub life_of: BTreeMap<ConnId, LifetimeId>,
-    /// Subscriptions of each life, in the order of their requests.
+    /// The subscriptions of each session lifetime, in the order of their requests.
     pub subs: Vec<Vec<Sub<'a>>>,
-    /// Messages by name, wills included.
+    /// The messages by tag, including wills.
     pub published: BTreeMap<Tag, Published<'a>>,
-    /// What each life received, in order.
+    /// The deliveries to each session lifetime, in order.
     pub deliveries: Vec<Vec<Delivery<'a>>>,
     /// The reasons the broker recorded for not delivering a message, by client identifier and
     /// message.
     pub drops: Drops<'a>,
     /// The writes of each topic's retained message, in the order of their first sending.
     pub writes: BTreeMap<&'a str, Vec<Write>>,
-    /// What must have arrived, and whether it did.
+    /// The owed deliveries, and whether each happened.
     pub owed: Vec<Owed>,
     /// The largest payload that anybody sent, in bytes.
     pub payload_bytes_max: u64,
@@ -149,23 +149,23 @@ impl<'a> Model<'a> {
         Some(records.find(|record| matches!(record.what, What::Cluster { level, .. } if level >= wanted))?.at)
     }
 
-    /// The lives with their subscriptions and deliveries.
+    /// The session lifetimes with their subscriptions and deliveries.
     pub fn sessions(&self) -> impl Iterator<Item = (&SessionLifetime<'a>, &[Sub<'a>], &[Delivery<'a>])> {
         self.lives.iter().map(|life| (life, &self.subs[life.no.0][..], &self.deliveries[life.no.0][..]))
     }
 
-    /// One life.
+    /// One session lifetime.
     pub fn life(&self, no: LifetimeId) -> &SessionLifetime<'a> {
         &self.lives[no.0]
     }
 
-    /// The connection of a life that was accepted last before `place`.
+    /// The last connection of a session lifetime that was accepted before `place`.
     pub fn conn_before(&self, life: &SessionLifetime<'_>, place: RecordIndex) -> Option<&Conn<'a>> {
         let conns = life.conns.iter().rev().map(|conn| &self.conns[conn]);
         conns.into_iter().find(|conn| conn.accepted().is_some_and(|accepted| accepted < place))
     }
 
-    /// What Session Present must be in the CONNACK of `conn`.
+    /// The required value of Session Present in the CONNACK of `conn`.
     pub fn expectation(&self, conn: &Conn<'_>) -> Expectation {
         let list = conn.client_id().and_then(|client_id| self.by_client_id.get(client_id));
         list.map_or(Expectation::Either, |list| {
@@ -180,8 +180,8 @@ impl<'a> Model<'a> {
         self.may(conn, action, &TopicName::parse(topic.into()).ok()?)
     }
 
-    /// Whether a client was allowed `action` on `topic` during this time. `None` if the access list
-    /// changed its mind meanwhile.
+    /// Whether a client was allowed `action` on `topic` during this time. `None` if the access list changed
+    /// that permission meanwhile.
     pub fn allowed_between(
         &self,
         client: ClientNo,
@@ -237,7 +237,7 @@ impl<'a> Model<'a> {
 
     /// The client of the scenario that used `life` last.
     pub fn client_of(&self, life: &SessionLifetime<'_>) -> ClientNo {
-        self.conns[life.conns.last().expect("a life has a connection")].client
+        self.conns[life.conns.last().expect("a session lifetime has a connection")].client
     }
 }
 

@@ -1,5 +1,5 @@
-//! What must have arrived: each acknowledged message, at each session that was surely subscribed
-//! and came to rest.
+//! The owed deliveries: each acknowledged message, to each session that was surely subscribed and is idle at
+//! the end of the run.
 
 use super::publishes::Published;
 use super::subscriptions::Sub;
@@ -19,18 +19,18 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Owed {
     /// The message.
     pub tag: Tag,
-    /// The life that it is owed to.
+    /// The session lifetime that must receive the message.
     pub life: LifetimeId,
-    /// The subscription that it is owed for: a place in `Model::subs_of(life)`.
+    /// The matching subscription, as an index into `Model::subs_of(life)`.
     pub sub: usize,
     /// The share group, if the subscription is shared. The message may go to any member.
     pub group: Option<String>,
-    /// Where the message was sent first.
+    /// The record of its first transmission.
     pub sent: RecordIndex,
-    /// Where it was acknowledged.
+    /// The record of its acknowledgement.
     pub acknowledged: RecordIndex,
-    /// Whether the message may lawfully be missing: it may expire, or the client may lack the right
-    /// to it or be unable to take it.
+    /// Whether the broker may drop the message: it may expire, be forbidden to the client, or exceed the
+    /// client's Maximum Packet Size.
     pub excusable: bool,
     /// Whether the message is missing.
     pub missing: Missing,
@@ -113,7 +113,7 @@ fn bridged_from(model: &Model<'_>) -> RecordIndex {
     found.unwrap_or(RecordIndex::MAX)
 }
 
-/// A subscription to a topic, with what is the same for all messages of that topic.
+/// A subscription to a topic, with the facts that hold for all messages of that topic.
 struct Subscriber<'m, 'a> {
     life: &'m SessionLifetime<'a>,
     /// The place of `sub` among the subscriptions of `life`.
@@ -129,7 +129,7 @@ struct Subscriber<'m, 'a> {
     may_always_read: bool,
 }
 
-/// The subscriptions that match `topic`, of the lives that came to rest.
+/// The subscriptions that match `topic`, of the session lifetimes that are idle at the end.
 fn subscribed<'m, 'a>(model: &'m Model<'a>, topic: &TopicName) -> Vec<Subscriber<'m, 'a>> {
     let restricts = |conn: &ConnId| {
         let conn = &model.conns[conn];

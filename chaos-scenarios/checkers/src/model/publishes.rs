@@ -1,5 +1,5 @@
-//! Messages by name: where each was sent, resent, acknowledged or refused. Wills are included, as
-//! messages that the broker publishes.
+//! Messages by tag: the records at which each was sent, resent, acknowledged or refused. Wills are included,
+//! as messages that the broker publishes.
 
 use super::{Model, RecordIndex};
 use broker_core::TopicName;
@@ -14,7 +14,7 @@ const EXPIRY_MARGIN: Duration = Duration::from_secs(2);
 /// One message.
 #[derive(Debug)]
 pub struct Published<'a> {
-    /// Its name.
+    /// The message's tag.
     pub tag: Tag,
     /// Its topic.
     pub topic: TopicName,
@@ -28,22 +28,22 @@ pub struct Published<'a> {
     pub client_id: Option<&'a str>,
     /// The connection that left it as a will, if it is a will.
     pub will_of: Option<ConnId>,
-    /// Where it was sent, in order (for a will: the CONNECT). At least one.
+    /// Its transmissions, in order (for a will: the CONNECT). There is at least one.
     pub sent: Vec<Sending>,
-    /// Where PUBACK or PUBREC with a reason below 0x80 was processed first.
+    /// The record of the first PUBACK or PUBREC with a reason below 0x80.
     pub acknowledged: Option<RecordIndex>,
-    /// Where PUBACK or PUBREC with a reason of 0x80 or more was processed, and the reason.
+    /// The record and the reason of a PUBACK or PUBREC with a reason of 0x80 or more.
     pub refused: Option<(RecordIndex, u8)>,
-    /// Where PUBACK or PUBCOMP ended the exchange.
+    /// The record of the PUBACK or PUBCOMP that ended the exchange.
     pub completed: Option<RecordIndex>,
     /// The message that used its packet identifier before, if that exchange was completed.
     pub reuses_id_of: Option<Tag>,
 }
 
-/// One sending of a message.
+/// One transmission of a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Sending {
-    /// Where it was sent.
+    /// The record of the transmission.
     pub place: RecordIndex,
     /// The connection that it was sent on.
     pub conn: ConnId,
@@ -54,9 +54,9 @@ pub struct Sending {
 }
 
 impl Published<'_> {
-    /// Where it was sent first.
+    /// The record of its first transmission.
     pub fn first(&self) -> &Sending {
-        self.sent.first().expect("a message is named when it is sent first")
+        self.sent.first().expect("a message gets its tag at its first transmission")
     }
 
     /// Whether it was sent again, on another connection.
@@ -80,8 +80,8 @@ impl Model<'_> {
             .is_some_and(|expiry_s| self.greatest_age(message, at).as_secs() >= u64::from(expiry_s))
     }
 
-    /// Whether all sendings of `message` belong to one life of its publisher's session. Only then
-    /// could the broker tell a resend from a new message.
+    /// Whether all sendings of `message` belong to one lifetime of its publisher's session. Only then could
+    /// the broker tell a resend from a new message.
     pub fn sent_in_one_life(&self, message: &Published<'_>) -> bool {
         let mut lives = message.sent.iter().map(|sending| self.life_of.get(&sending.conn));
         let first = lives.next().flatten();
@@ -136,8 +136,8 @@ impl<'a> Reader<'_, 'a> {
 
     fn publish(&mut self, place: RecordIndex, client: ClientNo, conn: ConnId, publish: &'a Publish) {
         let Some(tag) = publish.tag() else {
-            // A message without a name takes the identifier too. From here on the answers are for
-            // it, and not for an earlier message.
+            // An untagged message also takes the identifier, so later acknowledgements no longer refer to the
+            // earlier message.
             self.open.remove(&(client, publish.id));
             self.done.remove(&(client, publish.id));
             return;

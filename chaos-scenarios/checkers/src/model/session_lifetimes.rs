@@ -1,9 +1,9 @@
-//! The lifetimes of sessions. A lifetime is what one MQTT client identifier had from one beginning of a
-//! session to the next.
+//! The lifetimes of sessions. A lifetime lasts from the creation of a session until the next session with the
+//! same client identifier.
 //!
 //! A lifetime begins with a CONNACK without Session Present. Sometimes Session Present is set, but the
-//! session may have been replaced before: by a CONNECT with Clean Start whose answer never came.
-//! Then a new lifetime begins *perhaps*. The checkers demand nothing of the old lifetime any more, but its
+//! session may have been replaced before: by a CONNECT with Clean Start whose answer never came. The new
+//! lifetime is then *uncertain*. The checkers demand nothing of the old lifetime any more, but its
 //! subscriptions and messages may still show.
 
 use super::connections::Conn;
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 /// A lifetime of a session.
 #[derive(Debug)]
 pub struct SessionLifetime<'a> {
-    /// Its place in `Model::lives`.
+    /// Its index in `Model::lives`.
     pub no: LifetimeId,
     /// The MQTT client identifier.
     pub client_id: &'a str,
@@ -27,10 +27,10 @@ pub struct SessionLifetime<'a> {
     pub began: Began,
     /// The lifetime of the same identifier before it.
     pub previous: Option<LifetimeId>,
-    /// The place from which on the lifetime may have ended, if it may have ended at all.
+    /// The first record at which the lifetime may have ended, if there is one.
     pub may_end: Option<RecordIndex>,
-    /// Whether its client is connected and at rest at the end of the run. If so, everything that is
-    /// owed to it must have arrived.
+    /// Whether its client is connected and idle at the end of the run. If so, all owed messages must have
+    /// arrived.
     pub at_rest: bool,
 }
 
@@ -43,7 +43,7 @@ pub enum Began {
     Perhaps,
 }
 
-/// What Session Present in a CONNACK must say.
+/// The required value of Session Present in a CONNACK.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expectation {
     /// A session exists and must be resumed.
@@ -62,9 +62,9 @@ pub enum Expectation {
 pub enum Gone {
     /// The client asked for a clean start.
     CleanStart,
-    /// Nobody had connected with this identifier.
+    /// No client had connected with this identifier.
     NeverWas,
-    /// The session was to end with its connection.
+    /// The session ended with its connection.
     EndedWithConnection,
     /// Its expiry interval had passed.
     Expired,
@@ -109,7 +109,7 @@ pub(super) fn read<'a>(
                 _ => Some(Began::Anew),
             };
             match began {
-                None => lifetimes.last_mut().expect("a lifetime to go on with").conns.push(conn.id),
+                None => lifetimes.last_mut().expect("the resumed session has a lifetime").conns.push(conn.id),
                 Some(began) => {
                     let previous = last.map(|lifetime| lifetime.no);
                     let no = LifetimeId(lifetimes.len());
@@ -263,7 +263,7 @@ fn may_have_changed(
         || (crossed && may_reset(conn))
 }
 
-/// The place from which on `lifetime` may have ended.
+/// The first record at which `lifetime` may have ended.
 fn may_end(
     ground: &FaultTimeline<'_>,
     conns: &BTreeMap<ConnId, Conn<'_>>,

@@ -1,4 +1,5 @@
-//! The subscriptions of each life, with the places where each was requested, answered and given up.
+//! The subscriptions of each session lifetime, with the records of their request, acknowledgement and
+//! removal.
 
 use super::session_lifetimes::Began;
 use super::{LifetimeId, Model, RecordIndex};
@@ -18,21 +19,21 @@ pub struct Sub<'a> {
     pub id: Option<u32>,
     /// The connection that it was requested on.
     pub conn: ConnId,
-    /// Where it was requested.
+    /// The record of the SUBSCRIBE.
     pub requested: RecordIndex,
-    /// Where SUBACK was processed, and what it said. `None` if no SUBACK was processed: the
-    /// subscription may or may not exist.
+    /// The record and the result of the SUBACK. `None` if no SUBACK was processed: the subscription may or
+    /// may not exist.
     pub answered: Option<(RecordIndex, Grant)>,
-    /// Where the first UNSUBSCRIBE after the request was sent.
+    /// The record of the first UNSUBSCRIBE after the request.
     pub unsubscribing: Option<RecordIndex>,
-    /// Where an UNSUBACK that ends it was processed.
+    /// The record of the UNSUBACK that ends the subscription.
     pub unsubscribed: Option<RecordIndex>,
-    /// Whether it comes from an earlier life that may be the same session. The subscription may
-    /// exist, but nothing is demanded of it.
+    /// Whether it comes from an earlier lifetime that may be the same session. The subscription may exist,
+    /// but nothing is demanded of it.
     pub carried: bool,
 }
 
-/// What SUBACK said about a filter.
+/// The result for one filter in a SUBACK.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grant {
     /// Granted up to this quality of service.
@@ -69,7 +70,7 @@ impl Sub<'_> {
         self.filter.share().is_some()
     }
 
-    /// The quality of service that was granted, and where the client learned of it.
+    /// The granted QoS, and the record of the SUBACK.
     pub fn granted(&self) -> Option<(RecordIndex, Qos)> {
         match self.answered {
             Some((place, Grant::Granted(qos))) => Some((place, qos)),
@@ -85,7 +86,7 @@ impl Sub<'_> {
 }
 
 impl<'a> Model<'a> {
-    /// The subscriptions of a life.
+    /// The subscriptions of a session lifetime.
     pub fn subs_of(&self, life: LifetimeId) -> &[Sub<'a>] {
         &self.subs[life.0]
     }
@@ -197,8 +198,7 @@ fn answer(
     granted: &Granted,
     in_cluster: bool,
 ) {
-    // With one reason too few or too many, nobody can tell which filter was granted. `AckIdMatches`
-    // judges that.
+    // With a wrong number of reason codes, the granted filters are unknown. `AckIdMatches` reports that.
     if asked.len() == granted.reasons.len() {
         for (sub, reason) in asked.iter().zip(&granted.reasons) {
             if let Some(sub) = sub {

@@ -1,4 +1,4 @@
-//! Writes of retained messages, and which of them surely came before which.
+//! Writes of retained messages, and their happens-before order.
 
 use super::RecordIndex;
 use broker_core::ids::ConnId;
@@ -16,9 +16,9 @@ pub struct Write {
     pub expiry_s: Option<u32>,
     /// The client that sent it.
     pub client: ClientNo,
-    /// Where and on which connections it was sent, in order. For a will: the CONNECT.
+    /// The record and the connection of each transmission, in order. For a will: the CONNECT.
     pub sent: Vec<(RecordIndex, ConnId)>,
-    /// Where it was acknowledged; never for QoS 0 and wills.
+    /// The record of its acknowledgement. QoS 0 and wills have none.
     pub acknowledged: Option<RecordIndex>,
     /// Whether it was refused with a reason code, or its sender may not be allowed to publish it.
     pub refused: bool,
@@ -27,7 +27,7 @@ pub struct Write {
 }
 
 impl Write {
-    /// Where it was sent first.
+    /// The record of its first transmission.
     pub fn first(&self) -> RecordIndex {
         self.sent[0].0
     }
@@ -75,8 +75,8 @@ pub(super) fn read(history: &History) -> BTreeMap<&str, Vec<Write>> {
     // Clients with the same identifier share a session, so one client may resend what another one
     // sent.
     let mut owners: BTreeMap<ClientNo, Owner<'_>> = BTreeMap::new();
-    // What a packet identifier stands for: a topic and a place in its list. `None` if the message
-    // is not to be retained.
+    // The write of each packet identifier: a topic and an index into its list. `None` if the message is not
+    // retained.
     let mut open: BTreeMap<(Owner<'_>, u16), Option<(&str, usize)>> = BTreeMap::new();
     for (place, record) in history.records.iter().enumerate() {
         match &record.what {
@@ -102,8 +102,7 @@ pub(super) fn read(history: &History) -> BTreeMap<&str, Vec<Write>> {
                     continue;
                 }
                 let list = writes.entry(&publish.topic).or_default();
-                // Writes that clear a topic have no name. Only DUP shows that one of them is a
-                // resend.
+                // Writes that clear a topic have no tag. Only DUP shows that one of them is a resend.
                 let resent = publish.id != 0 && (publish.dup || publish.tag().is_some());
                 let again = open.get(&key).copied().flatten().filter(|(topic, at)| {
                     resent && *topic == &publish.topic[..] && list[*at].tag == publish.tag()

@@ -1,4 +1,4 @@
-//! Situations that come from programs of different versions.
+//! Situations in which nodes run different versions.
 
 use crate::model::{Model, RecordIndex};
 use broker_core::FeatureLevel;
@@ -14,7 +14,7 @@ pub(super) fn is_old(model: &Model<'_>, node: NodeId, place: RecordIndex) -> Opt
     up.map(|(up, _)| model.ground.starts_older(node, model.at(*up)))
 }
 
-/// Nodes on which today's program found sessions or messages that an older program had written.
+/// Nodes on which the current version recovered sessions or messages of an older version.
 pub(super) fn handed_on(model: &Model<'_>) -> usize {
     let mut old: BTreeSet<NodeId> = BTreeSet::new();
     let mut count = 0;

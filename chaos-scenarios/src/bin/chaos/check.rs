@@ -25,7 +25,7 @@ pub(crate) fn command() -> clap::Command {
                 .value_parser(parse)
                 .help("KIND is reference, differential, cost or instructions, as in reference/ownership"),
         )
-        .arg(number("seeds").value_name("N").default_value("1").help("How many seeds"))
+        .arg(number("seeds").value_name("N").default_value("1").help("The number of seeds"))
         .arg(number("from").value_name("SEED").default_value("0").help("The first seed"))
         .arg(Arg::new("workload").long("workload").value_parser(value_parser!(usize)).hide(true))
 }
@@ -51,7 +51,7 @@ pub(crate) fn check(options: &ArgMatches) -> Result<u8, String> {
 /// name a scenario.
 pub(crate) fn replay(options: &ArgMatches) -> Option<Result<u8, String>> {
     let check = Check::find(options.get_one::<String>("scenario")?)?;
-    let seed = options.get_one::<u64>("seed").ok_or_else(|| format!("which seed of {check}?"));
+    let seed = options.get_one::<u64>("seed").ok_or_else(|| format!("a seed is required after {check}"));
     Some(seed.and_then(|seed| {
         let Report { lines, violation } = run(check, *seed, true)?;
         let verdict = violation.as_ref().map_or_else(|| "holds".to_owned(), |it| format!("violated: {it}"));
@@ -63,7 +63,7 @@ pub(crate) fn replay(options: &ArgMatches) -> Option<Result<u8, String>> {
 /// The architecture whose checks are part of this `chaos run`. A campaign on one scenario family, or
 /// with a seeded bug around the core, has none.
 pub(crate) fn architecture(options: &ArgMatches) -> Option<&'static Architecture> {
-    if ["scenario", "file", "mistake"].iter().any(|name| options.contains_id(name)) {
+    if ["scenario", "file", "seeded-bug"].iter().any(|name| options.contains_id(name)) {
         return None;
     }
     let default = if options.get_flag("cluster") { "ownership" } else { "centralized" };

@@ -94,8 +94,9 @@ fn quorate() -> Arg {
 }
 
 fn seeded_bug_arg() -> Arg {
-    Arg::new("mistake")
-        .long("mistake")
+    Arg::new("seeded-bug")
+        .long("seeded-bug")
+        .alias("mistake")
         .value_name("BUG")
         .value_parser(PossibleValuesParser::new(SeededBug::ALL.map(SeededBug::name)))
         .help("Enable this seeded bug in every node; `none` disables the one that a file names")
@@ -108,7 +109,7 @@ fn jobs() -> Arg {
 fn run() -> Command {
     Command::new("run")
         .about("Runs many seeds and checks the invariants of each run")
-        .next_help_heading("What to run")
+        .next_help_heading("Scenarios")
         .arg(
             Arg::new("file")
                 .value_name("FILE")
@@ -130,8 +131,8 @@ fn run() -> Command {
                 .help("All scenarios of this architecture"),
         )
         .args([engine(), quorate(), seeded_bug_arg()])
-        .next_help_heading("How much")
-        .arg(number("seeds", "N").default_value("2000").help("How many seeds"))
+        .next_help_heading("Size")
+        .arg(number("seeds", "N").default_value("2000").help("The number of seeds"))
         .arg(number("minutes", "M").conflicts_with("seeds").help(
             "Start new runs for M minutes; needs an engine other than `des` [default of `process`: 5]",
         ))
@@ -173,11 +174,13 @@ fn run() -> Command {
 }
 
 /// The options that select the report formats.
-fn report_args() -> [Arg; 4] {
+fn report_args() -> [Arg; 5] {
     [
         file("json").help("Also write the summary, with all findings, to FILE"),
         file("markdown").help("Also write the summary to FILE as Markdown"),
         file("junit").help("Also write the summary to FILE as JUnit XML"),
+        flag("verbose")
+            .help("Print the tables of situations, faults and latency bounds even for a single scenario"),
         flag("coverage").help("Also print the coverage of faults by protocol phase, and of packet types"),
     ]
 }
@@ -252,8 +255,12 @@ fn why() -> Command {
         .about("Finds the moment that decides a failure, by reseeding the run at different times")
         .args(run_args())
         .args([seeded_bug_arg(), jobs()])
-        .arg(number("points", "N").default_value("10").help("How many moments to try, in two rounds"))
-        .arg(number("runs", "N").default_value("20").help("How many runs for each moment"))
+        .arg(
+            number("points", "N")
+                .default_value("10")
+                .help("The number of moments to try, in each of two rounds"),
+        )
+        .arg(number("runs", "N").default_value("20").help("The number of runs for each moment"))
 }
 
 fn torture() -> Command {
@@ -271,7 +278,7 @@ fn torture() -> Command {
         .arg(
             number("seeds", "N")
                 .default_value("16")
-                .help("How many seeds, each run with and without its faults"),
+                .help("The number of seeds; each runs with and without its faults"),
         )
         .arg(number("from", "SEED").default_value("0").help("The first seed"))
         .arg(number("jobs", "J").help("Concurrent runs [default: 6]"))
@@ -322,7 +329,7 @@ fn compare() -> Command {
                 .help("Only this architecture; can be repeated"),
         )
         .arg(number("seed", "SEED").requires("deployment").help("The random seed [default: 0]"))
-        .next_help_heading("How much")
+        .next_help_heading("Size")
         .arg(flag("quick").help("Run only the main settings"))
         .arg(
             number("seeds", "N")
@@ -344,6 +351,6 @@ fn compare() -> Command {
 fn failover() -> Command {
     Command::new("failover")
         .about("Kills shard leaders and measures the failover time, in simulated time")
-        .arg(number("seeds", "N").default_value("200").help("How many seeds, each with one crash"))
+        .arg(number("seeds", "N").default_value("200").help("The number of seeds, each with one crash"))
         .arg(number("from", "SEED").default_value("0").help("The first seed"))
 }

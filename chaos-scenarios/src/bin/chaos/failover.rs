@@ -60,7 +60,7 @@ pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
     let _ = writeln!(
         text,
         "{:<40}{:>8}{:>10}{:>10}{:>10}",
-        "from the crash of a leader to", "seen", "p50", "p99", "longest"
+        "time from a leader's crash to", "seen", "p50", "p99", "longest"
     );
     let all = FailoverTimes {
         acknowledged: [&killed.acknowledged[..], &without_power.acknowledged].concat(),

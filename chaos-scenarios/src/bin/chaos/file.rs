@@ -15,7 +15,7 @@ pub(crate) fn is_path(name: &str) -> bool {
 }
 
 /// Loads a file for a campaign.
-pub(crate) fn story(name: &str, engine: Engine) -> Result<&'static ScenarioFamily, String> {
+pub(crate) fn family(name: &str, engine: Engine) -> Result<&'static ScenarioFamily, String> {
     if families::find(name).is_some() {
         return Err(format!("{name} is a built-in scenario; use `chaos run --scenario {name}`"));
     }

@@ -5,8 +5,9 @@ use super::print::{ignore_broken_pipe, print};
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::Instant;
 use chaos_scenarios::check::case::Case;
+use chaos_scenarios::explain::labels::label;
 use clap::ArgMatches;
-use sim::history::{NodeDown, Record, What};
+use sim::history::{Record, What};
 use sim::{Outcome, RunOptions};
 use std::io::{BufRead as _, Write};
 
@@ -53,26 +54,14 @@ fn line(case: &Case, record: &Record) -> String {
     let (text, event) = (record.to_string(), record.what.to_string());
     let readable = match &record.what {
         What::Broker { node, .. } => {
-            let debug = event.split_once(" says ").map_or(&event[..], |(_, debug)| debug);
+            let debug = event.split_once(" reports ").map_or(&event[..], |(_, debug)| debug);
             format!("node {node} reports {}", one_line(debug))
         }
-        What::NodeDown { node, why } => match why {
-            NodeDown::Killed => format!("node {node} is killed"),
-            NodeDown::PowerLost => format!("node {node} loses power"),
-            NodeDown::DiskFailed(error) => format!("node {node} exits after a disk error: {error}"),
-            NodeDown::Panicked(message) => format!("node {node} panics: {message}"),
-            NodeDown::Stopped => format!("node {node} has shut down"),
-        },
         What::FaultStarted { fault } | What::FaultEnded { fault } => {
             let Some(fault) = case.scenario.faults.iter().find(|planned| planned.id == *fault) else {
                 return text;
             };
-            format!("{event}: {}", fault.kind.name())
-        }
-        What::End { restless } if restless.is_empty() => "the run ends".to_owned(),
-        What::End { restless } => {
-            let clients: Vec<String> = restless.iter().map(ToString::to_string).collect();
-            format!("the run ends; unfinished clients: {}", clients.join(", "))
+            format!("{event}: {}", label(fault.kind.name()))
         }
         _ => return text,
     };

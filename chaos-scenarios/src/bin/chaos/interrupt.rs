@@ -54,7 +54,7 @@ pub(crate) fn install_handlers() -> Result<(), String> {
         runtime.block_on(async {
             let first = next(&mut signals).await;
             stop();
-            note("chaos: no new runs; this ends with those that have begun, or at once with another Ctrl-C");
+            note("chaos: waiting for the runs in progress; press Ctrl-C again to exit at once");
             // `timeout` sends its signal twice, to the program and to its group.
             sleep(DEBOUNCE).await;
             let _ = timeout(Duration::ZERO, next(&mut signals)).await;

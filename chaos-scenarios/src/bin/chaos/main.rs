@@ -113,35 +113,37 @@ fn delegate_to_madsim_build(matches: &ArgMatches) -> Option<Result<u8, String>> 
     }
     if !Path::new(MADSIM).is_file() {
         return Some(Err(format!(
-            "the engine madsim needs a build of its own: run this in a checkout of Quorate, in the folder that has {MADSIM}"
+            "the engine madsim needs a separate build: run this command in the root of a Quorate checkout, \
+             which contains {MADSIM}"
         )));
     }
     print::note(
-        "chaos: the engine madsim is in a build of its own, which cargo now brings up to date. The first time takes \
-         minutes: it compiles the broker and its libraries anew, with madsim in the place of tokio",
+        "chaos: updating the separate build for the engine madsim. The first time takes minutes, because \
+         cargo recompiles the broker and its dependencies with madsim in place of tokio",
     );
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = std::process::Command::new(cargo);
     command.args(["run", "--release", "--config", MADSIM, "-p", "chaos-scenarios", "--bin", "chaos", "--"]);
     let status = command.args(std::env::args_os().skip(1)).status();
-    let run = status.map_err(|error| format!("cannot run cargo, which makes the build for madsim: {error}"));
+    let run = status.map_err(|error| format!("cannot run cargo to build the engine madsim: {error}"));
     Some(run.map(|status| status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(CRASHED)))
 }
 
 fn list() -> Result<u8, String> {
     let all_families = families::ALL.iter().chain(families::cluster::all());
-    let lines = all_families.map(|story| format!("{:24} {} ({})\n", story.name, story.about, story.source));
+    let lines =
+        all_families.map(|family| format!("{:24} {} ({})\n", family.name, family.about, family.source));
     print::print(&lines.collect::<String>()).map(|()| 0)
 }
 
 /// The scenario family that the arguments name.
-fn story(options: &ArgMatches) -> Result<Option<&'static families::ScenarioFamily>, String> {
+fn family(options: &ArgMatches) -> Result<Option<&'static families::ScenarioFamily>, String> {
     if let Ok(Some(path)) = options.try_get_one::<String>("file") {
-        return file::story(path, engine(options)?).map(Some);
+        return file::family(path, engine(options)?).map(Some);
     }
     let Some(name) = options.get_one::<String>("scenario") else { return Ok(None) };
     let found = families::find(name).or_else(|| SCRIPTS.iter().find(|script| script.name == name));
-    found.map(Some).ok_or_else(|| format!("there is no scenario '{name}'; `chaos list` names them all"))
+    found.map(Some).ok_or_else(|| format!("unknown scenario '{name}'; `chaos list` lists the scenarios"))
 }
 
 /// The run that the arguments name: a seed of a scenario, or a file.
@@ -151,20 +153,20 @@ fn case(options: &ArgMatches) -> Result<Case, String> {
         (seed, true) => file::case(name, seed.copied())?,
         (None, false) => return Err(format!("a seed is required after {name}")),
         (Some(seed), false) => {
-            let story = story(options)?.ok_or("a scenario is required")?;
-            Case::of(story, *seed, mistake(options).unwrap_or(SeededBug::None))
+            let family = family(options)?.ok_or("a scenario is required")?;
+            Case::of(family, *seed, seeded_bug(options).unwrap_or(SeededBug::None))
         }
     };
-    if let Some(mistake) = mistake(options) {
-        case.mistake = mistake;
+    if let Some(bug) = seeded_bug(options) {
+        case.mistake = bug;
     }
     Ok(case)
 }
 
-/// The seeded bug that `--mistake` names.
-fn mistake(options: &ArgMatches) -> Option<SeededBug> {
-    let name = options.try_get_one::<String>("mistake").ok()??;
-    SeededBug::ALL.into_iter().find(|mistake| mistake.name() == name)
+/// The seeded bug that `--seeded-bug` names.
+fn seeded_bug(options: &ArgMatches) -> Option<SeededBug> {
+    let name = options.try_get_one::<String>("seeded-bug").ok()??;
+    SeededBug::ALL.into_iter().find(|bug| bug.name() == name)
 }
 
 /// The number of concurrent runs. The default is one for each core.
@@ -186,7 +188,9 @@ fn program() -> Result<PathBuf, String> {
 fn engine(options: &ArgMatches) -> Result<Engine, String> {
     let name = options.get_one::<String>("engine").map_or(Engine::Des.name(), String::as_str);
     let engine = Engine::ALL.into_iter().find(|engine| engine.name() == name);
-    engine.filter(|engine| engine.is_here()).ok_or_else(|| format!("the engine {name} is in another build"))
+    engine
+        .filter(|engine| engine.is_here())
+        .ok_or_else(|| format!("this build does not contain the engine {name}"))
 }
 
 /// The options of the `process` engine.
@@ -196,7 +200,7 @@ fn process_options(options: &ArgMatches, abort_on: AbortOn) -> Result<ProcessOpt
 }
 
 /// Runs a scenario that was adapted to `engine`.
-#[cfg_attr(madsim, expect(unused_variables, reason = "real processes are in the other build"))]
+#[cfg_attr(madsim, expect(unused_variables, reason = "the madsim build has no real processes"))]
 fn outcome(
     options: &ArgMatches,
     engine: Engine,

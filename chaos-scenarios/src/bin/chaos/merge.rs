@@ -3,7 +3,7 @@
 use super::part::unverified_note;
 use super::summary::{Origin, report};
 use chaos_scenarios::run::campaign::Summary;
-use chaos_scenarios::run::campaign::manifest::{Manifest, Part, shell_word};
+use chaos_scenarios::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, shell_word};
 use chaos_scenarios::run::campaign::result_file::{Provenance, ResultFile};
 use chaos_scenarios::run::engines::Engine;
 use clap::ArgMatches;
@@ -81,7 +81,8 @@ fn verify(options: &ArgMatches, files: &[Named<Provenance>], failures: usize) ->
     }];
     let unverified_runs = parts.iter().map(|(_, part)| part.unverified_runs).fold(0, usize::saturating_add);
     notes.extend((unverified_runs > 0).then(|| unverified_note(unverified_runs)));
-    let bug_option = manifest.option("mistake").map(|name| format!(" --mistake {}", shell_word(name)));
+    let bug_option =
+        manifest.option(SEEDED_BUG_KEY).map(|name| format!(" --seeded-bug {}", shell_word(name)));
     let parts = parts.into_iter().map(|(_, part)| part.clone()).collect();
     Ok(Origin {
         engine: engine(options, manifest)?,

@@ -3,7 +3,7 @@
 use super::print::note;
 use chaos_scenarios::check::trial::Trial;
 use chaos_scenarios::run::campaign::checkpoints::{Checkpoints, PIECE_RUNS, Resumed};
-use chaos_scenarios::run::campaign::manifest::{Manifest, Part, ScenarioFile, hash_file};
+use chaos_scenarios::run::campaign::manifest::{Manifest, Part, SEEDED_BUG_KEY, ScenarioFile, hash_file};
 use chaos_scenarios::run::campaign::result_file::Provenance;
 use chaos_scenarios::run::campaign::{Summary, Task};
 use clap::ArgMatches;
@@ -12,8 +12,19 @@ use std::path::Path;
 
 /// The options of `chaos run` that may differ between the parts of a campaign. Every other option
 /// is a parameter of the campaign.
-const LOCAL_OPTIONS: [&str; 10] =
-    ["batch", "coverage", "jobs", "json", "junit", "markdown", "piece-size", "pieces", "quorate", "shard"];
+const LOCAL_OPTIONS: [&str; 11] = [
+    "batch",
+    "coverage",
+    "jobs",
+    "json",
+    "junit",
+    "markdown",
+    "piece-size",
+    "pieces",
+    "quorate",
+    "shard",
+    "verbose",
+];
 
 /// Parses a part number such as `2/8`.
 pub(crate) fn parse_shard(text: &str) -> Result<(usize, usize), String> {
@@ -110,7 +121,8 @@ fn manifest(options: &ArgMatches, uses_seeds: bool) -> std::io::Result<Manifest>
         }
         let is_default = argument.get_default_values().iter().any(|default| *default == *value);
         if if name == "seeds" { uses_seeds } else { !is_default } {
-            manifest.options.insert(argument.get_long().unwrap_or(name).to_owned(), value);
+            let key = if name == "seeded-bug" { SEEDED_BUG_KEY } else { argument.get_long().unwrap_or(name) };
+            manifest.options.insert(key.to_owned(), value);
         }
     }
     #[cfg(not(madsim))]

@@ -7,6 +7,7 @@ use super::run::UNBOUNDED_SEEDS;
 use super::summary::{FAILURES_SHOWN_MAX, failure};
 use chaos_scenarios::check::coverage::Coverage;
 use chaos_scenarios::check::trial::{Ending, Trial};
+use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::run::engines::Engine;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ const INTERVAL_MAX: Duration = Duration::from_secs(300);
 pub(crate) struct Progress {
     bar: ProgressBar,
     engine: Engine,
-    /// The `--mistake` option for replay commands, or empty.
+    /// The `--seeded-bug` option for replay commands, or empty.
     bug_option: String,
     names_failures: bool,
     last_line: Instant,
@@ -84,7 +85,7 @@ impl Progress {
         }
         self.print_line(&format!("failed: {}", failure(self.engine, trial, &self.bug_option)));
         if self.failed == FAILURES_SHOWN_MAX {
-            self.print_line("further failures are counted, and not named before the end");
+            self.print_line("further failures are only counted until the campaign ends");
         }
     }
 
@@ -97,7 +98,7 @@ impl Progress {
 
     fn status(&self) -> String {
         format!(
-            "{} failed; {} situations; nothing new in the last {} runs",
+            "{} failed; {} situations; no new coverage in the last {} runs",
             self.failed,
             self.situations.len(),
             self.runs_without_new_coverage
@@ -108,7 +109,7 @@ impl Progress {
         let mut faults: Vec<_> = self.faults.iter().collect();
         faults.sort_by_key(|(_, times)| std::cmp::Reverse(**times));
         let faults: Vec<String> =
-            faults.iter().take(6).map(|(name, times)| format!("{times} {name}")).collect();
+            faults.iter().take(6).map(|(name, times)| format!("{times} {}", label(name))).collect();
         faults.join(", ")
     }
 }

@@ -74,8 +74,8 @@ fn run_twice(
         return Ok((case, first, Some((again.trace, lines_of(again.events.as_deref())))));
     }
     let (family, seed) = (case.story, case.scenario.seed);
-    if file_argument(options).is_some() || options.contains_id("mistake") {
-        return Err("files and --mistake work only with the simulator; remove --engine".to_owned());
+    if file_argument(options).is_some() || options.contains_id("seeded-bug") {
+        return Err("files and --seeded-bug work only with the simulator; remove --engine".to_owned());
     }
     let adapted = engine.adapted(case.scenario);
     case.scenario = adapted
@@ -102,8 +102,8 @@ fn command(options: &ArgMatches, engine: Engine, case: &Case) -> String {
     if options.get_flag("strict") {
         command.push_str(" --strict");
     }
-    if let Some(bug) = options.get_one::<String>("mistake") {
-        command.push_str(&format!(" --mistake {bug}"));
+    if let Some(bug) = options.get_one::<String>("seeded-bug") {
+        command.push_str(&format!(" --seeded-bug {bug}"));
     }
     let name = file_argument(options).unwrap_or_else(|| case.story.name.to_owned());
     match options.get_one::<u64>("seed") {

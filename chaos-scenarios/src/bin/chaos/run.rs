@@ -27,7 +27,7 @@ const PROCESS_RUN_MS_MIN: u64 = 4_000;
 const RUN_MS_MIN: u64 = 50;
 /// The seed count of a campaign that another condition ends.
 pub(crate) const UNBOUNDED_SEEDS: u64 = 10_000_000;
-/// With `--until-failure`, the latency distributions are checked after every so many runs.
+/// With `--until-failure`, the number of runs between two checks of the latency distributions.
 const LATENCY_CHECK_RUNS: u64 = 200;
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
@@ -51,7 +51,7 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
         true => summary.line_until_failure(),
         false => summary.line(),
     };
-    let early = if interrupt::goes_on() { "" } else { "stopped early: this is what was seen until then\n" };
+    let early = if interrupt::goes_on() { "" } else { "stopped early: these are the results so far\n" };
     let interrupted = !interrupt::goes_on() && summary.seeds + summary.regressions < planned_runs;
     let (bug_option, notes) = (summary::seeded_bug_option(options), recorder.notes());
     let origin = Origin { engine, bug_option, notes, provenance: recorder.finish(interrupted) };
@@ -65,7 +65,7 @@ pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
 
 /// The runs of the campaign.
 fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>, String> {
-    let story = super::story(options)?;
+    let family = super::family(options)?;
     let number = |name: &str| options.get_one::<u64>(name).copied();
     if number("minutes").is_some() && engine == Engine::Des {
         return Err("--minutes does not work with the simulator; use --seeds".to_owned());
@@ -80,15 +80,15 @@ fn tasks(options: &ArgMatches, engine: Engine, jobs: usize) -> Result<Vec<Task>,
         None => number("seeds").unwrap_or(0),
     };
     let from = number("from").unwrap_or(0);
-    let of_cluster = options.get_flag("cluster") || (engine == Engine::Process && story.is_none());
+    let of_cluster = options.get_flag("cluster") || (engine == Engine::Process && family.is_none());
     let mut tasks = match options.get_one::<String>("architecture") {
         Some(name) => campaign::tasks_of_architecture(name, from, seeds),
         #[cfg(not(madsim))]
         None if of_cluster && engine == Engine::Process => process::tasks(from, seeds),
         None if of_cluster => campaign::tasks_of_cluster(from, seeds),
-        None => campaign::tasks(from, seeds, story),
+        None => campaign::tasks(from, seeds, family),
     };
-    if engine != Engine::Des && story.is_none() {
+    if engine != Engine::Des && family.is_none() {
         tasks.iter_mut().for_each(|task| task.story = task.story.for_other_engines());
     }
     if engine == Engine::Process {
@@ -112,8 +112,8 @@ fn run_in_simulator(
     recorder: &mut Recorder,
 ) -> Result<Summary, String> {
     let bar = bar(tasks.len() as u64);
-    let perform = |task: &Task| match super::mistake(options) {
-        Some(mistake) => Case::of(task.story, task.seed, mistake).trial(),
+    let perform = |task: &Task| match super::seeded_bug(options) {
+        Some(bug) => Case::of(task.story, task.seed, bug).trial(),
         None => trial::run(task.story, task.seed),
     };
     let checked = super::check::architecture(options);
@@ -159,8 +159,8 @@ fn run_in_subprocesses(
     let extra_args: Vec<&OsStr> =
         quorate.iter().flat_map(|path| ["--quorate".as_ref(), path.as_os_str()]).collect();
     let perform = |task: &Task| subprocess::trial(&program, engine, task, &extra_args);
-    if options.contains_id("pieces") || options.contains_id("mistake") {
-        return Err("--pieces and --mistake work only with the simulator".to_owned());
+    if options.contains_id("pieces") || options.contains_id("seeded-bug") {
+        return Err("--pieces and --seeded-bug work only with the simulator".to_owned());
     }
     #[cfg(not(madsim))]
     if engine == Engine::Process {

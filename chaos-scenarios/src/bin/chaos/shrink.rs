@@ -35,19 +35,21 @@ pub(crate) fn shrink(options: &ArgMatches) -> Result<u8, String> {
     let shrunk = shrink_while(&case, jobs(options)?, &show_progress, &interrupt::goes_on);
     let is_stopped = !interrupt::goes_on();
     bar.finish_and_clear();
-    let shrunk = shrunk.ok_or("this run holds: there is nothing to explain")?;
-    std::fs::create_dir_all(&folder).map_err(|error| format!("cannot make {}: {error}", folder.display()))?;
+    let shrunk = shrunk.ok_or("this run passes, so there is nothing to shrink")?;
+    std::fs::create_dir_all(&folder)
+        .map_err(|error| format!("cannot create {}: {error}", folder.display()))?;
     let mut reduced = shrunk.to_string();
     if reduced.is_empty() {
         reduced.push_str("nothing");
     }
     if is_stopped {
-        reduced.push_str("\nstopped early: this is the smallest run found until then");
+        reduced.push_str("\nstopped early: this is the smallest run found so far");
     }
     let (seed, original_seed) = (shrunk.case.scenario.seed, case.scenario.seed);
     if seed != original_seed {
         reduced.push_str(&format!(
-            "\nseed {seed} instead of {original_seed}, because a smaller run fails with its random choices"
+            "\nseed {seed} replaces seed {original_seed}, because it reproduces the failure with a smaller \
+             run"
         ));
     }
     let (text, ending) = write(&shrunk, &reduced, &folder)?;

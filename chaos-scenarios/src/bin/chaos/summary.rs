@@ -2,8 +2,9 @@
 
 use super::print::print;
 use chaos_scenarios::check::coverage::{Coverage, PHASES};
-use chaos_scenarios::check::latency::Distribution;
+use chaos_scenarios::check::latency::{self, Distribution};
 use chaos_scenarios::check::trial::Trial;
+use chaos_scenarios::explain::labels::label;
 use chaos_scenarios::run::campaign::Summary;
 use chaos_scenarios::run::campaign::result_file::{Provenance, ResultFile};
 use chaos_scenarios::run::engines::Engine;
@@ -46,13 +47,16 @@ pub(crate) fn report(
     })?;
     store("junit", &|| junit(engine, summary, &notes).map_err(|error| error.to_string()))?;
     let covered = if options.get_flag("coverage") { coverage(&summary.coverage) } else { String::new() };
-    let text = format!("{}{covered}{notes}{last}\n", table(engine, summary, &origin.bug_option));
+    // A single scenario reaches few of the situations, so their table would be mostly zeros.
+    let is_brief =
+        summary.stories.len() == 1 && !options.get_flag("verbose") && !options.get_flag("coverage");
+    let tables = if is_brief { brief } else { full };
+    let text = format!("{}{covered}{notes}{last}\n", tables(engine, summary, &origin.bug_option));
     print(&text)?;
     Ok(super::status(summary.ending()))
 }
 
-/// The results for CI systems. Each scenario is a test case, with a failure for each seed that did
-/// not hold.
+/// The results for CI systems. Each scenario is a test case, with a failure for each seed that failed.
 fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
     let mut writer = Writer::new_with_indent(Vec::new(), b' ', 2);
     let too_slow = summary.latency_violation();
@@ -103,10 +107,10 @@ fn junit(engine: Engine, summary: &Summary, notes: &str) -> io::Result<String> {
 
 /// The coverage tables, with zero counts in red.
 fn coverage(coverage: &Coverage) -> String {
-    let mut text = String::from("\nhow often a fault began while this was under way\n");
+    let mut text = String::from("\ninjected faults, by the protocol phase at their start\n");
     // Writing to a string cannot fail.
     for (number, phase) in PHASES.iter().enumerate() {
-        let _ = writeln!(text, "  {:>2} {phase}", number + 1);
+        let _ = writeln!(text, "  {:>2} {}", number + 1, label(phase));
     }
     let _ = writeln!(
         text,
@@ -119,9 +123,9 @@ fn coverage(coverage: &Coverage) -> String {
             0 => style(format!("{:>8}", "0")).red().bold().to_string(),
             count => format!("{count:>8}"),
         });
-        let _ = writeln!(text, "{fault:<34}{}", cells.collect::<String>());
+        let _ = writeln!(text, "{:<34}{}", label(fault), cells.collect::<String>());
     }
-    let _ = writeln!(text, "\n{:<34}{:>10}", "packet, as its client saw it", "times");
+    let _ = writeln!(text, "\n{:<34}{:>10}", "packet, as seen by clients", "times");
     for (name, count) in &coverage.packets {
         let _ = writeln!(text, "{name:<34}{count:>10}");
     }
@@ -139,11 +143,11 @@ fn counts<'a>(coverage: &'a Coverage, fault: &str) -> impl Iterator<Item = u64> 
 
 /// The results of a campaign as a page of Markdown.
 fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
-    let mut text = String::from("# What a long campaign came to\n\n");
+    let mut text = String::from("# Campaign results\n\n");
     // Writing to a string cannot fail.
     let _ = writeln!(
         text,
-        "{}; {} s of simulated time, {} messages. Before them {} seeds that had failed once.\n",
+        "{}; {} s of simulated time, {} messages. {} regression seeds ran first.\n",
         summary.line(),
         summary.simulated_ms / 1_000,
         summary.messages,
@@ -159,19 +163,20 @@ fn markdown(engine: Engine, summary: &Summary, notes: &str) -> String {
     }
     let _ = writeln!(text, "\n| situation | runs that reached it |\n|---|---:|");
     for (name, runs) in &summary.situations {
-        let _ = writeln!(text, "| {name} | {runs} |");
+        let _ = writeln!(text, "| {} | {runs} |", label(name));
     }
-    let _ = writeln!(text, "\n| fault, by what was under way when it began | {} |", PHASES.join(" | "));
+    let _ =
+        writeln!(text, "\n| fault, by the protocol phase at its start | {} |", PHASES.map(label).join(" | "));
     let _ = writeln!(text, "|---|{}", "---:|".repeat(PHASES.len()));
     for &fault in FaultKind::ALL_NAMES {
         let cells: Vec<String> = counts(&summary.coverage, fault)
             .map(|count| if count == 0 { "**0**".to_owned() } else { count.to_string() })
             .collect();
-        let _ = writeln!(text, "| {fault} | {} |", cells.join(" | "));
+        let _ = writeln!(text, "| {} | {} |", label(fault), cells.join(" | "));
     }
     text += &latencies(summary, "    ");
     if !summary.failures.is_empty() {
-        let _ = writeln!(text, "\nThe runs that failed:\n");
+        let _ = writeln!(text, "\nFailed runs:\n");
     }
     for trial in &summary.failures {
         let _ = writeln!(text, "- `{}`", engine.replay(trial));
@@ -188,16 +193,17 @@ fn latencies(summary: &Summary, indent: &str) -> String {
     let rows = distributions.iter().map(ToString::to_string);
     let violations =
         distributions.iter().filter_map(Distribution::violation).map(|text| format!("too slow: {text}"));
-    let lines = [Distribution::heading()].into_iter().chain(rows).chain(violations);
+    let unit = "% is relative to the run's slowest single commit".to_owned();
+    let lines = [Distribution::heading()].into_iter().chain(rows).chain([unit]).chain(violations);
     lines.fold("\n".to_owned(), |text, line| text + indent + &line + "\n")
 }
 
 /// The maximum number of failures that are listed.
 pub(crate) const FAILURES_SHOWN_MAX: usize = 20;
 
-/// The `--mistake` option for printed replay commands. Empty if no seeded bug is enabled.
+/// The `--seeded-bug` option for printed replay commands. Empty if no seeded bug is enabled.
 pub(crate) fn seeded_bug_option(options: &ArgMatches) -> String {
-    super::mistake(options).map(|bug| format!(" --mistake {}", bug.name())).unwrap_or_default()
+    super::seeded_bug(options).map(|bug| format!(" --seeded-bug {}", bug.name())).unwrap_or_default()
 }
 
 /// Formats a failed run as its replay command and the cause of the failure.
@@ -208,8 +214,32 @@ pub(crate) fn failure(engine: Engine, trial: &Trial, bug_option: &str) -> String
     format!("{}{bug_option}: {why}", engine.replay(trial))
 }
 
-/// The summary tables, without the last line. `bug_option` is the result of [`seeded_bug_option`].
-fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+/// The summary of a single scenario, without the last line.
+fn brief(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+    let names: Vec<&str> = summary.stories.keys().copied().collect();
+    let faults: Vec<String> =
+        summary.faults.iter().map(|(name, times)| format!("{times} {}", label(name))).collect();
+    let reached = summary.situations.values().filter(|runs| **runs > 0).count();
+    let mut text = format!(
+        "scenario: {}\nfaults: {}\n{}\nsimulated: {} ms\nsituations reached: {reached}; --verbose lists \
+         them\n",
+        names.concat(),
+        if faults.is_empty() { "none".to_owned() } else { faults.join(", ") },
+        checked(summary),
+        summary.simulated_ms
+    );
+    let too_slow = summary.latency_violation().map(|text| format!("too slow: {text}"));
+    text.extend(latency::times(&summary.coverage).into_iter().chain(too_slow).map(|line| line + "\n"));
+    text + &failures(engine, summary, bug_option)
+}
+
+fn checked(summary: &Summary) -> String {
+    let Summary { published, messages, connections, .. } = summary;
+    format!("checked: {published} publishes, {} deliveries, {connections} connections", messages - published)
+}
+
+/// All summary tables, without the last line.
+fn full(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{:<26}{:>8}{:>8}", "scenario", "seeds", "failed");
@@ -225,16 +255,33 @@ fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
             Some(minimum) => format!("  below the minimum of {minimum}"),
             None => String::new(),
         };
-        let _ = writeln!(text, "{name:<60}{count:>8}{note}");
+        let _ = writeln!(text, "{:<60}{count:>8}{note}", label(name));
     }
+    text += &failures(engine, summary, bug_option);
+    if !summary.faults.is_empty() {
+        let _ = writeln!(text, "\n{:<34}{:>8}", "fault", "times");
+        for (name, times) in &summary.faults {
+            let _ = writeln!(text, "{:<34}{times:>8}", label(name));
+        }
+        let _ = writeln!(text, "\n{}", checked(summary));
+    }
+    text += &latencies(summary, "");
+    text.extend(latency::times(&summary.coverage).into_iter().map(|line| line + "\n"));
+    let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);
+    text
+}
+
+/// The violated invariants and the failed runs. `bug_option` is the result of [`seeded_bug_option`].
+fn failures(engine: Engine, summary: &Summary, bug_option: &str) -> String {
+    let mut text = String::new();
+    // Writing to a string cannot fail.
     if !summary.failures.is_empty() {
-        let _ =
-            writeln!(text, "\n{:<26}{:>8}  the seed with the fewest messages", "violated invariant", "seeds");
+        let _ = writeln!(text, "\n{:<26}{:>8}  smallest failing run", "violated invariant", "seeds");
         let mut row = |name: &str, count: u64, fails: &dyn Fn(&Trial) -> bool| {
             let failures = summary.failures.iter().filter(|trial| fails(trial));
             if let Some(trial) = failures.min_by_key(|trial| trial.published) {
                 let Trial { story: family, seed, published, .. } = trial;
-                let _ = writeln!(text, "{name:<26}{count:>8}  {family} {seed}, with {published}");
+                let _ = writeln!(text, "{name:<26}{count:>8}  {family} {seed}, with {published} messages");
             }
         };
         row("(the broker crashed)", summary.crashes, &|trial| trial.crash.is_some());
@@ -254,24 +301,9 @@ fn table(engine: Engine, summary: &Summary, bug_option: &str) -> String {
     if let (Engine::Des, Some(trial)) = (engine, simplest) {
         let _ = writeln!(
             text,
-            "`chaos shrink {} {}{bug_option}` makes the plainest of them small, and explains it",
+            "to minimize and explain the simplest failure: chaos shrink {} {}{bug_option}",
             trial.story, trial.seed
         );
     }
-    if !summary.faults.is_empty() {
-        let _ = writeln!(text, "\n{:<34}{:>8}", "fault", "times");
-        for (name, times) in &summary.faults {
-            let _ = writeln!(text, "{name:<34}{times:>8}");
-        }
-        let _ = writeln!(
-            text,
-            "\nchecked: {} publishes, {} deliveries, {} connections",
-            summary.published,
-            summary.messages - summary.published,
-            summary.connections
-        );
-    }
-    text += &latencies(summary, "");
-    let _ = writeln!(text, "\n{} s simulated, {} messages", summary.simulated_ms / 1_000, summary.messages);
     text
 }

@@ -35,7 +35,7 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
     let number = |name: &str| options.get_one::<u64>(name).copied();
     let (from, seeds) = (number("from").unwrap_or(0), number("seeds").unwrap_or(0));
     let jobs = number("jobs").map_or(JOBS, |jobs| usize::try_from(jobs).unwrap_or(JOBS)).max(1);
-    let family = super::story(options)?;
+    let family = super::family(options)?;
     // Each seed twice: with its faults, and without any.
     let runs: Vec<(&'static ScenarioFamily, u64, bool)> = (from..from.saturating_add(seeds))
         .flat_map(|seed| {
@@ -44,7 +44,8 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
         .collect();
     let bar = ProgressBar::new(runs.len() as u64);
     bar.set_style(
-        ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left").expect("it is well formed"),
+        ProgressStyle::with_template("{bar:40} {pos}/{len} runs, {eta} left")
+            .expect("the template is well formed"),
     );
     let (next, trials) = (AtomicUsize::new(0), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
@@ -53,8 +54,8 @@ pub(crate) fn torture(options: &ArgMatches) -> Result<u8, String> {
                 while let Some((family, seed, faults)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let trial = attempt(&recipe, family, *seed, *faults);
                     if trial.is_err() {
-                        // Stop all runs: the same error would occur in each of them, or a signal
-                        // asked for the end.
+                        // Stop all runs: the same error would occur in each of them, or a signal has
+                        // interrupted the command.
                         next.store(runs.len(), Ordering::Relaxed);
                     }
                     trials.lock().expect("no thread panicked").push((*seed, *faults, trial));
@@ -119,7 +120,7 @@ fn report(
             *faults.entry(*name).or_insert(0) += times;
         }
         let broken = trial.broken.iter().map(|broken| (broken.number, broken.name, &broken.because.what));
-        let crash = trial.crash.iter().map(|message| (0, "stays up unless it is killed", message));
+        let crash = trial.crash.iter().map(|message| (0, "no unexpected exit", message));
         for (number, name, why) in broken.chain(crash) {
             let finding = findings.entry((number, name)).or_default();
             match with_faults {
@@ -134,11 +135,11 @@ fn report(
     let mut text = format!("## {}\n\n", recipe.name);
     // Writing to a string cannot fail.
     let _ = writeln!(text, "{}\n", recipe.about.trim());
-    let _ = writeln!(text, "Version: {}. ", recipe.version().unwrap_or_else(|| "not known".to_owned()));
+    let _ = writeln!(text, "Version: {}. ", recipe.version().unwrap_or_else(|| "unknown".to_owned()));
     let faults: Vec<String> = faults.iter().map(|(name, times)| format!("{times} {name}")).collect();
     let _ = writeln!(
         text,
-        "{runs} runs with {}, and the same without; {published} messages sent.\n",
+        "{runs} runs with {}, and as many without; {published} messages sent.\n",
         faults.join(", ")
     );
     if findings.is_empty() {
@@ -146,7 +147,8 @@ fn report(
         return Ok(text);
     }
     text.push_str(
-        "| invariant | runs that violated it | without any fault | first | why |\n|---|---:|---:|---|---|\n",
+        "| invariant | runs that violated it | without any fault | first failing run | cause \
+         |\n|---|---:|---:|---|---|\n",
     );
     for ((number, name), Finding { with_faults, without_faults, first }) in findings {
         let (replay_command, why) =
@@ -160,7 +162,8 @@ fn report(
         let how = if with_faults { "" } else { ", without any fault" };
         let _ = write!(
             text,
-            "\nWhat clients saw of the gravest finding of {replay_command}{how}:\n\n```text\n{explanation}```\n"
+            "\nThe clients' view of the most severe violation in \
+             {replay_command}{how}:\n\n```text\n{explanation}```\n"
         );
     }
     Ok(text)

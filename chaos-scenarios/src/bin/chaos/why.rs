@@ -22,21 +22,22 @@ pub(crate) fn why(options: &ArgMatches) -> Result<u8, String> {
     let bar = ProgressBar::new(2 * (number("points") + 1) * runs as u64);
     let found = measure(&case, number("points"), runs, jobs(options)?, &|| bar.inc(1));
     bar.finish_and_clear();
-    let Why { because, seen_at, chances } = found.ok_or("this run holds: nothing decided that it fails")?;
-    let mut text = format!("it fails, because {because}\n");
+    let Why { because, seen_at, chances } =
+        found.ok_or("this run passes, so there is no failure to analyze")?;
+    let mut text = format!("the run fails because {because}\n");
     // Writing to a string cannot fail.
-    let _ = writeln!(text, "from then on by chance   fails again");
+    let _ = writeln!(text, "         reseeded at   still fails");
     for Chance { from, failed, runs } in &chances {
         let bar = "█".repeat(failed * BAR / runs);
         let _ = writeln!(text, "{:>20}   {:>3} % {bar}", seconds(*from), failed * 100 / runs);
     }
-    let _ = writeln!(text, "{:>20}   it can be seen", seconds(seen_at));
+    let _ = writeln!(text, "{:>20}   the violation becomes visible", seconds(seen_at));
     match decisive(&chances) {
-        None => text.push_str("no single moment decides it\n"),
+        None => text.push_str("no single moment decides the failure\n"),
         Some((before, after)) => {
             let _ = writeln!(
                 text,
-                "\nit is decided between {} and {}, when this happened:",
+                "\nthe failure is decided between {} and {}, during these events:",
                 seconds(before.from),
                 seconds(after.from)
             );

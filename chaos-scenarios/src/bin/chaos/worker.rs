@@ -15,7 +15,7 @@ const WATCHDOG_INTERVAL: Duration = Duration::from_secs(1);
 const WATCHDOG_INTERVALS_MAX: u32 = 3_600;
 
 pub(crate) fn run(options: &ArgMatches) -> Result<u8, String> {
-    let family = super::story(options)?.ok_or("a scenario is required")?;
+    let family = super::family(options)?.ok_or("a scenario is required")?;
     let seed = options.get_one::<u64>("seed").copied().ok_or("a seed is required")?;
     let engine = engine(options)?;
     let scenario =

@@ -8,8 +8,8 @@ use sim::history::{ClientNo, Packet, Tag, What};
 /// How many records are selected at most.
 const CAUSES_MAX: usize = 10;
 
-/// The records that led to the gravest finding of a run, in the order of time. Without a finding,
-/// the last records of the run.
+/// The records that led to the most severe violation, in chronological order. Without a violation, the last
+/// records of the run.
 pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     let records = model.history.records.len();
     let Some(finding) = trial.finding() else {
@@ -18,8 +18,8 @@ pub(super) fn of(model: &Model<'_>, trial: &Trial) -> Vec<RecordIndex> {
     let because = &finding.because;
     let last = because.causes.last().copied().unwrap_or(records);
     let mut chosen = Vec::new();
-    // The records that the checker names have priority. Next comes what happened to the message,
-    // then what happened to the nodes meanwhile.
+    // The records that the checker names have priority, then those of the message, then those of the nodes in
+    // that period.
     take(&mut chosen, ends(&because.causes));
     let told = because.message.map(|tag| of_message(model, tag, because.client)).unwrap_or_default();
     let first = told.first().or(because.causes.first()).copied().unwrap_or(0);
@@ -55,7 +55,7 @@ fn take(chosen: &mut Vec<RecordIndex>, places: impl IntoIterator<Item = RecordIn
     }
 }
 
-/// The first and the last places, if there are too many.
+/// The first and the last record indexes, if there are too many.
 fn ends(places: &[RecordIndex]) -> Vec<RecordIndex> {
     let skipped = places.len().saturating_sub(CAUSES_MAX);
     let (head, tail) = places.split_at(places.len().min(CAUSES_MAX / 2));

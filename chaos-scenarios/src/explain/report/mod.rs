@@ -1,33 +1,34 @@
-//! Explains a run that did not hold, so that a reader can follow it. The report is a text, or a
-//! page with a timeline.
+//! Explains a failed run, as text or as a page with a timeline.
 
 mod causes;
 mod timeline;
 
+use super::labels::label;
 use crate::check::diagnosis::Diagnosis;
 use crate::check::trial::{Ending, Trial};
 use broker_core::time::Instant;
+use chaos_checkers::checkers;
 use chaos_checkers::model::Model;
 use sim::Outcome;
 use sim::history::What;
 use sim::scenario::{Architecture, FaultKind, Scenario, When};
 use std::fmt::Write as _;
 
-/// How many lines of a schedule are shown. A longer one is no help.
+/// The maximum number of schedule lines that a report shows.
 const SCHEDULE_MAX: usize = 40;
 
 /// The contents of a report.
 #[derive(Clone, Copy, Debug)]
 pub struct Report<'a> {
-    /// What was planned.
+    /// The scenario of the run.
     pub scenario: &'a Scenario,
-    /// What happened. A timeline also needs the events of the trace.
+    /// The outcome of the run. A timeline also needs its trace events.
     pub outcome: &'a Outcome,
     /// The verdict on the run.
     pub trial: &'a Trial,
-    /// How far the run was reduced, if it was.
+    /// The sizes before and after shrinking, if the run was shrunk.
     pub reduced: Option<&'a str>,
-    /// The command that makes the run again.
+    /// The command that replays the run.
     pub replay: &'a str,
     /// The commit of the program that was run.
     pub commit: Option<&'a str>,
@@ -44,16 +45,21 @@ impl Report<'_> {
     #[doc(hidden)]
     pub fn text_with(&self, diagnosis: Option<&Diagnosis>) -> String {
         let Report { scenario, outcome, trial, .. } = self;
-        let mut text = format!("story {}, seed {}: {}\n", trial.story, trial.seed, self.verdict());
+        let mut text = self.first_line();
         // Writing to a string cannot fail.
+        if let Some(violated) = trial.finding() {
+            let checker = checkers::ALL.iter().find(|checker| checker.number == violated.number);
+            let statement = checker.map(|checker| format!(": {}", checker.statement)).unwrap_or_default();
+            let _ = writeln!(text, "violated invariant {} {}{statement}", violated.number, violated.name);
+        }
         if let Some(reduced) = self.reduced {
             let _ = writeln!(text, "reduced: {reduced}");
         }
         let _ = writeln!(
             text,
             "{}, {}, {} ms simulated, {} connections, {} messages sent, {} received",
-            several(scenario.busy_clients().count(), "client"),
-            ground(scenario),
+            counted(scenario.busy_clients().count(), "client"),
+            topology(scenario),
             outcome.stats.simulated_ms,
             outcome.stats.connections,
             outcome.stats.published,
@@ -75,17 +81,17 @@ impl Report<'_> {
         }
         let others = trial.ranked().into_iter().skip(1).flatten();
         let (same, other): (Vec<_>, Vec<_>) =
-            others.partition(|broken| broken.because.what == self.because());
+            others.partition(|violated| violated.because.what == self.because());
         if !same.is_empty() {
             let names: Vec<String> =
-                same.iter().map(|broken| format!("{} {}", broken.number, broken.name)).collect();
-            let _ = writeln!(text, "\nby the same are broken: {}", names.join(", "));
+                same.iter().map(|violated| format!("{} {}", violated.number, violated.name)).collect();
+            let _ = writeln!(text, "\nalso violated, for the same reason: {}", names.join(", "));
         }
-        for broken in other {
+        for violated in other {
             let _ = writeln!(
                 text,
-                "\n{} {} is broken too, because {}",
-                broken.number, broken.name, broken.because
+                "\ninvariant {} {} is also violated, because {}",
+                violated.number, violated.name, violated.because
             );
         }
         let _ = write!(text, "\nreplay: {}", self.replay);
@@ -103,14 +109,14 @@ impl Report<'_> {
         let mut text = format!("because {}\n", self.because());
         for (number, place) in causes::of(&model, self.trial).into_iter().enumerate() {
             let record = model.record(place);
-            let what = said(self.scenario, &record.what);
+            let what = describe_event(self.scenario, &record.what);
             // Writing to a string cannot fail.
             let _ = writeln!(text, "{:>4}. {}  {what}", number + 1, seconds(record.at));
         }
         text
     }
 
-    /// The report as a page for a browser, with everything that passed between clients and nodes.
+    /// The report as an HTML page, with all packets and frames.
     ///
     /// # Panics
     /// If the outcome has no events.
@@ -123,27 +129,37 @@ impl Report<'_> {
     fn title(&self) -> String {
         let Trial { story, seed, .. } = self.trial;
         match self.reduced.is_some() || self.replay.ends_with(".json") {
-            true => format!("{story}, made small"),
+            true => format!("{story}, shrunk"),
             false => format!("{story}, seed {seed}"),
         }
     }
 
-    /// What is wrong, in a few words.
+    /// The first line of the text. Scripts read it, so it keeps its released wording.
+    fn first_line(&self) -> String {
+        let verdict = match (&self.trial.crash, self.trial.finding()) {
+            (Some(_), None) => "the broker crashed".to_owned(),
+            (_, Some(violated)) => format!("{} {} is broken", violated.number, violated.name),
+            (None, None) => "all promises hold".to_owned(),
+        };
+        format!("story {}, seed {}: {verdict}\n", self.trial.story, self.trial.seed)
+    }
+
+    /// The verdict in a few words, for the timeline.
     fn verdict(&self) -> String {
         match (&self.trial.crash, self.trial.finding()) {
             (Some(_), None) => "the broker crashed".to_owned(),
-            (_, Some(broken)) => format!("{} {} is broken", broken.number, broken.name),
-            (None, None) => "all promises hold".to_owned(),
+            (_, Some(violated)) => format!("invariant {} {} is violated", violated.number, violated.name),
+            (None, None) => "all invariants hold".to_owned(),
         }
     }
 
     /// The reason for the failure, in a sentence.
     fn because(&self) -> String {
-        let broken = self.trial.finding().map(|broken| match broken.because.diagnosed_cause() {
-            Some(_) => broken.because.statement().to_owned(),
-            None => broken.because.what.clone(),
+        let violated = self.trial.finding().map(|violated| match violated.because.diagnosed_cause() {
+            Some(_) => violated.because.statement().to_owned(),
+            None => violated.because.what.clone(),
         });
-        broken.or_else(|| self.trial.crash.clone()).unwrap_or_default()
+        violated.or_else(|| self.trial.crash.clone()).unwrap_or_default()
     }
 }
 
@@ -152,25 +168,25 @@ pub fn history(outcome: &Outcome) -> String {
     outcome.history.records.iter().map(|record| format!("{record}\n")).collect()
 }
 
-fn ground(scenario: &Scenario) -> String {
-    let nodes = several(scenario.topology.nodes.len(), "node");
+fn topology(scenario: &Scenario) -> String {
+    let nodes = counted(scenario.topology.nodes.len(), "node");
     match scenario.architecture {
         Architecture::Centralized => nodes,
-        Architecture::Federated(_) => format!("{nodes} that tell each other what is published"),
-        Architecture::Ownership { shards, .. } => format!("{nodes} with {}", several(shards.into(), "shard")),
+        Architecture::Federated(_) => format!("{nodes} in a federation"),
+        Architecture::Ownership { shards, .. } => format!("{nodes} with {}", counted(shards.into(), "shard")),
     }
 }
 
-fn several(count: usize, what: &str) -> String {
+fn counted(count: usize, what: &str) -> String {
     format!("{count} {what}{}", if count == 1 { "" } else { "s" })
 }
 
-/// What was planned, in the order of time.
+/// The scenario's connects, steps and faults in chronological order.
 fn schedule(scenario: &Scenario) -> String {
     let mut lines: Vec<(Instant, String)> = Vec::new();
     for (place, client) in scenario.clients.iter().enumerate() {
         let Some(at) = client.connect_at else { continue };
-        let works = client.workload.as_ref().map_or("", |_| ", and then does as it likes");
+        let works = client.workload.as_ref().map_or("", |_| ", and runs a random workload");
         let node = client.nodes.first().map_or(String::new(), |node| format!(" to node {node}"));
         lines.push((at, format!("c{place} connects{node} as '{}'{works}", client.client_id)));
     }
@@ -190,7 +206,10 @@ fn schedule(scenario: &Scenario) -> String {
     }
     for fault in &scenario.faults {
         let until = seconds(fault.until).trim_start().to_owned();
-        lines.push((fault.from, format!("fault {}, until {until}: {}", fault.id, told(&fault.kind))));
+        lines.push((
+            fault.from,
+            format!("fault {}, until {until}: {}", fault.id, describe_fault(&fault.kind)),
+        ));
     }
     lines.sort_by_key(|(at, _)| *at);
     let mut text = String::new();
@@ -199,9 +218,9 @@ fn schedule(scenario: &Scenario) -> String {
         let _ = writeln!(text, "  {} {line}", seconds(*at));
     }
     if more > 0 {
-        let _ = writeln!(text, "  and {more} more; `chaos shrink` tells which of them matter");
+        let _ = writeln!(text, "  and {more} more; `chaos shrink` removes the irrelevant ones");
     }
-    let _ = writeln!(text, "  {} everything heals", seconds(scenario.phases.heal_at()));
+    let _ = writeln!(text, "  {} all faults end", seconds(scenario.phases.heal_at()));
     text
 }
 
@@ -209,22 +228,25 @@ fn seconds(at: Instant) -> String {
     format!("{:>7.3} s", at.as_nanos() as f64 / 1e9)
 }
 
-/// Describes what happened. A fault is described by more than its number.
-fn said(scenario: &Scenario, what: &What) -> String {
+/// Describes a history event. The start and end of a fault include its kind and parameters.
+fn describe_event(scenario: &Scenario, what: &What) -> String {
     let (fault, verb) = match what {
         What::FaultStarted { fault } => (fault, "begins"),
         What::FaultEnded { fault } => (fault, "ends"),
         other => return other.to_string(),
     };
     let known = scenario.faults.iter().find(|known| known.id == *fault);
-    known.map_or_else(|| what.to_string(), |known| format!("fault {fault} {verb}: {}", told(&known.kind)))
+    known.map_or_else(
+        || what.to_string(),
+        |known| format!("fault {fault} {verb}: {}", describe_fault(&known.kind)),
+    )
 }
 
-/// Describes a fault by its name and its details, such as whom it strikes and how much.
-fn told(kind: &FaultKind) -> String {
-    let value = serde_json::to_value(kind).expect("a fault can be written");
+/// Describes a fault by its kind and parameters.
+fn describe_fault(kind: &FaultKind) -> String {
+    let value = serde_json::to_value(kind).expect("a fault serializes");
     let details = value.as_object().and_then(|named| named.values().next()?.as_object());
     let details =
         details.into_iter().flatten().map(|(name, value)| format!(", {} {value}", name.replace('_', " ")));
-    kind.name().to_owned() + &details.collect::<String>()
+    label(kind.name()).to_owned() + &details.collect::<String>()
 }

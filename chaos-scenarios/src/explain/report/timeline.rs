@@ -1,6 +1,7 @@
-//! Draws a run as a page for a browser: what passed between clients and nodes, over time.
+//! Draws a run as an HTML timeline of packets, frames and faults.
 
 use super::{Report, causes};
+use crate::explain::labels;
 use crate::explain::wire::Framing;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId};
@@ -9,13 +10,13 @@ use broker_core::time::Instant;
 use chaos_checkers::model::{Model, RecordIndex};
 use sans_io_sim::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, Timeline};
 use sim::TraceEvent;
-use sim::history::{ClientNo, NodeDown, Record, What};
+use sim::history::{ClientNo, NodeDown, Record, What, group_name};
 use sim::scenario::Scenario;
 use std::collections::{BTreeMap, VecDeque};
 
 /// Explains the short names on the page.
-const NAMES: &str = "c0 is the first client, p3.1 the second message that client c3 publishes, and f0 the first \
-                     fault. Invariants, such as 1 AckOwned, are listed in docs/reference/invariants.md.";
+const NAMES: &str = "c0 is the first client, p3.1 is the second message of client c3, and f0 is the first \
+                     fault. docs/reference/invariants.md lists the invariants by number.";
 
 /// The page of a run.
 pub(super) fn page(report: &Report<'_>) -> String {
@@ -52,10 +53,10 @@ fn micros(at: Instant) -> u64 {
 }
 
 fn cause(scenario: &Scenario, record: &Record) -> Cause {
-    Cause { at_us: micros(record.at), text: super::said(scenario, &record.what) }
+    Cause { at_us: micros(record.at), text: super::describe_event(scenario, &record.what) }
 }
 
-/// The lanes of the timeline: the clients that do something, then the nodes.
+/// The lanes of the timeline: the active clients, then the nodes.
 struct Lanes {
     clients: Vec<ClientNo>,
     nodes: Vec<NodeId>,
@@ -105,7 +106,7 @@ struct Drawing<'a> {
 }
 
 impl Drawing<'_> {
-    /// The place of a record among the causes.
+    /// The position of a record among the causes.
     fn cause(&self, place: RecordIndex) -> Option<usize> {
         self.places.iter().position(|cause| *cause == place)
     }
@@ -114,8 +115,8 @@ impl Drawing<'_> {
         self.report.outcome.history.records.iter().enumerate()
     }
 
-    /// What passed between clients and nodes. A packet arrives when the node or the client has all
-    /// of it. The n-th packet that was sent on a connection is the n-th that arrives.
+    /// The arrows for MQTT packets. A packet arrives with its last byte. The n-th packet that was sent on a
+    /// connection is the n-th that arrives.
     fn between_clients_and_nodes(&self, events: &[TraceEvent]) -> Vec<Arrow> {
         let mut arrived = when_whole(events, "bytes");
         let mut sent = when_whole(events, "send");
@@ -161,8 +162,8 @@ impl Drawing<'_> {
         arrows
     }
 
-    /// What passed between nodes. Frames arrive in the order in which they were sent, so a frame
-    /// that was skipped is lost.
+    /// The arrows for peer frames. Frames arrive in the order in which they were sent, so a frame that was
+    /// skipped is lost.
     fn between_nodes(&self, events: &[TraceEvent]) -> Vec<Arrow> {
         let mut under_way: BTreeMap<(usize, usize), VecDeque<&TraceEvent>> = BTreeMap::new();
         let mut arrows = Vec::new();
@@ -191,9 +192,9 @@ impl Drawing<'_> {
         arrows
     }
 
-    /// The arrow for a frame. Returns `None` for what nodes say all the time.
+    /// The arrow for a frame. Returns `None` for periodic frames such as heartbeats.
     fn frame(&self, from: usize, to: usize, sent: &TraceEvent, arrived: Option<Instant>) -> Option<Arrow> {
-        let what = told(&sent.bytes)?;
+        let what = describe_frame(&sent.bytes)?;
         let message = self.report.trial.finding().and_then(|finding| finding.because.message);
         let message = message.filter(|tag| mentions(&sent.bytes, tag.to_string().as_bytes()));
         let before = |place: &&RecordIndex| self.model.at(**place) <= sent.at;
@@ -228,10 +229,10 @@ impl Drawing<'_> {
                     let label = format!("connection {conn} to node {node}");
                     last(lanes, record.at, until, "connection", label.clone(), label);
                 }
-                What::NodeDown { node, why } => {
+                What::NodeDown { node, .. } => {
                     let until = until(&|what| matches!(what, What::NodeUp { node: up } if up == node));
                     let lanes = self.lanes.node(*node).into_iter().collect();
-                    last(lanes, record.at, until, "down", "down".to_owned(), format!("node {node}: {why:?}"));
+                    last(lanes, record.at, until, "down", "down".to_owned(), record.what.to_string());
                 }
                 What::FaultStarted { fault } => {
                     let until =
@@ -245,8 +246,8 @@ impl Drawing<'_> {
                         record.at,
                         until,
                         "fault",
-                        kind.name().to_owned(),
-                        super::told(kind),
+                        labels::label(kind.name()).to_owned(),
+                        super::describe_fault(kind),
                     );
                 }
                 _ => {}
@@ -264,14 +265,14 @@ impl Drawing<'_> {
                 at_us: micros(event.at),
                 kind: "disk",
                 label: "on disk".to_owned(),
-                detail: "a write, and all before it, is on disk".to_owned(),
+                detail: "this write and all earlier ones are synced".to_owned(),
                 cause: None,
             });
         }
         for (place, record) in self.records() {
             let (lane, kind, label) = match &record.what {
                 What::Broker { event: Event::Leading { shard, .. }, node } => {
-                    (self.lanes.node(*node), "leader", format!("leads shard {shard}"))
+                    (self.lanes.node(*node), "leader", format!("leads {}", group_name(*shard)))
                 }
                 What::Broker { event, node } if is_worth_a_mark(event) => {
                     let text = format!("{event:?}");
@@ -293,7 +294,7 @@ impl Drawing<'_> {
         marks
     }
 
-    /// The mark for the place where the run went wrong.
+    /// The mark of the violation.
     fn violation(&self) -> Option<Mark> {
         let at = self.report.trial.seen_at();
         let client = self.report.trial.finding().and_then(|finding| finding.because.client);
@@ -339,9 +340,8 @@ fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(I
     whole
 }
 
-/// Describes what nodes say to each other in a frame. Returns `None` for what they say all the
-/// time.
-fn told(frame: &[u8]) -> Option<String> {
+/// Describes a peer frame. Returns `None` for periodic frames such as heartbeats.
+fn describe_frame(frame: &[u8]) -> Option<String> {
     if let Some(what) = ownership::describe_frame(frame) {
         return Some(what);
     }

@@ -30,12 +30,12 @@ const ENDLESS_EVENTS: u64 = 100_000;
 /// How many seeds are tried for a cut that changes all random choices anyway.
 const SEEDS: u64 = 8;
 
-/// How large a run is.
+/// The size of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Size {
     /// Nodes.
     pub nodes: usize,
-    /// Clients that do something.
+    /// Clients that connect or have steps.
     pub clients: usize,
     /// Faults.
     pub faults: usize,
@@ -50,7 +50,7 @@ pub struct Size {
 pub struct Shrunk {
     /// The small run.
     pub case: Case,
-    /// Why both runs fail.
+    /// The cause that both runs share.
     pub cause: Cause,
     /// The size of the original run.
     pub before: Size,
@@ -205,7 +205,7 @@ impl<'a> Shrinker<'a> {
         self.first_with(SEEDS, &[()], |scenario, ()| script::of(scenario, &outcome.history));
     }
 
-    /// Shortens the times in which nothing is planned, the longest first.
+    /// Shortens the idle gaps of the schedule, the longest first.
     fn close_gaps(&mut self) {
         for part in [1, 2, 4] {
             let mut from = 0;
@@ -246,7 +246,7 @@ fn reseeded(scenario: Scenario, more: u64) -> Scenario {
 }
 
 fn to_json(scenario: &Scenario) -> String {
-    serde_json::to_string(scenario).expect("a scenario can be written")
+    serde_json::to_string(scenario).expect("a scenario serializes")
 }
 
 impl Size {

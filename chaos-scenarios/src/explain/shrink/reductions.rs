@@ -13,7 +13,7 @@ const PAUSE_MS: u64 = 20;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ItemKind {
     Faults,
-    /// Clients that do something.
+    /// Clients that connect or have steps.
     Clients,
     Steps,
 }
@@ -128,7 +128,7 @@ pub(super) fn with_shards(scenario: &Scenario, count: u16) -> Option<Scenario> {
     Some(reduced)
 }
 
-/// A time in which nothing is planned to begin or end.
+/// An interval in which no step or fault begins or ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Gap {
     from: Instant,

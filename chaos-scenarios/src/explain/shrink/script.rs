@@ -41,7 +41,7 @@ pub(super) fn of(scenario: &Scenario, history: &History) -> Option<Scenario> {
 struct ClientState {
     connections: u32,
     open: u32,
-    /// Whether the client closed its connection itself. It would then stay away.
+    /// Whether the client closed its connection itself. It would then stay offline.
     left: bool,
     sent_disconnect: bool,
 }

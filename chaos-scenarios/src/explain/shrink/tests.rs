@@ -40,9 +40,9 @@ fn passing_run_is_not_shrunk() {
 fn case_round_trips_through_a_file() {
     let folder = tempfile::tempdir().expect("a temporary folder");
     let (path, case) = (folder.path().join("run.json"), failing());
-    case.store(&path).expect("it can be written");
-    assert_eq!(Case::load(&path).expect("it was written").trial(), case.trial());
-    std::fs::write(&path, "{").expect("it can be written");
+    case.store(&path).expect("the file is writable");
+    assert_eq!(Case::load(&path).expect("the file exists").trial(), case.trial());
+    std::fs::write(&path, "{").expect("the file is writable");
     assert!(Case::load(&path).is_err());
 }
 

@@ -36,6 +36,6 @@ pub fn turn(architecture: &str, seed: u64) -> &'static ScenarioFamily {
     let families: Vec<&ScenarioFamily> =
         all().iter().filter(|family| belongs_to(family, architecture)).collect();
     let (swarm, others) = (super::general::turn(&families, seed), &families[2..]);
-    let round = usize::try_from(seed / 2 % others.len() as u64).expect("below a length");
+    let round = usize::try_from(seed / 2 % others.len() as u64).expect("an index fits in usize");
     if seed.is_multiple_of(2) { swarm } else { others[round] }
 }

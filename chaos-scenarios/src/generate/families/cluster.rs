@@ -123,7 +123,7 @@ fn named() -> &'static [ScenarioFamily] {
 pub fn turn(seed: u64) -> &'static ScenarioFamily {
     let (swarm, others) = (super::general::turn(all(), seed), named());
     let round = seed / 2 % others.len() as u64;
-    let family = &others[usize::try_from(round).expect("below a length")];
+    let family = &others[usize::try_from(round).expect("an index fits in usize")];
     if seed.is_multiple_of(2) { swarm } else { family }
 }
 

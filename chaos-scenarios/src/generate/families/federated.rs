@@ -101,7 +101,7 @@ fn large_payloads(seed: u64) -> Scenario {
     builder.prefer_node(publisher, NodeId(2));
     builder.prefer_node(subscriber, NodeId(3));
     builder.subscribe(500, subscriber, "t/#", Qos::AtLeastOnce);
-    // The edge between the clients' nodes exists only while the root is down.
+    // The tree edge between the clients' nodes exists only while the root is down.
     let back_ms = builder.ms(3_000, 3_500);
     builder.fault(1_000, back_ms, FaultKind::Kill { node: NodeId(1) });
     for at_ms in (2_900..5_000).step_by(100) {
@@ -119,7 +119,7 @@ fn three_nodes(name: &str, architecture: &str, seed: u64) -> ScenarioBuilder {
     builder.scenario.topology.nodes =
         builder.nodes.iter().map(|node| NodeSpec { node: *node, ..template.clone() }).collect();
     builder.scenario.topology.peers.latency_us = Span { min: 5_000, max: 10_000 };
-    builder.scenario.architecture = architectures::find(architecture).expect("it is one").kind;
+    builder.scenario.architecture = architectures::find(architecture).expect("the architecture exists").kind;
     builder
 }
 

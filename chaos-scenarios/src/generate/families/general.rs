@@ -29,8 +29,8 @@ pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
 )
 .guided();
 
-/// The traits add many clients and long idle periods, for which the other engines pay by the host and the
-/// millisecond. Their campaigns use this family, and the simulator's do not.
+/// The traits add many clients and long idle periods, which are expensive on the other engines. Their
+/// campaigns therefore use this family without traits.
 pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
     "cluster-base-swarm",
     "the cluster swarm without its traits",

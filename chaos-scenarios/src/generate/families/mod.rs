@@ -43,8 +43,8 @@ pub struct ScenarioFamily {
     pub(crate) mistake: SeededBug,
     /// Whether acknowledged data may be lost, through asynchronous writes or damage to the disk.
     may_lose_data: bool,
-    /// The family takes only one in this many of its turns. The number is above one for families that
-    /// take long.
+    /// The family runs in only one of this many rounds of a campaign. The number is above one for slow
+    /// families.
     rarity: u64,
     /// The nodes that the family runs on.
     placement: Placement,
@@ -211,12 +211,12 @@ impl ScenarioFamily {
         swarm.filter(|_| self.is_guided).unwrap_or(self)
     }
 
-    /// The same family, but taken in only one of so many turns.
+    /// The same family, but run in only one of this many rounds.
     const fn one_in(self, rarity: u64) -> Self {
         ScenarioFamily { rarity, ..self }
     }
 
-    /// The same family on a cluster. Its name is made once a process and kept.
+    /// The same family on a cluster. Its name is allocated once in each process.
     fn in_cluster(&self) -> Self {
         let name = Box::leak(format!("cluster/{}", self.name).into_boxed_str());
         ScenarioFamily { name, placement: Placement::Cluster, ..*self }
@@ -295,7 +295,8 @@ impl ScenarioFamily {
 
     /// Whether its histories may leave the invariant with this number undecided.
     pub fn leaves_open(&self, number: u8) -> bool {
-        // These can be decided whatever was lost: answers, flags, flow, access and bounds.
+        // These invariants can be decided despite data loss: acknowledgements, flags, flow control, access
+        // and limits.
         const ALWAYS_DECIDED: [u8; 9] = [9, 10, 11, 12, 14, 33, 36, 39, 40];
         self.may_lose_data && !ALWAYS_DECIDED.contains(&number)
     }
@@ -315,7 +316,7 @@ pub fn turn(seed: u64) -> &'static ScenarioFamily {
     }
     let count = others.len() as u64;
     let round = seed / 2 / count;
-    let family = &others[usize::try_from(seed / 2 % count).expect("below a length")];
+    let family = &others[usize::try_from(seed / 2 % count).expect("an index fits in usize")];
     if round.is_multiple_of(family.rarity) { family } else { swarm }
 }
 
@@ -334,8 +335,7 @@ mod tests {
     #[test]
     fn a_scenario_depends_on_its_seed_and_on_nothing_else() {
         for family in ALL {
-            let text =
-                |seed| serde_json::to_string(&family.scenario(seed)).expect("a scenario can be written");
+            let text = |seed| serde_json::to_string(&family.scenario(seed)).expect("a scenario serializes");
             assert_eq!(text(7), text(7), "{}", family.name);
             assert_ne!(text(7), text(8), "{}", family.name);
         }

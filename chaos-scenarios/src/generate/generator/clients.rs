@@ -72,7 +72,7 @@ fn weights() -> impl Strategy<Value = Weights> {
                 misdeed: u16::from(violations),
             };
             let silent = weights.publish_qos0 + weights.publish_qos1 + weights.publish_qos2 == 0;
-            // A scenario in which nobody publishes is not worth its time.
+            // A scenario without any publish would test nothing.
             Weights { publish_qos1: if silent { 20 } else { weights.publish_qos1 }, ..weights }
         },
     )

@@ -135,7 +135,7 @@ pub(crate) fn spread(scenario: &mut Scenario, rng: &mut Rng) {
 pub(crate) fn settle(client: &mut ClientSpec, nodes: &[NodeId], rng: &mut Rng) {
     client.nodes = shuffled(rng, nodes);
     client.roams = *rng.pick(&[Roams::Stay, Roams::Stay, Roams::Next, Roams::Random]);
-    // A client that never waits does not wait in a cluster either.
+    // A pipelining client has no timeout to extend.
     if client.conduct.patience_ms > 0 {
         client.conduct.patience_ms = rng.between(1_500, 5_000);
     }
@@ -164,7 +164,7 @@ pub(crate) fn shift(scenario: &mut Scenario) {
     scenario.phases = Phases { safety_ms: scenario.phases.safety_ms + START_MS, ..scenario.phases };
 }
 
-/// Makes everything take longer.
+/// Scales all times of the scenario up.
 fn stretch(scenario: &mut Scenario) {
     let longer = |at: Instant| Instant::from_nanos(at.as_nanos() * STRETCH);
     for client in &mut scenario.clients {
@@ -180,8 +180,8 @@ fn stretch(scenario: &mut Scenario) {
     scenario.phases.safety_ms *= STRETCH;
 }
 
-/// Keeps clients from flooding the nodes. A seed with ten thousand messages takes as long as twenty
-/// seeds with a few hundred, and those twenty are no easier to survive.
+/// Limits the clients' publish rates. One seed with ten thousand messages takes as long as twenty seeds with
+/// a few hundred, which find more bugs.
 fn throttle(scenario: &mut Scenario) {
     for load in scenario.clients.iter_mut().filter_map(|client| client.workload.as_mut()) {
         load.pause_ms = Span { min: load.pause_ms.min.max(20), max: load.pause_ms.max.max(120) };

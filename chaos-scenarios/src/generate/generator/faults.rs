@@ -71,7 +71,7 @@ const CLIENTS: [Make; 4] = [
     |(client, _, _)| FaultKind::NoAck { client },
 ];
 
-/// A fault of one of the active families, for one of so many clients. `None` if all families are
+/// A fault of one of the active families, for one of the given number of clients. `None` if all families are
 /// off.
 pub(super) fn fault(families: Families, clients: usize) -> impl Strategy<Value = Option<Fault>> {
     let mut kinds: Vec<Make> = Vec::new();

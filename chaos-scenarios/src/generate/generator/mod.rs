@@ -138,7 +138,7 @@ fn node() -> impl Strategy<Value = NodeSpec> {
     )
 }
 
-/// The default limits, or limits so narrow that runs reach them.
+/// The default limits, or limits that are low enough for runs to reach them.
 fn limits() -> impl Strategy<Value = Limits> {
     let narrow = (1..=8_u16, 5..=40_u32, 3..=30_u16, 2..=5_u32, prop::bool::weighted(0.3)).prop_map(
         |(inflight_max, queue_messages_max, receive_max, retained, few)| Limits {

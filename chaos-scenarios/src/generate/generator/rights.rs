@@ -1,4 +1,4 @@
-//! Access lists of the swarm: clients that lack rights, and lists that change while clients work.
+//! Access lists of the swarm: clients that lack permissions, and lists that change during the workload.
 
 use super::SAFETY_MS;
 use broker_core::internal::base::rng::Rng;
@@ -9,7 +9,7 @@ use sim::scenario::{AccessAction, AccessList, AccessRule, Scenario};
 /// Filters that match some of the swarm's topics.
 const FILTERS: [&str; 6] = ["a/b", "a/#", "+/c", "b/+", "will/x", "#"];
 
-/// Takes rights from the clients of some seeds.
+/// Denies some permissions to the clients of some seeds.
 pub(super) fn restrict(scenario: &mut Scenario) {
     let mut rng = Rng::from_seed(scenario.seed).fork("rights");
     if !rng.chance(1, 8) {
@@ -27,7 +27,7 @@ pub(super) fn restrict(scenario: &mut Scenario) {
 fn rule(rng: &mut Rng, clients: usize) -> AccessRule {
     AccessRule {
         client: rng.chance(2, 3).then(|| ClientNo(rng.below(clients as u64) as u32)),
-        // A rule that allows is an exception to those behind it.
+        // An allow rule is an exception to the deny rules after it.
         allow: rng.chance(1, 4),
         action: *rng.pick(&[AccessAction::Publish, AccessAction::Subscribe]),
         filter: (*rng.pick(&FILTERS)).to_owned(),

@@ -38,8 +38,10 @@ impl Document {
         let scenario = &mut self.scenario;
         fields.visit("name", &mut scenario.name, true, &Text::Name);
         fields.optional("seed", &mut scenario.seed, 0, &COUNT);
-        let mistakes = SeededBug::ALL.map(|mistake| (mistake.name(), mistake));
-        fields.optional("mistake", &mut self.mistake, SeededBug::None, &Choice(&mistakes));
+        let bugs = SeededBug::ALL.map(|bug| (bug.name(), bug));
+        // Files of released versions use the key `mistake`.
+        let key = if fields.contains("mistake") { "mistake" } else { "seeded_bug" };
+        fields.optional(key, &mut self.mistake, SeededBug::None, &Choice(&bugs));
         let nodes = topology::visit_cluster(fields, scenario);
         let (phases, length) = (&mut scenario.phases, MILLIS.at_most(PHASE_MS_MAX));
         fields.optional("duration", &mut phases.safety_ms, DURATION_MS, &length);

@@ -4,7 +4,7 @@
 //! A checkpoint is reused only if the same build made exactly the same runs. Parameters that leave
 //! those runs unchanged may differ, so a campaign can be extended with more seeds.
 
-use super::manifest::{Manifest, hash_text};
+use super::manifest::{Manifest, SEEDED_BUG_KEY, hash_text};
 use super::{Summary, Task, result_file, run_while};
 use crate::check::fault_free::Check;
 use crate::check::trial::{Ending, Trial};
@@ -117,7 +117,7 @@ impl Checkpoints<'_> {
 
     fn hash_runs(&self, tasks: &[Task]) -> String {
         let line = |task: &Task| format!("{} {} {}\n", task.story.name, task.seed, task.regression);
-        let shared = [self.manifest.option("mistake"), self.manifest.scenario_hash()];
+        let shared = [self.manifest.option(SEEDED_BUG_KEY), self.manifest.scenario_hash()];
         hash_text(
             &(tasks.iter().map(line).collect::<String>() + &shared.map(Option::unwrap_or_default).join("\n")),
         )
@@ -136,7 +136,7 @@ impl Checkpoints<'_> {
             .map_err(|cause| format!("{cause}. Delete the file to repeat its runs"))?;
         let mismatch = match &checkpoint.campaign {
             Some(origin) => self.mismatch(origin, tasks),
-            None => (self.manifest.option("mistake").is_some_and(|name| name != "none")
+            None => (self.manifest.option(SEEDED_BUG_KEY).is_some_and(|name| name != "none")
                 || !has_scenarios_of(&checkpoint.summary, tasks)
                 || checkpoint.first != perform(&tasks[0]).trace)
                 .then(|| "was written by an older version of chaos, whose runs differ".to_owned()),

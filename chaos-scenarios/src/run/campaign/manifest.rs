@@ -12,6 +12,9 @@ use std::io::{self, BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use xxhash_rust::xxh64::{Xxh64, xxh64};
 
+/// The key of `--seeded-bug` in [`Manifest::options`]. Released result files use the option's former name.
+pub const SEEDED_BUG_KEY: &str = "mistake";
+
 /// The build and the parameters, which all parts of a campaign share.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Manifest {
@@ -60,7 +63,7 @@ impl Manifest {
         let names: BTreeSet<&String> = self.options.keys().chain(other.options.keys()).collect();
         let options = names
             .into_iter()
-            .map(|name| (format!("--{name}"), self.option(name), other.option(name)))
+            .map(|name| (flag(name), self.option(name), other.option(name)))
             .chain([("scenario file content".to_owned(), self.scenario_hash(), other.scenario_hash())]);
         let show = |value: Option<&str>| match value {
             None => "not set".to_owned(),
@@ -88,7 +91,7 @@ impl Manifest {
         let mut words = vec!["chaos".to_owned(), "run".to_owned()];
         words.extend(self.scenario_file.iter().map(|file| file.path.clone()));
         for (name, value) in &self.options {
-            words.push(format!("--{name}"));
+            words.push(flag(name));
             words.extend((!value.is_empty()).then(|| value.clone()));
         }
         words.iter().chain(extra).map(|word| shell_word(word)).collect::<Vec<_>>().join(" ")
@@ -138,6 +141,11 @@ pub fn hash_file(path: &Path) -> io::Result<String> {
 
 pub(super) fn hash_text(text: &str) -> String {
     format!("{:016x}", xxh64(text.as_bytes(), 0))
+}
+
+/// The flag of `chaos run` for a key of [`Manifest::options`].
+fn flag(key: &str) -> String {
+    format!("--{}", if key == SEEDED_BUG_KEY { "seeded-bug" } else { key })
 }
 
 /// Quotes `word` for a POSIX shell, if necessary.

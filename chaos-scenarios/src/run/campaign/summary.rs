@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-/// The figures of many runs, and those that did not hold.
+/// The statistics of many runs, and the failed runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(bound(deserialize = "'de: 'static"))]
 pub struct Summary {
@@ -19,7 +19,7 @@ pub struct Summary {
     pub regressions: u64,
     /// Runs in which an invariant was violated.
     pub violations: u64,
-    /// Runs in which nothing false was seen, but something stayed stuck.
+    /// Runs that violated no safety invariant, but did not converge.
     pub liveness_failures: u64,
     /// Runs in which the program under test panicked.
     pub crashes: u64,
@@ -33,15 +33,15 @@ pub struct Summary {
     pub connections: u64,
     /// How often each fault happened, by name.
     pub faults: BTreeMap<&'static str, u64>,
-    /// For each family, the number of runs and the number of runs that did not hold.
+    /// For each family, the number of runs and the number of runs that failed.
     pub stories: BTreeMap<&'static str, (u64, u64)>,
     /// For each invariant, the number of runs that violated it.
     pub broken: BTreeMap<&'static str, u64>,
     /// For each situation, the number of runs that reached it.
     pub situations: BTreeMap<&'static str, u64>,
-    /// What the runs covered.
+    /// The packets and fault phases that the runs covered.
     pub coverage: Coverage,
-    /// The runs that did not hold, in the order of the tasks.
+    /// The failed runs, in the order of the tasks.
     pub failures: Vec<Trial>,
 }
 
@@ -93,7 +93,7 @@ impl Summary {
         serde_json::from_str(text).map_err(io::Error::other)
     }
 
-    /// The gravest ending of all runs. A latency percentile above its bound is a liveness failure.
+    /// The most severe outcome of all runs. A latency percentile above its bound is a liveness failure.
     pub fn ending(&self) -> Ending {
         let latency = self.latency_violation().map(|_| Ending::Liveness);
         self.failures.iter().map(Trial::ending).chain(latency).min().unwrap_or(Ending::Holds)
@@ -140,8 +140,8 @@ impl Summary {
         format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))
     }
 
-    /// Adds the results of another part of the campaign. Returns whether they contain something
-    /// new: a situation, a packet, or a fault during something else.
+    /// Adds the results of another part of the campaign. Returns whether they cover a new situation, packet
+    /// or fault phase.
     pub fn join(&mut self, other: Summary) -> bool {
         let reached = |summary: &Summary| summary.situations.values().filter(|count| **count > 0).count();
         let before = reached(self);
@@ -241,16 +241,17 @@ mod tests {
     #[test]
     fn parts_in_files_come_to_the_whole() {
         let tasks = campaign::unknown(campaign::tasks(0, 12, families::find("lost-pubrel")));
-        let folder = tempfile::tempdir().expect("there is room for a folder");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let mut together = Summary::default();
         for part in 0..3 {
             let tasks: Vec<Task> = tasks.iter().copied().skip(part).step_by(3).collect();
             let path = folder.path().join(format!("{part}.json"));
-            let text = serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("it can be written");
+            let text =
+                serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("the file is writable");
             fs::write(&path, text).expect("there is room for a file");
-            together.join(Summary::load(&path).expect("it was written"));
+            together.join(Summary::load(&path).expect("the file exists"));
         }
-        let text = |summary: &Summary| serde_json::to_string(summary).expect("it can be written");
+        let text = |summary: &Summary| serde_json::to_string(summary).expect("the file is writable");
         assert_eq!(text(&together), text(&campaign::run(&tasks, 1, |_| {})));
         assert_eq!(together.seeds, 12);
     }

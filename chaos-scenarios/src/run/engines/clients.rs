@@ -169,11 +169,11 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> ConnectionTask<'a, S> {
     }
 }
 
-/// How much was sent.
+/// The result of a write attempt.
 #[derive(PartialEq, Eq)]
 enum Sent {
     All,
-    /// Only a part. The rest follows when the network accepts it, or at the given time.
+    /// A partial write. The rest follows when the network accepts it, or at the given time.
     Some(Option<Instant>),
 }
 

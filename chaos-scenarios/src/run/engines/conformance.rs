@@ -217,17 +217,15 @@ pub fn promised(history: &History) -> Vec<String> {
         }
     }
     let mut lines = granted;
-    lines.push(format!("members lost each other during a fault: {peer_link_lost}"));
+    lines.push(format!("a peer link went down during a fault: {peer_link_lost}"));
     lines.extend(
         answered.iter().map(|((client, tag), reason)| format!("{client} published {tag}: {reason:#04x}")),
     );
     lines.extend(received.iter().map(|((client, topic, qos, retain), tags)| {
         let tags: Vec<String> = tags.iter().map(Tag::to_string).collect();
-        format!("{client} heard on {topic}, {qos:?}, retained {retain}: {}", tags.join(" "))
+        format!("{client} received on {topic}, {qos:?}, retained {retain}: {}", tags.join(" "))
     }));
-    lines.extend(
-        sessions.iter().map(|(client, present)| format!("{client} came back to a session: {present}")),
-    );
+    lines.extend(sessions.iter().map(|(client, present)| format!("{client} resumed a session: {present}")));
     lines
 }
 

@@ -4,9 +4,9 @@ use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Where every node listens for clients.
+/// The listener for clients.
 pub const CLIENTS_PORT: u16 = 1883;
-/// Where every node listens for other members.
+/// The listener for other members.
 pub const MEMBERS_PORT: u16 = 7001;
 
 /// Checks that all of 127.0.0.0/8 is usable, as on Linux. macOS has only 127.0.0.1.

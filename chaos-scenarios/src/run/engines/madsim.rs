@@ -103,7 +103,7 @@ async fn drive(
 fn host(handle: &Handle, node: NodeId) -> NodeHandle {
     let process = move || {
         PARTICIPANTS.with_borrow(|participants| {
-            let participants = participants.as_ref().expect("a run is under way");
+            let participants = participants.as_ref().expect("a run is in progress");
             participants.sim_nodes[&node].clone().run(
                 participants.run_context.clone(),
                 participants.socket_faults.wrap(TokioNet, node_ip(node)),
@@ -119,7 +119,7 @@ fn host(handle: &Handle, node: NodeId) -> NodeHandle {
 fn client_host(handle: &Handle, client: ClientNo) -> NodeHandle {
     let process = move || {
         PARTICIPANTS.with_borrow(|participants| {
-            let participants = participants.as_ref().expect("a run is under way");
+            let participants = participants.as_ref().expect("a run is in progress");
             let addresses = participants.addresses.clone();
             let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| addresses[&node].clients);
             connect_client(participants.run_context.clone(), TokioNet, client, address_of, Duration::ZERO)

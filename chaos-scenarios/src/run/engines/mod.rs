@@ -121,7 +121,7 @@ impl Engine {
                 panics::install_hook();
                 madsim::run(scenario, events)
             }
-            other => panic!("{} is in another build", other.name()),
+            other => panic!("this build does not contain {}", other.name()),
         }
     }
 }

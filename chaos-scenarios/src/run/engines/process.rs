@@ -89,8 +89,8 @@ impl ProcessOptions {
         }
         let release = if quorate.ends_with("debug/quorate") { "" } else { "--release " };
         Err(format!(
-            "there is no {}, the program under test; `cargo build {release}-p real-runtime --bin quorate` makes it, and --quorate names \
-             another one",
+            "the broker executable {} is missing; build it with `cargo build {release}-p real-runtime --bin \
+             quorate`, or name another one with --quorate",
             quorate.display()
         ))
     }
@@ -185,9 +185,7 @@ async fn set_up(
         if let Some(bytes) = capacity.or(may_fail.then_some(volume::DEFAULT_CAPACITY_BYTES))
             && let Err(error) = volume.mount(bytes)
         {
-            eprintln!(
-                "the disk of node {node} will not be full, because nothing can be mounted here: {error}"
-            );
+            eprintln!("skipping the full-disk fault of node {node}, because mounting failed: {error}");
         }
         let mut config = setup::configuration(scenario, spec, net, volume.data());
         certificates.iter().try_for_each(|certificates| certificates.encrypt(&mut config))?;
@@ -239,7 +237,7 @@ async fn drive(
             }
         });
         if let Some(name) = stopped.await {
-            return Ok(Some(format!("the run was ended by {name}")));
+            return Ok(Some(format!("the run was interrupted by {name}")));
         }
         if begun.get().is_some() {
             if run_context.advance() {

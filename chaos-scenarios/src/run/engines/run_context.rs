@@ -49,7 +49,7 @@ struct Connection {
     wake_at: Option<Instant>,
 }
 
-/// What a connection's task must do with the connection.
+/// The action that a connection's task must take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ConnectionState {
     /// Transfer bytes in both directions.

@@ -44,9 +44,9 @@ const PEER_QUEUE_BYTES_MAX: u64 = 64 << 20;
 /// Where a node listens.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Addresses {
-    /// For clients.
+    /// The listener for clients.
     pub(super) clients: SocketAddr,
-    /// For members.
+    /// The listener for other members.
     pub(super) peers: SocketAddr,
 }
 
@@ -68,7 +68,7 @@ pub(super) struct SimNode {
 /// Why a process exited without being killed.
 #[derive(Clone, Debug)]
 pub(super) enum NodeExit {
-    /// The process was told to stop.
+    /// A graceful shutdown was requested.
     Stopped,
     /// The node refused the data on its disk.
     Refused(String),

@@ -106,8 +106,9 @@ pub fn trial(program: &Path, engine: Engine, task: &Task, extra_args: &[&OsStr])
 /// The first event in which the traces of two runs differ; `None` if there is none.
 pub fn first_difference(first: &[String], second: &[String]) -> Option<String> {
     let index = (0..first.len().max(second.len())).find(|index| first.get(*index) != second.get(*index))?;
-    let event = |lines: &[String]| lines.get(index).cloned().unwrap_or_else(|| "the end".to_owned());
-    Some(format!("two runs differ, first in event {index}:\n  {}\n  {}", event(first), event(second)))
+    let event =
+        |lines: &[String]| lines.get(index).cloned().unwrap_or_else(|| "the end of the trace".to_owned());
+    Some(format!("the two runs first differ at event {index}:\n  {}\n  {}", event(first), event(second)))
 }
 
 #[doc(hidden)]

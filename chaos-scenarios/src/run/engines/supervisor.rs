@@ -112,8 +112,7 @@ impl Supervisor {
         match cue {
             Cue::Begin(kind) => self.inject(run_context, hosts, &kind),
             Cue::End(kind) => self.clear(run_context, hosts, &kind),
-            // No simulated network can reset links. A flapping link alternates between cut and
-            // free.
+            // No simulated network can reset links. A flapping link alternates between blocked and open.
             Cue::ResetPeers(..) => {}
             Cue::Heal => {
                 for node in self.sim_nodes.keys().copied().collect::<Vec<_>>() {

@@ -67,7 +67,7 @@ const QUORATE_ONLY: [u8; 14] = [2, 33, 36, 39, 41, 46, 50, 51, 52, 53, 69, 70, 7
 /// The scenario family that `seed` selects.
 pub fn turn(recipe: &Recipe, seed: u64) -> &'static ScenarioFamily {
     let names: Vec<&str> = recipe.families().collect();
-    let name = names[usize::try_from(seed % names.len() as u64).expect("below a length")];
+    let name = names[usize::try_from(seed % names.len() as u64).expect("an index fits in usize")];
     let found =
         if recipe.nodes > 1 { families::find(&format!("cluster/{name}")) } else { families::find(name) };
     found.expect("every listed family exists")
@@ -110,7 +110,7 @@ fn scenario(recipe: &Recipe, family: &ScenarioFamily, seed: u64, faults: bool) -
 pub struct Attempt {
     /// The scenario that was run.
     pub scenario: Scenario,
-    /// What the clients saw.
+    /// The history that the clients observed.
     pub outcome: Outcome,
     /// The verdict, with the violated invariants.
     pub trial: Trial,
@@ -218,7 +218,7 @@ async fn drive(
 /// Waits. Returns an error if a signal asks this process to end.
 async fn pause(time: Duration, signals: &mut StopSignals) -> io::Result<()> {
     let mut time = pin!(sleep(time));
-    let ended = |name| io::Error::new(io::ErrorKind::Interrupted, format!("ended by {name}"));
+    let ended = |name| io::Error::new(io::ErrorKind::Interrupted, format!("interrupted by {name}"));
     poll_fn(|context| match signals.poll_next(context) {
         Poll::Ready(name) => Poll::Ready(Err(ended(name))),
         Poll::Pending => time.as_mut().poll(context).map(Ok),

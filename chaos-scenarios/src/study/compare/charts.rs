@@ -20,7 +20,7 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
         qos_levels,
         (
             Metric::FramesPerMessage,
-            "What does the quality of service cost, and what does being near save?",
+            "What do QoS and locality cost?",
             "Frames between three nodes for one publish.",
         ),
     ),
@@ -61,15 +61,15 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
         (
             Metric::LostPercent,
             "How many acknowledged messages are lost?",
-            "QoS 1, in a run of 14 s. A temporary fault lasts 6 s. Before a node is lost for good, subscribers are \
-         offline for 2 s.",
+            "QoS 1, in a run of 14 s. A temporary fault lasts 6 s. Before a node is lost permanently, \
+             subscribers are offline for 2 s.",
         ),
     ),
     (
         faults,
         (
             Metric::DuplicatedOrReorderedPercent,
-            "How many messages come twice, or behind later ones?",
+            "How many messages are duplicated or reordered?",
             "Percent of the deliveries in the same runs.",
         ),
     ),
@@ -77,7 +77,7 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
         faults,
         (
             Metric::ServedPercent,
-            "How much can clients of the node that has the trouble still publish?",
+            "How much can the clients of the faulty node still publish?",
             "Their acknowledgements in the first 6 s of the fault, relative to the usual rate. Higher is better.",
         ),
     ),
@@ -85,7 +85,7 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
         faults,
         (
             Metric::OthersServedPercent,
-            "And clients of the other nodes?",
+            "How much can the clients of the other nodes still publish?",
             "The same for all other clients. Higher is better.",
         ),
     ),
@@ -93,7 +93,7 @@ const QUESTIONS: [(fn() -> Cases, Question); 13] = [
         faults,
         (
             Metric::SilenceMs,
-            "How long does a subscriber hear nothing?",
+            "How long does a subscriber receive nothing?",
             "The longest gap in a run. Each subscriber is sent five messages a second.",
         ),
     ),

@@ -26,7 +26,7 @@ const PAYLOAD_BYTES: u32 = 100;
 /// The publishers' workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
-    /// Nothing.
+    /// No publishes.
     None,
     /// Each publishes five times a second.
     Steady,

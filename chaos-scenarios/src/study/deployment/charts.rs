@@ -12,7 +12,7 @@ const QUESTIONS: [Question; 12] = [
     (
         Metric::LostQos0Percent,
         "How many QoS 0 messages are lost?",
-        "Percent of the deliveries that were owed with QoS 0, which promises nothing.",
+        "Percent of the deliveries that were owed with QoS 0, which has no delivery guarantee.",
     ),
     (
         Metric::UnacceptedPercent,
@@ -22,7 +22,7 @@ const QUESTIONS: [Question; 12] = [
     ),
     (
         Metric::DuplicatedOrReorderedPercent,
-        "How many messages come twice, or behind later ones?",
+        "How many messages are duplicated or reordered?",
         "Percent of the deliveries. A copy for a second member of a shared subscription counts.",
     ),
     (
@@ -32,7 +32,7 @@ const QUESTIONS: [Question; 12] = [
     ),
     (
         Metric::P99Ms,
-        "And the slowest of a hundred?",
+        "What is the tail latency?",
         "The 99th percentile. It includes the time for which a subscriber is offline.",
     ),
     (
@@ -42,7 +42,7 @@ const QUESTIONS: [Question; 12] = [
     ),
     (
         Metric::ReconnectMs,
-        "How long do clients look for another node?",
+        "How long do clients take to reconnect?",
         "The 99th percentile, from the detection of a lost connection.",
     ),
     (
@@ -52,7 +52,7 @@ const QUESTIONS: [Question; 12] = [
     ),
     (
         Metric::PeakPacketsPerS,
-        "How much does the busiest node have to do?",
+        "What is the peak load of the busiest node?",
         "Its client packets in its busiest second. This does not measure capacity.",
     ),
     (
@@ -60,7 +60,11 @@ const QUESTIONS: [Question; 12] = [
         "How many messages do nodes send each other for one publish?",
         "Frames, with idle traffic and without packets on bridges.",
     ),
-    (Metric::FrameKbPerS, "How much do nodes send each other?", "Kilobytes a second, of all nodes together."),
+    (
+        Metric::FrameKbPerS,
+        "How much traffic do nodes exchange?",
+        "Kilobytes a second, of all nodes together.",
+    ),
 ];
 
 /// All questions, with a figure for each architecture and deployment.

@@ -188,10 +188,10 @@ impl Deployment {
             return Err(format!("apart_ms = {} is more than 10000", self.apart_ms));
         }
         if self.clients.is_empty() {
-            return Err("it has no [[clients]]".to_owned());
+            return Err("there is no [[clients]] table".to_owned());
         }
         let size = self.clients.iter().fold(0_u64, |sum, kind| sum.saturating_add(kind.count));
-        within("the sum of all count", size, CLIENTS_MAX)?;
+        within("the total client count", size, CLIENTS_MAX)?;
         let mut names = BTreeSet::new();
         for kind in &self.clients {
             let name = &kind.name;
@@ -218,7 +218,7 @@ impl Clients {
             return Err("count is 0".to_owned());
         }
         if self.qos > 2 {
-            return Err(format!("qos = {} is none of 0, 1 and 2", self.qos));
+            return Err(format!("qos = {} is invalid; use 0, 1 or 2", self.qos));
         }
         if self.bytes > 1 << 20 {
             return Err(format!("bytes = {} is more than 1048576", self.bytes));
@@ -226,7 +226,7 @@ impl Clients {
         if let Some(topic) = &self.publish {
             if TopicName::parse(Topic::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
                 return Err(format!(
-                    "publish = '{topic}' is no topic: it must not be empty, nor have + or #"
+                    "publish = '{topic}' is not a valid topic: it must not be empty or contain + or #"
                 ));
             }
             if self.every_s == 0.0 {
@@ -241,7 +241,7 @@ impl Clients {
         for filter in &self.subscribe {
             let longest = Topic::parse(filter)?.of(self.count, NODES_MAX);
             TopicFilter::parse(&longest.as_str().into())
-                .map_err(|_| format!("subscribe has '{filter}', which is no topic filter"))?;
+                .map_err(|_| format!("subscribe contains the invalid topic filter '{filter}'"))?;
         }
         let is_sound = |(second, percent): &(f64, f64)| {
             (0.0..=seconds as f64).contains(second) && (0.0..=100.0).contains(percent)

@@ -84,10 +84,10 @@ fn a_wrong_file_is_refused_with_a_reason() {
         ("nodes = 3", "nodes = 3\ncolour = 1", "unknown field `colour`"),
         ("nodes = 3", "trouble = \"flood\"\nnodes = 3", "unknown variant `flood`"),
         ("every_s = 2", "", "in the [[clients]] 'sensor', every_s is missing"),
-        ("every_s = 2", "every_s = 2\nqos = 3", "qos = 3 is none of 0, 1 and 2"),
+        ("every_s = 2", "every_s = 2\nqos = 3", "qos = 3 is invalid; use 0, 1 or 2"),
         ("every_s = 2\n", "every_s = 0.0001\n", "every_s = 0.0001 is not"),
-        ("floor/{n/10}/{n}", "floor/#", "is no topic"),
-        ("\"floor/#\"", "\"floor/#/x\"", "which is no topic filter"),
+        ("floor/{n/10}/{n}", "floor/#", "is not a valid topic"),
+        ("\"floor/#\"", "\"floor/#/x\"", "invalid topic filter"),
         ("\"store\"", "\"sensor\"", "two [[clients]] have the name 'sensor'"),
         ("every_s = 2", "every_s = 2\nconnected = [[5, 10], [1, 10]]", "connected is not"),
     ];

@@ -34,7 +34,8 @@ impl Topic {
                 .and_then(|(placeholder, after)| Some((Piece::parse(placeholder)?, after)));
             let Some((piece, after)) = piece else {
                 return Err(format!(
-                    "'{text}' has a placeholder that is none of {{n}}, {{site}}, {{n/10}} and {{n%10}} (with any number)"
+                    "'{text}' has an unknown placeholder; use {{n}}, {{site}}, {{n/10}} or {{n%10}} (with \
+                     any number)"
                 ));
             };
             pieces.push(piece);

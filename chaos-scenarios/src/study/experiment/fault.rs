@@ -27,9 +27,10 @@ pub enum FaultClass {
     SlowLink,
     /// Nodes are stopped cleanly and started again, one after the other.
     RollingRestart,
-    /// The first node and its disk are lost for good.
+    /// The first node and its disk are lost permanently.
     NodeLost,
-    /// The first two nodes and their disks are lost for good, at the same time. Shards have up to five replicas.
+    /// The first two nodes and their disks are lost permanently, at the same time. Shards have up to five
+    /// replicas.
     TwoNodesLost,
     /// The last site loses its uplink for six seconds. Its clients reach only its own nodes.
     SiteCut,

@@ -9,7 +9,7 @@ use super::metric::Metric;
 pub struct Chart {
     /// The question.
     pub question: &'static str,
-    /// What the figures mean.
+    /// The explanation of the figures.
     pub about: &'static str,
     /// The unit that follows each figure.
     pub unit: &'static str,

@@ -176,8 +176,8 @@ fn linearizability_violation<M: Machine>(
     earlier: Option<&Operation<'_, M>>,
 ) -> Violation {
     let describe = |Operation { id, request, answer, .. }: &Operation<'_, M>| match answer {
-        Some((_, answer)) => format!("{id} asked for {request:?} and was answered {answer:?}"),
-        None => format!("{id} asked for {request:?} and took effect without an answer"),
+        Some((_, answer)) => format!("{id} requested {request:?} and got {answer:?}"),
+        None => format!("{id} requested {request:?} and took effect without an answer"),
     };
     let context = match earlier {
         Some(earlier) => format!("after {}", describe(earlier)),

@@ -36,9 +36,9 @@ type Workload<M> = Box<dyn Fn(&mut Rng) -> <M as Machine>::Request + Sync>;
 
 const FAULT_PERIOD: Duration = Duration::from_secs(4);
 
-/// A system under test, what its clients do, what may go wrong, and what must hold all the same.
+/// A system under test, with its workload, its faults and its invariants.
 ///
-/// Give it what clients ask for, then the promises, then [`Campaign::run`] it.
+/// Create it with a request generator, add invariants, and call [`Campaign::run`].
 ///
 /// ```
 /// use sans_io_sim::{Violation, Campaign, Halt, Input, Io, Machine};
@@ -257,11 +257,11 @@ impl<M: Machine> Campaign<M> {
     ///
     /// # Panics
     /// After printing the report of the first failure.
-    #[expect(clippy::disallowed_methods, reason = "a campaign is begun by people, in their shell")]
+    #[expect(clippy::disallowed_methods, reason = "a campaign reads its settings from the environment")]
     pub fn run(&self, seeds: u64) -> Summary {
         let number = |name: &str| {
             let text = std::env::var(name).ok()?;
-            Some(text.parse().unwrap_or_else(|_| panic!("{name} is to be a number, and is '{text}'")))
+            Some(text.parse().unwrap_or_else(|_| panic!("{name} is '{text}'; set it to a number")))
         };
         let inspection = inspect::Inspection::from_env();
         let strategy = match std::env::var("SIM_STRATEGY").as_deref() {

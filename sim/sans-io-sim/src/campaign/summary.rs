@@ -1,7 +1,8 @@
-//! What the runs of a campaign came to.
+//! The results of a campaign.
 
 use super::Failure;
 use super::checks::Decision;
+use crate::fault::Fault;
 use crate::machine::Event;
 use crate::machine::Machine;
 use crate::machine::Outcome;
@@ -12,7 +13,7 @@ use std::fmt;
 const UNDECIDED_ADVICE: &str =
     "use `Campaign::linearizable_by_key` with more keys, or fewer clients, or fewer requests for each client";
 
-/// What the runs of a campaign came to.
+/// The results of a campaign.
 #[non_exhaustive]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
@@ -108,7 +109,8 @@ impl fmt::Display for Summary {
                 self.undecided
             )?;
         }
-        let faults: Vec<String> = faults.iter().map(|(name, count)| format!("{count} {name}")).collect();
+        let faults: Vec<String> =
+            faults.iter().map(|(name, count)| format!("{count} {}", Fault::label(name))).collect();
         write!(f, "faults: {}", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") })?;
         if !self.markers.is_empty() {
             let reach: Vec<String> =

@@ -209,7 +209,7 @@ impl SimFile {
     /// around.
     pub(super) fn random_written(&self, rng: &mut Rng) -> Option<usize> {
         let len = self.cache.len().min(self.synced_len);
-        let from = usize::try_from(rng.below(len.max(1) as u64)).expect("below a length");
+        let from = usize::try_from(rng.below(len.max(1) as u64)).expect("an index fits in usize");
         let stored = self.cache.stored(0..len);
         let synced = |at: &usize| stored[*at] != 0 && !self.unsynced.contains_key(&(*at / SECTOR));
         (from..stored.len()).chain(0..from.min(stored.len())).find(synced)

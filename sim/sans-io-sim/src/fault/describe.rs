@@ -5,6 +5,14 @@ use crate::host::Node;
 use std::fmt;
 
 impl Fault {
+    /// The printed form of a [`Fault::name`].
+    pub(crate) fn label(name: &str) -> &str {
+        match name {
+            "narrow road between nodes" => "low bandwidth between nodes",
+            other => other,
+        }
+    }
+
     /// The kind of fault. The names are keys of [`Summary::faults`](crate::Summary::faults), and do not change.
     pub const fn name(&self) -> &'static str {
         match self {

@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The one-way latency between a client and a node, in microseconds.
 const LATENCY_US: Span = Span { min: 50, max: 1_000 };
-/// The interval at which the last requests check whether all clients are idle.
+/// The interval at which the simulator checks whether all clients are idle, before it sends the requests of
+/// `Campaign::last`.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of all clients.

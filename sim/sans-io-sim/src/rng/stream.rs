@@ -69,7 +69,7 @@ impl RngStream {
 
     /// An index below `len`, which is not 0.
     pub fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len as u64)).expect("below a length")
+        usize::try_from(self.below(len as u64)).expect("an index fits in usize")
     }
 
     /// A number in `span`, or the lower end if the span is empty. A span of one number needs no

@@ -1,4 +1,4 @@
-//! Makes many runs on several threads, and gives the results in order.
+//! Executes many runs on several threads, and returns the results in order.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,8 +17,8 @@ pub fn in_order<T: Sync, R: Send>(
     mut done: impl FnMut(&R),
 ) -> BTreeMap<usize, R> {
     let next = AtomicUsize::new(0);
-    // The place after the last item to run. Threads take places in order, so all items before the
-    // new end run even when this value falls.
+    // The index after the last item to run. Threads take indexes in order, so all items before the new end
+    // run even if this value falls.
     let end = AtomicUsize::new(items.len());
     let (sender, receiver) = mpsc::channel();
     let mut results: BTreeMap<usize, R> = BTreeMap::new();

@@ -7,7 +7,7 @@
 use super::parallel::in_order;
 use std::ops::Range;
 
-/// How many tries are made at most before checking whether any events are left to simulate.
+/// The maximum number of attempts between two checks of the event budget.
 const BATCH_MAX: usize = 32;
 /// The same at least, so that there is work for all threads.
 const BATCH_MIN: usize = 8;
@@ -17,13 +17,13 @@ const BATCH_EVENTS: u64 = 4_000_000;
 /// The result of a try.
 #[derive(Clone, Copy, Debug)]
 pub struct Tried<S> {
-    /// How many events the run took.
+    /// The number of events in the run.
     pub events: u64,
     /// The size of the run, if it fails for the same reason.
     pub fails: Option<S>,
 }
 
-/// How many events may be simulated.
+/// The budget of simulated events.
 #[derive(Clone, Copy, Debug)]
 pub struct Budget {
     /// In total.
@@ -35,20 +35,20 @@ pub struct Budget {
 
 /// A failing case that is being reduced. `C` is the case, and `S` describes its size.
 pub struct Reducer<'a, C, S> {
-    /// What is left of the case.
+    /// The shrunk case.
     pub case: C,
     /// The size of the case.
     pub size: S,
-    /// How many events the case takes.
+    /// The number of events in a run of the case.
     pub events: u64,
-    /// How many runs there were.
+    /// The number of runs so far.
     pub runs: usize,
-    /// How many events may still be simulated.
+    /// The remaining budget of events.
     pub left: Budget,
     /// On how many threads.
     pub jobs: usize,
-    /// How many seeds each cut is tried with. Some failures need several things at just the right
-    /// time: another seed can bring such a failure back after a cut.
+    /// The number of seeds that each cut is tried with. Some failures depend on exact timing, which another
+    /// seed can restore after a cut.
     pub seeds: u64,
     /// The same case with another seed. The number tells which; 0 leaves the case as it is.
     pub reseed: fn(C, u64) -> C,
@@ -154,7 +154,7 @@ impl<'a, C: Send + Sync, S: Send> Reducer<'a, C, S> {
                 let cuts: Vec<usize> = (from..whole).step_by(length).collect();
                 let cut = |case: &C, at: &usize| Some(without(case, *at..(*at + length).min(whole)));
                 match self.first(&cuts, cut) {
-                    // What came after the removed things is now at their place.
+                    // The items after the removed ones have moved to their index.
                     Some(place) => from = cuts[place],
                     None => break,
                 }

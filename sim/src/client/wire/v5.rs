@@ -57,7 +57,7 @@ pub(super) fn encode(packet: &Packet, login: Login<'_>) -> Bytes {
 pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
     let packet = match v5::Packet::decode(frame) {
         Ok(Some(packet)) => packet,
-        Ok(None) => return Err("mqtt-proto: the packet wants more bytes than its length says".to_owned()),
+        Ok(None) => return Err("mqtt-proto: the packet is longer than its Remaining Length".to_owned()),
         // mqtt-proto accepts only one subscription identifier. The standard allows one for each
         // matching subscription.
         Err(v5::ErrorV5::DuplicatedProperty(v5::PropertyId::SubscriptionIdentifier)) => {
@@ -100,7 +100,8 @@ pub(super) fn decode(frame: &Bytes) -> Result<Packet, String> {
 
 /// Decodes a PUBLISH without its subscription identifiers, and then puts them back.
 fn several_subscription_ids(frame: &Bytes) -> Result<Packet, String> {
-    let (frame, ids) = subscription_ids::extract(frame).ok_or("a PUBLISH whose properties do not add up")?;
+    let (frame, ids) =
+        subscription_ids::extract(frame).ok_or("the property lengths of a PUBLISH are inconsistent")?;
     match v5::Packet::decode(&frame) {
         Ok(Some(v5::Packet::Publish(publish))) => {
             Ok(Packet::Publish(Publish { subscription_ids: ids, ..publish_from(publish) }))

@@ -65,7 +65,7 @@ impl FaultKind {
         "wiped disk",
     ];
 
-    /// The fault's name, for lists and timelines.
+    /// The fault's name. It is a key in result files, and does not change.
     pub const fn name(&self) -> &'static str {
         match self {
             FaultKind::Kill { .. } => "kill",
@@ -129,75 +129,76 @@ impl FaultKind {
     pub const fn about(&self) -> &'static str {
         match self {
             FaultKind::Kill { .. } => {
-                "the process of a node is gone; what its system had of its writes survives"
+                "a node's process is killed; writes that the operating system has accepted survive"
             }
             FaultKind::PowerLoss { .. } => {
-                "a machine is off; un-synced writes are lost, torn, or survive out of order; nobody is told"
+                "a host loses power without closing its connections; unsynced writes are lost, torn or \
+                 reordered"
             }
-            FaultKind::CrashLeader { .. } => {
-                "the node that leads a shard was killed, or its machine lost power"
-            }
-            FaultKind::Stop { .. } => "a node was told to stop, and did so in order",
+            FaultKind::CrashLeader { .. } => "the leader of a shard is killed or loses power",
+            FaultKind::Stop { .. } => "a node shuts down gracefully",
             FaultKind::Buggify { .. } => "the broker takes a legal but rare path at one buggify point",
-            FaultKind::Pause { .. } => "a node stands still; its connections stay",
-            FaultKind::CrashAtDiskOp { .. } => "a node goes down in the middle of one of its next disk calls",
-            FaultKind::CrashInRecovery { .. } => "the next recoveries of a node lose power in the middle",
+            FaultKind::Pause { .. } => "a node's process is suspended; its connections stay open",
+            FaultKind::CrashAtDiskOp { .. } => "a node crashes during one of its next disk calls",
+            FaultKind::CrashInRecovery { .. } => "a node loses power during its next recoveries",
             FaultKind::SlowSync { .. } => "syncs take longer",
             FaultKind::FailSync { .. } => "a sync fails, which ends the process",
             FaultKind::FailWrite { .. } => "a write fails, which ends the process",
             FaultKind::DiskFull { .. } => "files cannot be created or grown",
-            FaultKind::SmallDisk { .. } => "a disk has a fixed capacity that its node can fill, for good",
-            FaultKind::BitRot { .. } => "bits of what was on disk have flipped",
-            FaultKind::Wipe { .. } => "a node came back under its number with an empty disk",
-            FaultKind::Latency { .. } => "what a client and its node say to each other takes longer",
-            FaultKind::Reset { .. } => "a client's connection was reset",
-            FaultKind::HalfOpen { .. } => {
-                "a client's connection is dead and nobody is told; new ones are not answered"
-            }
+            FaultKind::SmallDisk { .. } => "a disk has a fixed capacity until the end of the run",
+            FaultKind::BitRot { .. } => "bits of synced data flip",
+            FaultKind::Wipe { .. } => "a node restarts with the same ID and an empty disk",
+            FaultKind::Latency { .. } => "the link between a client and its node has extra latency",
+            FaultKind::Reset { .. } => "a client's connection is reset",
+            FaultKind::HalfOpen { .. } => "a client's packets are dropped, and neither end sees a close",
             FaultKind::Stall { .. } => {
-                "what a client and its node say to each other arrives at the end, one way or both"
+                "a client's traffic is held back in one or both directions, and delivered afterwards"
             }
             FaultKind::SlowReader { .. } => "a client reads slowly",
             FaultKind::Fragment { .. } => "bytes arrive in small pieces",
-            FaultKind::WallJump { .. } => "a wall clock has jumped, for good",
+            FaultKind::WallJump { .. } => "a node's wall clock jumps, and keeps the offset",
             FaultKind::ClockRate { .. } => "a monotonic clock runs fast or slow",
             FaultKind::ClientCrash { .. } => {
-                "a client is gone; its session store survives if it is persistent"
+                "a client crashes; its session store survives if it is persistent"
             }
-            FaultKind::ClientStall { .. } => "a client stands still",
-            FaultKind::Join { .. } => "a node is to be a member",
-            FaultKind::Leave { .. } => "a member is to hold nothing, and then to be none",
-            FaultKind::Drain { .. } => "a member is to hold nothing for a while",
-            FaultKind::Replace { .. } => "a node is to take the place of a member",
+            FaultKind::ClientStall { .. } => "a client is suspended",
+            FaultKind::Join { .. } => "the operator adds a member",
+            FaultKind::Leave { .. } => "the operator drains a member and removes it",
+            FaultKind::Drain { .. } => "the operator drains a member temporarily",
+            FaultKind::Replace { .. } => "the operator replaces a member with a new node",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
-            FaultKind::PermanentFailure { .. } => "a member has lost power, and never comes back",
+            FaultKind::PermanentFailure { .. } => "a member loses power and never restarts",
             FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
             FaultKind::RateLimit { .. } => "a node throttles clients that exceed a rate",
             FaultKind::EnhancedAuth { .. } => "a client authenticates with AUTH packets",
             FaultKind::RestoreCopy { .. } => "a node restarts from an earlier copy of its data directory",
             FaultKind::Backup { .. } => "the operator takes a backup, and restores it into another cluster",
             FaultKind::BridgedSites { .. } => "the nodes form two sites, which an MQTT bridge connects",
-            FaultKind::LateAck { .. } => "a client answers late",
-            FaultKind::NoAck { .. } => "a client does not answer",
-            FaultKind::PeerLatency { .. } => "frames from one node to another take longer",
-            FaultKind::PeerBandwidth { .. } => "the road from one node to another is narrow",
+            FaultKind::LateAck { .. } => "a client delays its acknowledgements",
+            FaultKind::NoAck { .. } => "a client withholds its acknowledgements",
+            FaultKind::PeerLatency { .. } => "the link from one node to another has extra latency",
+            FaultKind::PeerBandwidth { .. } => "the link from one node to another has low bandwidth",
             FaultKind::PacketLoss { .. } => {
                 "packets from one node to another are lost, and TCP retransmits them"
             }
-            FaultKind::PeerReset { .. } => "the link between two nodes was reset; what was under way is lost",
-            FaultKind::PeerBlock { .. } => "nothing gets from one node to another; the other way is free",
-            FaultKind::Partition { .. } => "nothing gets from one group of nodes to another",
-            FaultKind::Isolate { .. } => "a node is cut off from all others",
-            FaultKind::IsolateLeader { .. } => "the node that leads a shard is cut off from all others",
-            FaultKind::Bridge { .. } => "two halves hear nothing of each other, but one node hears both",
-            FaultKind::MajoritiesRing { .. } => "every node hears a majority, and no two the same",
-            FaultKind::Flap { .. } => "the link between two nodes is cut and free in turns",
-            FaultKind::Clog { .. } => {
-                "what a node sends to others and is sent by them is held up, and arrives at the end"
+            FaultKind::PeerReset { .. } => {
+                "the link between two nodes is reset, and the frames in transit are lost"
             }
-            FaultKind::Stranger { .. } => "a client asks for the session of another user",
+            FaultKind::PeerBlock { .. } => "a one-way partition: traffic from one node to another is blocked",
+            FaultKind::Partition { .. } => "the nodes are partitioned into groups",
+            FaultKind::Isolate { .. } => "a node is partitioned from all others",
+            FaultKind::IsolateLeader { .. } => "the leader of a shard is partitioned from all others",
+            FaultKind::Bridge { .. } => {
+                "two halves are partitioned from each other, but one node reaches both"
+            }
+            FaultKind::MajoritiesRing { .. } => {
+                "every node reaches a majority, but no two nodes reach the same one"
+            }
+            FaultKind::Flap { .. } => "the link between two nodes is alternately cut and restored",
+            FaultKind::Clog { .. } => "all frames to and from a node are held back, and delivered afterwards",
+            FaultKind::Stranger { .. } => "a client tries to take the session of another user",
             FaultKind::Upgrade { .. } | FaultKind::UpgradeFrom { .. } => {
-                "a node that ran an older program is down, and is started with today's at the end"
+                "a node that runs an older version stops, and restarts with the current version"
             }
         }
     }

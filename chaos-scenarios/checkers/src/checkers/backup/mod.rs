@@ -15,7 +15,9 @@ use sim::history::{BackupEvent, History, NodeDown, What};
 pub(super) const RESTORE_COMPLETES: Checker = Checker {
     number: 73,
     name: "RestoreCompletes",
-    statement: "after the faults have ended, a backup and its restore complete, also a restore that is killed and repeated; no node of the target panics or violates an invariant of its internal state, and its clients come to rest",
+    statement: "after the faults have ended, a backup and its restore complete, also a restore that is \
+                killed and repeated; no node of the target panics or violates an invariant of its internal \
+                state, and its clients finish their exchanges",
     clause: "ours",
     check: |model| Verdict::first(incomplete(model)),
 };

@@ -7,7 +7,7 @@ use crate::model::{RecordIndex, SETTLING};
 use broker_core::event::Event;
 use broker_core::ids::{NodeId, ShardId};
 use broker_core::time::{Duration, Instant};
-use sim::history::{NodeDown, What};
+use sim::history::{NodeDown, What, group_name};
 use sim::scenario::FaultKind;
 
 /// The first failure of a node that no fault explains.
@@ -91,7 +91,8 @@ fn unexplained_event(cx: &Conditions<'_, '_>, node: NodeId, event: &Event, at: I
                 && !was_transferred(cx, event, node, recently) =>
         {
             format!(
-                "node {node} was elected in term {term} of shard {shard}, but no node or link had a fault"
+                "node {node} was elected in term {term} of {}, but no node or link had a fault",
+                group_name(shard)
             )
         }
         _ => return None,

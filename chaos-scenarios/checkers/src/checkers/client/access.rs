@@ -12,7 +12,8 @@ use broker_core::auth::Action;
 pub(in crate::checkers) const ACL_ON_REPLAY: Checker = Checker {
     number: 36,
     name: "AclOnReplay",
-    statement: "nobody receives what the access list denies, be it live, queued, retained or a will; nor what its sender may not publish",
+    statement: "no client receives a live, queued, retained or will message that the access rules deny to it \
+                or to the publisher",
     clause: "ours",
     check: |model| Verdict::first(denied(model)),
 };
@@ -25,7 +26,7 @@ fn denied(model: &Model<'_>) -> Option<Violation> {
         let topic = &delivery.publish.topic[..];
         let (conn, received_at) = (&model.conns[&delivery.conn], model.at(delivery.place));
         let message = delivery.tag.and_then(|tag| model.published.get(&tag));
-        // What was sent before a right was taken back may still be on its way.
+        // A message that was sent before a permission was revoked may still be in transit.
         let (_, connected_at, _) = conn.connect?;
         let sent_at = message.map_or(connected_at, |message| model.at(message.first().place));
         let there = (sent_at.max(connected_at), received_at);
@@ -42,8 +43,10 @@ fn denied(model: &Model<'_>) -> Option<Violation> {
             model.allowed_between(publisher, Action::Publish, topic, sent) == Some(false)
         });
         denied.then(|| {
-            let what =
-                format!("{} on '{topic}' was delivered, and its sender may not publish there", message.tag);
+            let what = format!(
+                "{} on '{topic}' was delivered, although its sender may not publish there",
+                message.tag
+            );
             Violation::at(model, delivery.place, what).about(message.tag).after([message.first().place])
         })
     })

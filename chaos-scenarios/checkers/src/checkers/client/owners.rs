@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 pub(in crate::checkers) const OWNERS_ONLY: Checker = Checker {
     number: 43,
     name: "OwnersOnly",
-    statement: "as long as a session lives, only the user who made it gets it, from the level on at which sessions belong to users",
+    statement: "only the user who created a session can resume it or take it over, from feature level 2 on",
     clause: "ours",
     check: |model| Verdict::first(taken_by_another(model)),
 };
@@ -32,7 +32,7 @@ fn taken_by_another(model: &Model<'_>) -> Option<Violation> {
             owners.get(client_id).filter(|(_, owner)| differ(model, *owner, conn.client))
         {
             let what =
-                format!("{} was given the session {client_id:?}, which is that of {owner}", conn.client);
+                format!("{} was given the session {client_id:?}, which belongs to {owner}", conn.client);
             return Some(Violation::at(model, place, what).after([*earlier]));
         }
         if lives_on(spec(model, conn.client)) && belongs(model, conn) {
@@ -52,8 +52,8 @@ pub(in crate::checkers) fn differ(model: &Model<'_>, one: ClientNo, other: Clien
     one != other && (own(one) || own(other))
 }
 
-/// Whether the session outlives every run: its user never begins it anew, and it lasts longer than
-/// any absence.
+/// Whether the session outlives every run: its user never requests a clean start, and its expiry exceeds any
+/// absence.
 fn lives_on(spec: &ClientSpec) -> bool {
     spec.keeps_session() && spec.clean_start == CleanStart::Never && spec.session_expiry_s >= 3_600
 }

@@ -123,12 +123,14 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
                     strays += 1;
                     let first = &model.conns[lifetime.conns.first().expect("a lifetime has a connection")];
                     if strays <= withheld(model, lifetime.client_id, first.opened..place) {
-                        // It comes again on the next connection if it was not answered.
+                        // An unanswered PUBREL is resent on the next connection.
                         begun.insert(ack.id);
                         continue;
                     }
-                    let what =
-                        format!("PUBREL {} came, and no PUBLISH of this session had that identifier", ack.id);
+                    let what = format!(
+                        "PUBREL {} arrived, but no PUBLISH of this session had that identifier",
+                        ack.id
+                    );
                     return Some(Violation::at(model, place, what).after(first.accepted()));
                 }
                 _ => {}
@@ -138,8 +140,8 @@ fn stray_pubrel(model: &Model<'_>) -> Option<Violation> {
     None
 }
 
-/// How many messages the broker recorded between two places as withheld from a client, because the
-/// client may not have them or cannot take them.
+/// The number of messages that the broker recorded as withheld from a client between two records, because
+/// they are forbidden or too large.
 fn withheld(model: &Model<'_>, client: &str, between: Range<RecordIndex>) -> usize {
     let records = &model.history.records[between];
     let withheld = records.iter().filter(|record| match &record.what {
@@ -174,9 +176,9 @@ fn wrongly_resumed(model: &Model<'_>, concerned: impl Fn(Gone) -> bool) -> Optio
     model.conns.values().filter(|conn| conn.resumed()).find_map(|conn| match model.expectation(conn) {
         Expectation::Gone(gone) if concerned(gone) => {
             let why = match gone {
-                Gone::CleanStart => "a clean start was asked for",
-                Gone::NeverWas => "nobody had connected with its identifier",
-                Gone::EndedWithConnection => "it was to end with its connection",
+                Gone::CleanStart => "the client requested a clean start",
+                Gone::NeverWas => "no client had connected with that identifier",
+                Gone::EndedWithConnection => "the session had ended with its connection",
                 Gone::Expired => "its expiry interval had passed",
             };
             let client_id = conn.client_id().unwrap_or_default();
@@ -199,7 +201,7 @@ fn lost_while_away(model: &Model<'_>) -> Option<Violation> {
     })?;
     let lifetime = model.life(away.life);
     let what = format!(
-        "{} was acknowledged while '{}' was away, and did not reach it",
+        "{} was acknowledged while '{}' was offline, and was never delivered to it",
         away.tag, lifetime.client_id
     );
     let back = model.conns[lifetime.conns.last().expect("a lifetime has a connection")].accepted();

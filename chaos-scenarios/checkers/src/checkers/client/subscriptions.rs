@@ -1,4 +1,4 @@
-//! The broker delivers only what was asked for (checkers 26 and 35).
+//! The broker delivers only messages that match a subscription (checkers 26 and 35).
 
 use crate::checkers::{Checker, Verdict, Violation};
 use crate::model::{Began, Copy, Delivery, Grant, Model, Published, RecordIndex, SessionLifetime, Sub};
@@ -36,14 +36,14 @@ pub(in crate::checkers) const OVERLAP_AND_IDS: Checker = Checker {
     check: |model| Verdict::first(model.lives.iter().find_map(|life| overlap(model, life))),
 };
 
-/// Why nothing explains a delivery.
+/// The reason why no subscription explains a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::checkers) enum Unsolicited {
-    /// The session had unsubscribed. The client processed UNSUBACK here.
+    /// The session had unsubscribed. The value is the record of the UNSUBACK.
     Unsubscribed(RecordIndex),
-    /// An earlier session of the same client identifier had asked for it here.
+    /// An earlier session of the same client identifier had subscribed at this record.
     OfEarlierLife(RecordIndex),
-    /// No session with this client identifier ever asked for it.
+    /// No session with this client identifier ever subscribed to the topic.
     NeverAsked,
 }
 
@@ -52,8 +52,8 @@ pub(in crate::checkers) fn unsolicited(
     model: &Model<'_>,
     life: &SessionLifetime<'_>,
 ) -> Option<(Violation, Unsolicited)> {
-    // This life may go on with an earlier session that the model does not know. It may have any
-    // subscription of that session.
+    // This lifetime may continue an earlier session that the model does not know, with any of its
+    // subscriptions.
     if life.began == Began::Perhaps && life.previous.is_none() {
         return None;
     }
@@ -61,8 +61,8 @@ pub(in crate::checkers) fn unsolicited(
     model.deliveries_of(life.no).iter().find_map(|delivery| {
         let topic = TopicName::parse(delivery.publish.topic.clone()).ok()?;
         let message = delivery.tag.and_then(|tag| model.published.get(&tag));
-        // A retained message is read at SUBSCRIBE and may arrive after UNSUBACK. For a message
-        // without a name nobody knows when it was sent, so the same applies.
+        // A retained message is read at SUBSCRIBE and may arrive after UNSUBACK. The same applies to an
+        // untagged message, whose time of sending is unknown.
         let sent = message.filter(|_| !delivery.retained).map_or(0, |message| message.first().place);
         let explained = subs.iter().any(|sub| sub.perhaps(sent, delivery.place) && sub.matches(&topic));
         if explained {
@@ -109,8 +109,9 @@ fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
         let last = copies.last()?;
         let subs = settled(model, life, message, last.place)?;
         if subs.iter().all(|sub| sub.options.no_local) && message.client_id == Some(life.client_id) {
-            let what =
-                format!("{tag} came back to its publisher, which has only subscriptions with No Local to it");
+            let what = format!(
+                "{tag} was delivered to its publisher, although all its matching subscriptions have No Local"
+            );
             return Some(Violation::at(model, first.place, what).about(tag));
         }
         let heard: Vec<&&Sub<'_>> = subs
@@ -122,14 +123,15 @@ fn overlap(model: &Model<'_>, life: &SessionLifetime<'_>) -> Option<Violation> {
         let due: Qos = highest.min(message.qos);
         let places = heard.iter().map(|sub| sub.requested);
         if got != due {
-            let what = format!("{tag} was delivered with QoS {}, and not {}", got as u8, due as u8);
+            let what = format!("{tag} was delivered with QoS {} instead of {}", got as u8, due as u8);
             return Some(Violation::at(model, first.place, what).about(tag).after(places));
         }
         let ids: BTreeSet<u32> = heard.iter().filter_map(|sub| sub.id).collect();
         let seen: BTreeSet<u32> =
             copies.iter().flat_map(|delivery| delivery.publish.subscription_ids.iter().copied()).collect();
         if ids != seen && model.conns[&first.conn].is_v5() {
-            let what = format!("{tag} came with subscription identifiers {seen:?}, and not {ids:?}");
+            let what =
+                format!("{tag} was delivered with subscription identifiers {seen:?} instead of {ids:?}");
             return Some(Violation::at(model, first.place, what).about(tag).after(places));
         }
         None

@@ -17,7 +17,7 @@ use sim::scenario::{Architecture, FaultKind};
 pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
     number: 16,
     name: "OneConnection",
-    statement: "one live connection for one client identifier; the older one is closed with 0x8E",
+    statement: "a client identifier has one live connection; the older connection is closed with 0x8E",
     clause: "MQTT-3.1.4-3",
     check: |model| {
         Verdict::first(pairs(model).into_iter().find_map(|(old, new)| one_connection(model, old, new)))
@@ -39,7 +39,8 @@ pub(in crate::checkers) const ONE_CONNECTION: Checker = Checker {
 pub(in crate::checkers) const FENCING: Checker = Checker {
     number: 17,
     name: "Fencing",
-    statement: "a connection whose session was taken over gets nothing acknowledged and no new message: on one node from the new CONNACK on, in a cluster at most 10.5 s later, when it is closed",
+    statement: "a connection whose session was taken over gets no acknowledgement and no new message: on one \
+                node from the new CONNACK on, in a cluster at most 10.5 s later, when it is closed",
     clause: "MQTT-3.1.4-3",
     check: |model| {
         Verdict::first(
@@ -125,7 +126,7 @@ fn behaved(model: &Model<'_>, conn: &Conn<'_>) -> bool {
         && !silent
 }
 
-/// From when on the old connection must be fenced, after a takeover at `taken_at`. At first only the
+/// The time from which the old connection must be fenced, after a takeover at `taken_at`. At first only the
 /// session's shard knows of it. The old gateway is told, or its lease ends.
 fn fenced_at(model: &Model<'_>, taken_at: Instant) -> Option<Instant> {
     let told_at = model.ground.caught_up_at(taken_at);

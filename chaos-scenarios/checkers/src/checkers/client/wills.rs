@@ -1,6 +1,6 @@
 //! Wills (checkers 29 and 30).
 
-use crate::checkers::delivery::{CALM, reachable};
+use crate::checkers::delivery::{QOS0_DELAY_MAX, reachable};
 use crate::checkers::timing::presence::superseded_at;
 use crate::checkers::{Checker, Violation, if_durable};
 use crate::model::availability::before;
@@ -34,7 +34,8 @@ use sim::scenario::Architecture;
 pub(in crate::checkers) const WILL_SENT: Checker = Checker {
     number: 29,
     name: "WillSent",
-    statement: "after an abnormal close, a crash of the node included, the will is published when its delay is over, and once only",
+    statement: "after an abnormal close, including a node crash, the will is published exactly once when its \
+                delay ends",
     clause: "MQTT-3.1.2-8",
     check: |model| {
         if_durable(model, || {
@@ -58,7 +59,8 @@ pub(in crate::checkers) const WILL_SENT: Checker = Checker {
 pub(in crate::checkers) const WILL_SUPPRESSED: Checker = Checker {
     number: 30,
     name: "WillSuppressed",
-    statement: "the will is not published after a refused CONNECT or DISCONNECT 0x00, nor if the session goes on within the delay",
+    statement: "the will is not published after a refused CONNECT or DISCONNECT 0x00, or if the session is \
+                resumed within the delay",
     clause: "MQTT-3.1.2-7, MQTT-3.14.4-3, MQTT-3.1.3-9",
     check: |model| {
         if_durable(model, || wills(model).find_map(|(will, conn)| wrongly_sent(model, will, conn)))
@@ -112,7 +114,7 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
         Some(conn.detached_at(&model.ground, soon)? + delay + margin)
     };
     let due_at = when_calm().or_else(|| due_after_faults(model, conn, delay, margin))?;
-    // A client that comes back before that may have been in time to stop the will.
+    // A client that reconnects before that time may have cancelled the will.
     let list = conn.client_id().and_then(|client_id| model.by_client_id.get(client_id));
     let mut later = list.into_iter().flatten().map(|id| &model.conns[id]).filter(|other| other.id != conn.id);
     let in_time = |other: &Conn<'_>| {
@@ -121,8 +123,8 @@ fn due_at(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<In
     (delay_s == 0 || !later.any(in_time)).then_some(due_at)
 }
 
-/// The same as [`due_at`], for runs in which something was at fault. A node that is down publishes
-/// nothing. When it comes back, it publishes at once what became due meanwhile.
+/// Like [`due_at`], for runs with faults. A node that is down publishes nothing. After its restart, it
+/// publishes the overdue wills at once.
 fn due_after_faults(
     model: &Model<'_>,
     conn: &Conn<'_>,
@@ -139,10 +141,10 @@ fn due_after_faults(
     Some(settled_at.max(up_at) + delay + late + margin)
 }
 
-/// How late a will may reach a client that has nothing else to receive.
+/// The maximum delay of a will for an idle subscriber.
 const LATENESS_MAX: Duration = Duration::from_secs(2);
 
-/// If a client answers at once and nothing came to it for this long, its queue was empty.
+/// A client that acknowledges at once and has received nothing for this long has an empty queue.
 const IDLE: Duration = Duration::from_secs(1);
 
 /// A will that came to an idle subscriber long after it was due.
@@ -179,7 +181,7 @@ fn late(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Option<Viol
         {
             let late_s = at.saturating_since(due_at).as_secs_f64();
             let what =
-                format!("the will {} on '{}' came {late_s:.1} s after it was due", will.tag, will.topic);
+                format!("the will {} on '{}' arrived {late_s:.1} s after it was due", will.tag, will.topic);
             let closed = conn.closed.map(|(place, _, _)| place);
             return Some(
                 Violation::at(model, place, what).about(will.tag).after([will.first().place]).after(closed),
@@ -237,7 +239,7 @@ fn is_qos0_due(
     conn: &Conn<'_>,
     due_at: Instant,
 ) -> bool {
-    let (from, until) = (before(conn.alive_at, CALM), due_at + CALM);
+    let (from, until) = (before(conn.alive_at, QOS0_DELAY_MAX), due_at + QOS0_DELAY_MAX);
     let is_listening = |reader: &Conn<'_>| {
         reader.accepted().is_some_and(|accepted| model.at(accepted) <= from)
             && reader.kept_until >= until
@@ -258,7 +260,7 @@ fn is_qos0_due(
         && !model.history.records.iter().any(|record| is_full_disk(&record.what))
 }
 
-/// Whether nothing lawful keeps the will from the session.
+/// Whether no legitimate cause can keep the will from the session.
 fn may_receive(model: &Model<'_>, lifetime: &SessionLifetime<'_>, will: &Published<'_>) -> bool {
     let allowed = lifetime.conns.iter().all(|conn| {
         let conn = &model.conns[conn];
@@ -284,8 +286,8 @@ fn wrongly_sent(model: &Model<'_>, will: &Published<'_>, conn: &Conn<'_>) -> Opt
     Some(Violation::at(model, place, what).about(will.tag).after([will.first().place, cause]))
 }
 
-/// Why the will of `conn` must not have been published, with the place that shows it. A subscriber
-/// received the will at `seen`.
+/// Why the will of `conn` must not have been published, with the record that proves it. A subscriber received
+/// the will at `seen`.
 fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(&'static str, RecordIndex)> {
     if let Some((place, ..)) = conn.connack.filter(|(_, _, connack)| connack.reason != 0) {
         return Some(("its CONNECT was refused", place));
@@ -294,7 +296,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     if let Some((place, Disconnect { reason: 0, .. })) = conn.left
         && conn.goodbye_heard
     {
-        return Some(("its client had said DISCONNECT 0x00", place));
+        return Some(("its client had sent DISCONNECT 0x00", place));
     }
     if seen < accepted {
         return None;
@@ -308,7 +310,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
         .filter(|other| other.accepted().is_some_and(|place| place > accepted));
     let next = next.min_by_key(|other| other.accepted())?;
     let (back, back_at, _) = next.connack?;
-    // The session must have gone on. When a session ends, its will is published.
+    // The session must have been resumed, because the end of a session publishes its will.
     let goes_on = next.resumed()
         && model.life_of.get(&next.id) == model.life_of.get(&conn.id)
         && !may_have_second_session(model, conn, next, back_at);
@@ -316,7 +318,7 @@ fn suppressed(model: &Model<'_>, conn: &Conn<'_>, seen: RecordIndex) -> Option<(
     let in_time = conn.alive_at + delay > back_at + margin;
     let ended = conn.expiry_s().0;
     let kept = ended == u32::MAX || conn.alive_at + Duration::from_secs(ended.into()) > back_at + margin;
-    (goes_on && in_time && kept && seen > back).then_some(("its session went on within the delay", back))
+    (goes_on && in_time && kept && seen > back).then_some(("its session was resumed within the delay", back))
 }
 
 /// Whether `next`, accepted at `back_at`, may have resumed another session than that of `conn`. A federated

@@ -1,4 +1,4 @@
-//! What checkers judge differently in a cluster, and what they do not.
+//! Tests the checkers whose rules differ in a cluster.
 
 use crate::checkers::history_builder::{HistoryBuilder, QOS0, QOS1, QOS2};
 use broker_core::event::Event;

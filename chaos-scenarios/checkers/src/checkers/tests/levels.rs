@@ -32,7 +32,7 @@ fn a_level_that_rises_before_every_member_knows_it_is_found() {
         }
         builder.fault(FaultKind::Upgrade { node: ELSEWHERE, orderly: true }, 50);
         if early {
-            assert!(builder.violation(42).what.contains("program of node 3"));
+            assert!(builder.violation(42).what.contains("version on node 3"));
         } else {
             knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
             builder.holds(&[42]);
@@ -140,7 +140,7 @@ fn a_member_that_is_left_behind_is_found() {
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     builder.ends();
-    assert!(builder.violation(38).what.contains("node 3 used level 1"));
+    assert!(builder.violation(38).what.contains("node 3 used feature level 1"));
     let mut builder = founded();
     knows(&mut builder, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     knows(&mut builder, ELSEWHERE, FeatureLevel::NEWEST, &[1, 2, 3]);
@@ -163,12 +163,12 @@ fn a_permanently_failed_member_keeps_the_level_from_rising_but_not_from_spreadin
     let mut raised = with_failure();
     knows(&mut raised, HERE, FeatureLevel::NEWEST, &[1, 2, 3]);
     raised.ends();
-    assert!(raised.violation(38).what.contains("node 3 used level 1, and the cluster had reached"));
+    assert!(raised.violation(38).what.contains("node 3 used feature level 1, but the cluster had reached"));
 
     let mut removed = with_failure();
     removed.fault(FaultKind::Leave { node }, 50);
     removed.ends();
-    assert!(removed.violation(38).what.contains("node 1 used level 1, and all members could use"));
+    assert!(removed.violation(38).what.contains("node 1 used feature level 1, but all members could use"));
 }
 
 #[test]

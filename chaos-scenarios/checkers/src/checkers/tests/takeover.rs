@@ -4,7 +4,7 @@ use sim::history::{Ack, ClientNo, Closer, Disconnect, Packet};
 
 const TAKEN_OVER: u8 = 0x8e;
 
-/// Alice connects a second time, over herself.
+/// Alice takes over her own session.
 fn alice_twice() -> (HistoryBuilder, ClientNo, ConnId) {
     let mut builder = HistoryBuilder::new();
     let alice = builder.durable("alice");

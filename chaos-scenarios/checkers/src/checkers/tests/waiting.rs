@@ -66,7 +66,7 @@ fn what_was_sent_before_a_goodbye_must_arrive() {
             builder.subscribes(bob, "t", QOS1);
             builder.leaves(alice, 0);
             builder.wait_ms(3_000);
-            // She waits for no answer, not even for CONNACK.
+            // Alice pipelines her packets without waiting for CONNACK.
             builder.call(alice, builder.connect_of(alice));
             let message = builder.publishes(alice, "t", qos, id);
             builder.leaves(alice, 0);

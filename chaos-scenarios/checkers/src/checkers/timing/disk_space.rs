@@ -113,7 +113,7 @@ fn first_loss(
     let drops = model.drops.iter().filter_map(|((client_id, tag), reasons)| {
         let client_id = client_id.filter(|id| durable.contains(id) && is_protected(id))?;
         let (place, _) = reasons.iter().find(|(_, reason)| *reason == DropReason::QueueFull)?;
-        Some(Violation::at(model, *place, format!("a queue limit cost '{client_id}' {tag}")).about(*tag))
+        Some(Violation::at(model, *place, format!("a queue limit made '{client_id}' lose {tag}")).about(*tag))
     });
     let refusals = model.published.values().filter(|message| !message.retain).filter_map(|message| {
         let (place, _) = message.refused.filter(|(_, code)| *code == ReasonCode::QuotaExceeded as u8)?;

@@ -73,8 +73,8 @@ fn transfer_time(
         + availability.queueing(from).max(availability.queueing(until))
 }
 
-/// When the client first sent bytes that are no packet. The broker may take the following packets for
-/// the rest of those bytes.
+/// When the client first sent a malformed packet. The broker may take the following packets for the rest of
+/// those bytes.
 fn garbled_at(model: &Model<'_>, conn: &Conn<'_>) -> Option<Instant> {
     let mut records = conn.places.iter().map(|place| model.record(*place));
     let garbage =

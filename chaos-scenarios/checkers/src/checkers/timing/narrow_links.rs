@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(in crate::checkers) const ISOLATED: Checker = Checker {
     number: 80,
     name: "Isolated",
-    statement: "on narrow links, no message or burst makes a node close a connection as unavailable; checkers 1 and 2 require that no message is lost",
+    statement: "on low-bandwidth links, no message or burst makes a node close a connection as unavailable; \
+                checkers 1 and 2 require that no message is lost",
     clause: "ours",
     check: |model| if_exact(model, |_| narrowest_rate(model).and_then(|_| lost_connection(model))),
 };
@@ -36,7 +37,8 @@ pub(in crate::checkers) const ISOLATED: Checker = Checker {
 pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
     number: 81,
     name: "ServedOnNarrowLinks",
-    statement: "on narrow links, a PUBLISH is answered at most 4 s later than on fast ones, whatever other shards transfer",
+    statement: "on low-bandwidth links, a PUBLISH is answered at most 4 s later than on fast ones, whatever \
+                other shards transfer",
     clause: "ours",
     check: |model| {
         if_exact(model, |availability| {
@@ -56,7 +58,9 @@ pub(in crate::checkers) const SERVED_ON_NARROW_LINKS: Checker = Checker {
 pub(in crate::checkers) const NARROW_MEMBER_HANDLED: Checker = Checker {
     number: 82,
     name: "NarrowMemberHandled",
-    statement: "10 s after a leader has 7 s of entries for the only member with narrow links, that member leads no group, and every member reports its problem; checker 69 then requires timely answers at the others",
+    statement: "10 s after a leader has 7 s of entries for the only member with low-bandwidth links, that \
+                member leads no group, and every member reports its problem; checker 69 then requires timely \
+                answers at the others",
     clause: "ours",
     check: |model| if_exact(model, |availability| unhandled_member(model, availability)),
 };

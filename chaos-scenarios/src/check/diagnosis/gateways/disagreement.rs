@@ -292,7 +292,8 @@ mod tests {
 
     #[test]
     fn the_last_exchange_names_lost_and_missing_frames() {
-        let protocol = PROTOCOLS.iter().find(|protocol| protocol.name == "hub feed").expect("it exists");
+        let protocol =
+            PROTOCOLS.iter().find(|protocol| protocol.name == "hub feed").expect("the check exists");
         let [leads, feed] = ["Leads", "HubFeed"].map(|kind| FrameView { kind, ..FrameView::default() });
         let (announcement, received) = (hop(2, 4, 3, &leads), [hop(3, 3, 4, &leads)]);
         let text = last_exchange(protocol, &[&hop(1, 3, 4, &feed), &announcement], &received);

@@ -294,7 +294,7 @@ impl Workload<'_> {
 
     fn next_id(&mut self) -> PacketId {
         self.last_id = self.last_id % u16::MAX + 1;
-        PacketId::new(self.last_id).expect("it is not 0")
+        PacketId::new(self.last_id).expect("the identifier is not 0")
     }
 }
 

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::num::NonZeroU16;
 
 /// The identifier of the QoS 2 message whose PUBREL is withheld.
-const WITHHELD_ID: PacketId = PacketId::new(u16::MAX).expect("it is not 0");
+const WITHHELD_ID: PacketId = PacketId::new(u16::MAX).expect("the identifier is not 0");
 /// Other identifiers wrap at this value, so that they are reused. No chunk has more packets.
 const IDS: u16 = 128;
 
@@ -75,7 +75,7 @@ impl Client {
 
     fn next_id(&mut self) -> PacketId {
         self.last_id = self.last_id % IDS + 1;
-        PacketId::new(self.last_id).expect("it is not 0")
+        PacketId::new(self.last_id).expect("the identifier is not 0")
     }
 
     /// Appends the packets of `request` to the chunk `out`.

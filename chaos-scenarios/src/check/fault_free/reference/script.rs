@@ -176,7 +176,8 @@ pub(super) enum Ending {
 }
 
 pub(super) fn script(has_quota: bool) -> impl Strategy<Value = Script> {
-    // Half of the scripts have no shared subscriptions, whose choices limit the length of bursts.
+    // Half of the scripts have no shared subscriptions. Their choice of a member multiplies the model's
+    // states, so scripts with them must keep bursts short.
     let operations = |shared| (vec(connect(), 0..4), vec(operation(shared), 0..90));
     (deployment(), quota(), prop_oneof![operations(false), operations(true)]).prop_map(
         move |(mut deployment, quota, (first, rest))| {

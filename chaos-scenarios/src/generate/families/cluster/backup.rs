@@ -1,7 +1,7 @@
 //! A backup under load and faults, which is restored into another topology under the same faults.
 //!
-//! In half of the seeds the clients go on during the backup, as before a disaster. In the others they
-//! crash just before it, with open exchanges, as before a move.
+//! In half of the seeds, the clients keep working during the backup, which models disaster recovery. In the
+//! others, they crash just before it with open exchanges, which models a migration.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NOTHING, ScenarioBuilder};
@@ -76,7 +76,7 @@ fn add_publisher(builder: &mut ScenarioBuilder, number: u64, backup_ms: u64) {
     let weights = Weights { publish_qos1: 8, publish_qos2: 12, retain: 4, clear: 1, ..NOTHING };
     builder.work(client, (300, backup_ms + 2_000), (5, 90), weights, &TOPICS);
     let max = *builder.rng.pick(&[100, 100, 100, 8_000]);
-    builder.spec(client).workload.as_mut().expect("it was just set").payload_bytes = Span { min: 0, max };
+    builder.spec(client).workload.as_mut().expect("set above").payload_bytes = Span { min: 0, max };
     if builder.rng.chance(1, 2) {
         builder.will(client, "lab/c/will", Qos::ExactlyOnce, 0);
     }

@@ -108,10 +108,10 @@ fn span(seed: u64) -> Scenario {
 pub(super) fn of_one_shard(shards: u16, count: usize) -> (ShardId, Vec<String>) {
     let placement = Placement::new(shards);
     let shard_of = |topic: &String| {
-        placement.topic_shard(&TopicName::parse(topic.as_str().into()).expect("it has no wildcard"))
+        placement.topic_shard(&TopicName::parse(topic.as_str().into()).expect("the topic has no wildcard"))
     };
     let mut topics = (0..).map(|number| format!("s/t/{number}"));
-    let first = topics.next().expect("there is no last one");
+    let first = topics.next().expect("the iterator is infinite");
     let shard = shard_of(&first);
     let others = topics.filter(|topic| shard_of(topic) == shard);
     (shard, std::iter::once(first).chain(others).take(count).collect())

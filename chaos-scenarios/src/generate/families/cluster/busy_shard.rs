@@ -12,8 +12,8 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     make,
 );
 
-/// When the shard gets busy. By then leadership has settled, and all nodes have known for long that
-/// the subscriber is gone.
+/// The time at which the shard gets busy. By then leadership has settled, and all nodes know that the
+/// subscriber is offline.
 const BEGIN_MS: u64 = 28_000;
 
 fn make(seed: u64) -> Scenario {

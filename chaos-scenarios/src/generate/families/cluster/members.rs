@@ -1,4 +1,4 @@
-//! The members of the cluster change under traffic.
+//! Membership changes under traffic.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};

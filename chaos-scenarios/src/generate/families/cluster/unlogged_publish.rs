@@ -29,7 +29,8 @@ fn scenario(seed: u64) -> Scenario {
     let mut meanwhile = Vec::new();
     for _ in 0..builder.ms(1, 3) {
         let topic = *builder.rng.pick(topics);
-        let shard = placement.topic_shard(&TopicName::parse(topic.into()).expect("it has no wildcard"));
+        let shard =
+            placement.topic_shard(&TopicName::parse(topic.into()).expect("the topic has no wildcard"));
         let otherwise = builder.any_node();
         let at_ms = builder.ms(1_000, 6_500);
         let until_ms = at_ms + builder.ms(300, 4_000);

@@ -13,7 +13,7 @@ pub(super) const FAMILY: ScenarioFamily = ScenarioFamily::new(
     make,
 );
 
-/// Everything that clients publish.
+/// A filter that matches all topics of the clients.
 const ALL_KINDS: Weights =
     Weights { publish_qos0: 2, publish_qos1: 3, publish_qos2: 3, retain: 1, clear: 1, ..NOTHING };
 
@@ -52,7 +52,7 @@ fn make(seed: u64) -> Scenario {
             let kind = cluster::split(&mut builder.rng, &nodes);
             builder.fault(at_ms, at_ms + lasts_ms, kind);
         }
-        // Wait until each upgraded node leads the shards again that it should lead.
+        // Wait until each node leads its preferred shards again.
         _ => builder.scenario.phases.until_led = true,
     }
     if builder.rng.chance(1, 2) {

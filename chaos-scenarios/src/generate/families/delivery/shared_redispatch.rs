@@ -1,4 +1,4 @@
-//! Members of a shared group leave in every way while they hold messages.
+//! Members of a shared group disconnect, crash or unsubscribe with messages in flight.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};

@@ -1,4 +1,4 @@
-//! A backlog that expires behind lasting messages, and later messages that need its place.
+//! A backlog expires behind messages without an expiry, and later messages need its room in the queue.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;

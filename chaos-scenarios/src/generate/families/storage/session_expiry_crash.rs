@@ -1,4 +1,4 @@
-//! Sessions expire, or not quite, while the node is down or its wall clock jumps.
+//! Sessions expire, or nearly expire, while the node is down or its wall clock jumps.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{NODE, RELIABLE, ScenarioBuilder};

@@ -16,7 +16,7 @@ pub(crate) struct ClusterFamilies {
 /// The beginning, the end and the kind of a fault.
 type Timed = (u64, u64, FaultKind);
 
-/// The kinds that a campaign must have met.
+/// The fault kinds that a campaign must inject.
 #[cfg(test)]
 pub(super) const NAMES: [&str; 13] = [
     "partition",
@@ -60,7 +60,7 @@ impl ClusterFamilies {
             Family::Link => link(rng, nodes),
             Family::Leader => leader(rng, nodes),
         };
-        // For a moment, for about as long as an election, or longer than a silent link is kept.
+        // The duration: a moment, about one election, or longer than the timeout of a silent link.
         let lasts_ms = *rng.pick(&[20, 300, 1_500, 3_000, 5_000]);
         vec![(from_ms, from_ms + lasts_ms, kind)]
     }
@@ -79,7 +79,8 @@ pub(crate) fn split(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     let half = order.len() / 2;
     match rng.below(5) {
         0 => {
-            let size = usize::try_from(rng.between(1, order.len() as u64 - 1)).expect("below a length");
+            let size =
+                usize::try_from(rng.between(1, order.len() as u64 - 1)).expect("an index fits in usize");
             let groups = order.chunks(size);
             FaultKind::Partition { groups: groups.map(<[NodeId]>::to_vec).collect() }
         }
@@ -90,7 +91,7 @@ pub(crate) fn split(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     }
 }
 
-/// Makes a link between nodes slow, narrow or unreliable.
+/// Adds latency, a bandwidth limit or resets to a link between nodes.
 fn link(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     let order = shuffled(rng, nodes);
     let (from, to) = (order[0], order[1]);
@@ -113,7 +114,7 @@ fn leader(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     }
 }
 
-/// A fault that takes a node away from all the others, or from one of them.
+/// A fault that partitions a node from all the others, or from one of them.
 pub(crate) fn outage(rng: &mut Rng, nodes: &[NodeId]) -> FaultKind {
     let order = shuffled(rng, nodes);
     let (node, other) = (order[0], order[1]);
@@ -143,7 +144,7 @@ pub(crate) fn shuffled(rng: &mut Rng, nodes: &[NodeId]) -> Vec<NodeId> {
     let mut order = nodes.to_vec();
     for place in (1..order.len()).rev() {
         let other = rng.below(place as u64 + 1);
-        order.swap(place, usize::try_from(other).expect("below a length"));
+        order.swap(place, usize::try_from(other).expect("an index fits in usize"));
     }
     order
 }

@@ -1,11 +1,11 @@
-//! Changes of a cluster's members while everything else goes on.
+//! Membership changes during the workload and the other faults.
 
 use super::Scenario;
 use broker_core::ids::NodeId;
 use broker_core::internal::base::rng::Rng;
 use sim::scenario::{Architecture, FaultKind, NodeSpec, Roams};
 
-/// The names of the faults that are changes of the members.
+/// The names of the faults that are membership changes.
 #[cfg(test)]
 pub(super) const NAMES: [&str; 6] = [
     "node that joins",
@@ -16,7 +16,7 @@ pub(super) const NAMES: [&str; 6] = [
     "replica count change",
 ];
 
-/// Lets the members change once or twice.
+/// Adds one or two membership changes.
 pub(crate) fn change(scenario: &mut Scenario, rng: &mut Rng) {
     let heal_ms = scenario.phases.safety_ms;
     let founders: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
@@ -30,7 +30,7 @@ pub(crate) fn change(scenario: &mut Scenario, rng: &mut Rng) {
         }
         2 => replace(scenario, from_ms, old, true),
         3 => replace(scenario, from_ms, old, false),
-        // First there is one member more, and then one less.
+        // A node joins, and then a node leaves.
         4 => {
             join(scenario, from_ms);
             let kind = FaultKind::Leave { node: old };
@@ -93,7 +93,7 @@ fn newcomer(scenario: &mut Scenario) -> NodeId {
     node
 }
 
-/// Lets clients go elsewhere when their node is gone.
+/// Lets clients fail over when their node has left.
 pub(crate) fn roam(scenario: &mut Scenario) {
     for client in scenario.clients.iter_mut().filter(|client| client.roams == Roams::Stay) {
         client.roams = Roams::Next;

@@ -1,5 +1,5 @@
-//! Rolling upgrades: nodes start with an older program and are upgraded while everything else goes
-//! on.
+//! Rolling upgrades: nodes start with an older version, and are upgraded during the workload and the other
+//! faults.
 
 use super::{Scenario, shuffled};
 use broker_core::FeatureLevel;
@@ -15,7 +15,7 @@ const RELEASED: [FeatureLevel; 3] = [FeatureLevel::FIRST, FeatureLevel::OWNED_SE
 pub(crate) fn perhaps(scenario: &mut Scenario) {
     let mut rng = Rng::from_seed(scenario.seed).fork("upgrades");
     let has_its_own = scenario.faults.iter().any(|fault| fault.kind.upgrades_from().is_some());
-    // Programs of the first level give anybody any session.
+    // At feature level 1, sessions have no owner.
     let has_strangers = scenario.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Stranger { .. }));
     if !scenario.has_leaders() || has_its_own || has_strangers || !rng.chance(1, 2) {
         return;
@@ -27,7 +27,7 @@ pub(crate) fn perhaps(scenario: &mut Scenario) {
     let founders = scenario.topology.nodes.iter().filter(|spec| !spec.joins);
     let mut old = shuffled(&mut rng, &founders.map(|spec| spec.node).collect::<Vec<_>>());
     if rng.chance(1, 2) {
-        old.truncate(usize::try_from(rng.between(1, old.len() as u64)).expect("a length"));
+        old.truncate(usize::try_from(rng.between(1, old.len() as u64)).expect("a length fits in the type"));
     }
     roll(scenario, &mut rng, &old, (from_ms, heal_ms));
 }

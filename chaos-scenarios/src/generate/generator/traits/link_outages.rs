@@ -135,7 +135,7 @@ fn add_subscriber(builder: &mut Builder<'_>, outage: &Outage) {
     let client = add_client(builder, outage, "resident", outage.gateway);
     let mut filters = outage.topics.clone();
     let first = builder.rng.below(filters.len() as u64);
-    filters.rotate_left(usize::try_from(first).expect("below a length"));
+    filters.rotate_left(usize::try_from(first).expect("an index fits in usize"));
     let spare = filters.pop().expect("an outage has topics");
     if builder.rng.chance(1, 4) {
         filters[1] = format!("$share/residents/{}", filters[1]);

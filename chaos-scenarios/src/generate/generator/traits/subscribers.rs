@@ -122,7 +122,7 @@ pub(super) fn shared_group(builder: &mut Builder<'_>) {
     }
 }
 
-/// Connects more clients to one node than that node sends away in one tick, and then takes the node out.
+/// Connects more clients to one node than that node disconnects in one tick, and then takes the node out.
 pub(super) fn crowd(builder: &mut Builder<'_>) {
     let (node, topic) = (builder.any_node(), builder.any_topic());
     for number in 0..builder.rng.between(66, 80) {

@@ -15,7 +15,7 @@ pub(super) fn fault_free_period(builder: &mut Builder<'_>) {
     builder.busy = Span { min: from_ms, max: from_ms + 3_000 };
     builder.extend_to(builder.busy.max);
     if builder.is_cluster() && builder.rng.chance(2, 3) {
-        // A slow link wins no race against paths that are slow themselves, or within a single shard.
+        // A slow link reorders nothing if the other paths are slow too, or within a single shard.
         let topology = &mut builder.scenario.topology;
         (topology.latency_us, topology.peers.latency_us) =
             (Span { min: 100, max: 1_000 }, Span { min: 50, max: 500 });

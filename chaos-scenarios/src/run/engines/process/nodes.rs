@@ -75,10 +75,10 @@ struct ProcessNodeState {
     stderr_tail: VecDeque<String>,
 }
 
-/// Why a process is about to end.
+/// The reason why a process is about to exit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ProcessEnd {
-    /// It was told to stop.
+    /// A graceful shutdown was requested.
     Stopped,
     /// It was killed, and that has been recorded.
     Killed,
@@ -258,7 +258,7 @@ impl ProcessNode {
         Ok(())
     }
 
-    /// Switches the node off for good, because it has left its cluster.
+    /// Shuts the node down permanently, because it has left its cluster.
     fn retire(&self) {
         self.state.borrow_mut().is_retired = true;
         // If the process cannot be asked to stop, the end of the run kills it.

@@ -1,4 +1,4 @@
-//! Where a node keeps its data: a folder, or a small file system of its own that can be filled.
+//! A node's data volume: a directory, or a small file system that can be filled.
 
 use broker_core::internal::base::rng::Rng;
 use std::fs::{self, File};

@@ -125,12 +125,12 @@ impl Host {
             // errors are ignored.
             let _ = self.signal(Signal::KILL);
             (self.process, self.should_run) = (None, false);
-            let mut message = format!("node {} ended by itself: {status}", self.node);
+            let mut message = format!("node {} exited unexpectedly: {status}", self.node);
             if !std::mem::take(&mut self.serves) {
                 message.push_str(", before it listened");
                 if !self.has_served {
                     let output = fs::read_to_string(self.folder.join(OUTPUT)).unwrap_or_default();
-                    return Err(io::Error::other(format!("{message}; it said: {output}")));
+                    return Err(io::Error::other(format!("{message}; its output: {output}")));
                 }
             }
             self.start_at = Some(now + RESTART_DELAY);

@@ -22,7 +22,7 @@ pub struct Recipe {
     pub about: String,
     /// A command whose first line of output names the version.
     pub version: Option<String>,
-    /// How many nodes it has.
+    /// The number of nodes.
     #[serde(default = "one")]
     pub nodes: u8,
     /// The address of a node for clients.
@@ -102,7 +102,7 @@ impl Recipe {
             BUILT_IN.iter().find(|(name, _)| path == Path::new(name)).map(|(_, text)| (*text).to_owned());
         let text = built_in.map_or_else(|| std::fs::read_to_string(path), Ok).map_err(|error| {
             let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
-            format!("{error}; recipes that need no file are {}", names.join(", "))
+            format!("{error}; the built-in recipes are {}", names.join(", "))
         });
         let recipe = text.and_then(|text| toml::from_str(&text).map_err(|error| error.to_string()));
         let recipe: Recipe =

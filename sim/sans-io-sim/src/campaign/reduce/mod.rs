@@ -99,6 +99,6 @@ impl<M: Machine> Campaign<M> {
 }
 
 fn flaky(seed: u64) -> Failure {
-    let message = format!("seed {seed} failed once, and held when it was run again, so {NONDETERMINISM}");
+    let message = format!("seed {seed} failed once, but passed when it was repeated, so {NONDETERMINISM}");
     Failure::general(DETERMINISM, &message)
 }

@@ -296,7 +296,7 @@ impl<'a, M: Machine> Analysis<'a, M> {
 
     /// The first `Applied` record of each index whose entry contains the text of request `id`. Empty unless
     /// that text has a name and occurs in no other request.
-    pub(super) fn applications(&self, id: RequestId) -> Vec<(u64, usize)> {
+    pub(super) fn applied_indexes(&self, id: RequestId) -> Vec<(u64, usize)> {
         let operations = self.outcome.history.operations();
         let texts: Vec<_> = operations.iter().map(|it| (it.id, format!("{:?}", it.request))).collect();
         let Some((_, text)) = texts.iter().find(|(of, _)| *of == id) else { return Vec::new() };

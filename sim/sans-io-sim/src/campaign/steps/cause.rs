@@ -167,7 +167,8 @@ fn state_losses<M: Machine>(run: &Analysis<'_, M>) -> Vec<String> {
 /// A named request that is in the replicated log more than once.
 fn repeated_request<M: Machine>(run: &Analysis<'_, M>) -> Option<String> {
     run.violation.requests.iter().rev().take(ITEMS_MAX).find_map(|id| {
-        let indexes: Vec<String> = run.applications(*id).iter().map(|(index, _)| index.to_string()).collect();
+        let indexes: Vec<String> =
+            run.applied_indexes(*id).iter().map(|(index, _)| index.to_string()).collect();
         (indexes.len() > 1)
             .then(|| format!("The entries at indexes {} each contain {id}.", list(&indexes, " and ")))
     })

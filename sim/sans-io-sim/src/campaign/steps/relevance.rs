@@ -220,7 +220,7 @@ impl<M: Machine> Scores<'_, M> {
             if let Some((_, invocation)) = run.answers.get(id) {
                 self.chain(*invocation, EFFECT - rank * DECAY);
             }
-            for (_, index) in run.applications(*id).into_iter().take(3) {
+            for (_, index) in run.applied_indexes(*id).into_iter().take(3) {
                 self.raise(Candidate::Record(index), EFFECT);
             }
         }

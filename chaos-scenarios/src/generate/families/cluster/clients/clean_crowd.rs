@@ -1,4 +1,4 @@
-//! More clean sessions at one gateway than a session's queue has places. Each gets one command.
+//! More clean sessions at one gateway than the message limit of one queue. Each receives one command.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;

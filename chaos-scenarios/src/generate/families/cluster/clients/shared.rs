@@ -1,5 +1,5 @@
-//! The members of a shared group are on different nodes. They leave in every way while they hold
-//! messages.
+//! The members of a shared group are on different nodes. They disconnect, crash or unsubscribe with messages
+//! in flight.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};

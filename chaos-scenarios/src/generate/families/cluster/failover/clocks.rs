@@ -1,5 +1,5 @@
-//! The wall clocks of the nodes are wrong, each in its own way. They are corrected one after the
-//! other, and then all nodes lose power.
+//! The nodes' wall clocks have different errors. They are corrected one after the other, and then all nodes
+//! lose power.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::ScenarioBuilder;

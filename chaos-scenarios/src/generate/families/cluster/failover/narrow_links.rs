@@ -1,4 +1,4 @@
-//! Cameras send large messages and bursts beside sensors, over links that are narrow until the end.
+//! Cameras send large messages and bursts beside sensors, over links with low bandwidth.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, SETTLED_MS, ScenarioBuilder};
@@ -43,7 +43,7 @@ fn all_links(seed: u64) -> Scenario {
     builder.ends(end_ms)
 }
 
-/// Narrows both directions of the links that `is_narrow` selects.
+/// Limits the bandwidth in both directions of the links that `is_narrow` selects.
 fn narrow(
     builder: &mut ScenarioBuilder,
     is_narrow: impl Fn(NodeId, NodeId) -> bool,

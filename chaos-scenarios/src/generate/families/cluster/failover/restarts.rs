@@ -30,7 +30,7 @@ fn make(seed: u64) -> Scenario {
     }
     let passing = builder.clean("passing");
     builder.subscribe(50, passing, "t/#", Qos::AtLeastOnce);
-    // Wait until each restarted node leads the shards again that it should lead.
+    // Wait until each node leads its preferred shards again.
     builder.scenario.phases.until_led = true;
     let orderly = builder.rng.chance(2, 3);
     for (index, node) in order.into_iter().enumerate() {

@@ -32,7 +32,7 @@ fn publish(seed: u64) -> Scenario {
     let back_ms = 3_000 + builder.ms(2_000, 4_000);
     builder.fault(3_000, back_ms, FaultKind::Isolate { node: former });
     for (number, topic) in TOPICS.into_iter().enumerate() {
-        // A durable session would send the same message again, in its turn.
+        // A durable session would resend the message in the correct order.
         let publisher = builder.clean(&format!("publisher{number}"));
         builder.prefer_node(publisher, former);
         builder.publish(3_020, publisher, topic, Qos::AtLeastOnce);

@@ -1,4 +1,4 @@
-//! The disk of one member hangs or crawls until the end of the workload.
+//! The disk of one member hangs or is very slow until the end of the workload.
 
 use crate::generate::families::ScenarioFamily;
 use crate::generate::families::builder::{RELIABLE, ScenarioBuilder};
