@@ -1,8 +1,8 @@
 //! The scenario files in `regressions/`. Each must hold in the production code. `ci/regressions` checks
 //! that each fails with the seeded bug that it names.
 
-use chaos_scenarios::scenario_file::ScenarioFile;
-use chaos_scenarios::trial::{self, Ending};
+use chaos_scenarios::check::trial::{self, Ending};
+use chaos_scenarios::generate::scenario_file::ScenarioFile;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +17,8 @@ fn package() -> &'static Path {
 
 fn files() -> Vec<PathBuf> {
     let entries = fs::read_dir(package().join("regressions")).expect("the directory exists");
-    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("it is readable").path()).collect();
+    let mut files: Vec<PathBuf> =
+        entries.map(|entry| entry.expect("the directory is readable").path()).collect();
     files.sort();
     assert!(!files.is_empty());
     files

@@ -2,9 +2,10 @@
 
 use super::print::print;
 use broker_core::time::Duration;
-use chaos_scenarios::failover::{Failover, failovers_after, percentile};
-use chaos_scenarios::model::Model;
-use chaos_scenarios::{families, trial};
+use chaos_scenarios::check::model::Model;
+use chaos_scenarios::check::trial;
+use chaos_scenarios::generate::families;
+use chaos_scenarios::study::failover::{Failover, failovers_after, percentile};
 use clap::ArgMatches;
 use sim::history::NodeDown;
 use std::fmt::Write as _;
@@ -59,7 +60,7 @@ pub(crate) fn failover(options: &ArgMatches) -> Result<u8, String> {
     let _ = writeln!(
         text,
         "{:<40}{:>8}{:>10}{:>10}{:>10}",
-        "from the crash of a leader to", "seen", "p50", "p99", "longest"
+        "time from a leader's crash to", "seen", "p50", "p99", "longest"
     );
     let all = FailoverTimes {
         acknowledged: [&killed.acknowledged[..], &without_power.acknowledged].concat(),

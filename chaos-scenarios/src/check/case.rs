@@ -1,0 +1,103 @@
+//! One run as data: a scenario, a seeded bug, and the family that decides which invariants apply.
+//!
+//! `run.json` stores the complete scenario, so the run stays reproducible when its family or a default
+//! changes. [`crate::generate::scenario_file`] is the short format for people.
+
+use crate::check::trial::{self, Trial};
+use crate::generate::families::{self, ScenarioFamily};
+use crate::generate::scenario_file::ScenarioFile;
+use crate::generate::seeded_bugs::SeededBug;
+use crate::input_file;
+use serde::{Deserialize, Serialize};
+use sim::scenario::Scenario;
+use sim::{Outcome, RunOptions};
+use std::path::Path;
+use std::process::Command;
+
+/// The family name in the `run.json` of a run that came from a scenario file. The scenario itself then
+/// decides which invariants apply.
+const FAMILY_FROM_FILE: &str = "scenario-file";
+
+/// A run of the simulator.
+#[derive(Clone, Debug)]
+pub struct Case {
+    /// The scenario family whose rules judge the run.
+    pub story: &'static ScenarioFamily,
+    /// The nodes, clients, faults and seed.
+    pub scenario: Scenario,
+    /// The seeded bug that is enabled in every node, if any.
+    pub mistake: SeededBug,
+}
+
+/// The contents of `run.json`.
+#[derive(Serialize, Deserialize)]
+struct RunJson<T> {
+    story: String,
+    /// The version of the program on which the run failed.
+    commit: Option<String>,
+    mistake: SeededBug,
+    scenario: T,
+}
+
+impl Case {
+    /// The run of `story` with `seed`.
+    pub fn of(story: &'static ScenarioFamily, seed: u64, mistake: SeededBug) -> Self {
+        Case { story, scenario: story.scenario_with(seed, mistake), mistake }
+    }
+
+    /// Reads a case from a `run.json`.
+    ///
+    /// # Errors
+    /// If the file is unreadable or invalid, or names a family that this program lacks.
+    pub fn load(path: &Path) -> Result<Self, String> {
+        let failed = |why: String| format!("cannot read a run from {}: {why}", path.display());
+        let text = input_file::read(path).map_err(|error| failed(error.to_string()))?;
+        let written: RunJson<Scenario> =
+            serde_json::from_str(&text).map_err(|error| failed(error.to_string()))?;
+        written.scenario.check().map_err(failed)?;
+        let story = match written.story.as_str() {
+            FAMILY_FROM_FILE => {
+                ScenarioFile::from_scenario(path, written.scenario.clone(), written.mistake).into_story()
+            }
+            name => families::find(name).ok_or_else(|| failed(format!("unknown scenario '{name}'")))?,
+        };
+        Ok(Case { story, scenario: written.scenario, mistake: written.mistake })
+    }
+
+    /// Converts the case that was loaded from `path` into a scenario file, which runs with any seed.
+    pub fn into_scenario_file(self, path: &Path) -> ScenarioFile {
+        ScenarioFile::from_scenario(path, self.scenario, self.mistake)
+    }
+
+    /// Writes the case in the format of `run.json`.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn store(&self, path: &Path) -> Result<(), String> {
+        let Case { story, scenario, mistake } = self;
+        let story = if story.is_from_file() { FAMILY_FROM_FILE } else { story.name };
+        let written = RunJson { story: story.to_owned(), commit: commit(), mistake: *mistake, scenario };
+        let text = serde_json::to_string_pretty(&written).map_err(|error| error.to_string());
+        text.and_then(|text| std::fs::write(path, text + "\n").map_err(|error| error.to_string()))
+            .map_err(|error| format!("cannot write {}: {error}", path.display()))
+    }
+
+    /// Runs the case.
+    pub fn perform(&self, options: RunOptions) -> Outcome {
+        sim::run(&self.scenario, &self.mistake, options)
+    }
+
+    /// Runs the case and judges the run.
+    pub fn trial(&self) -> Trial {
+        let run = sim::run_observed(self.scenario.clone(), &self.mistake, RunOptions::default());
+        trial::judge_observed(self.story, &run, &self.mistake)
+    }
+}
+
+/// The commit of the sources in the current folder, if git knows it. A seed reproduces a run only at
+/// the same commit.
+pub fn commit() -> Option<String> {
+    let output = Command::new("git").args(["describe", "--always", "--dirty=, changed"]).output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    Some(text.trim().to_owned()).filter(|text| output.status.success() && !text.is_empty())
+}

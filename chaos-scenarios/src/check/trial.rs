@@ -1,0 +1,302 @@
+//! Runs one scenario, and checks its invariants.
+
+#[doc(hidden)]
+pub use crate::compat::names::trial::*;
+
+use crate::check::diagnosis::{self, Diagnosis};
+use crate::generate::families::ScenarioFamily;
+use broker_core::time::Instant;
+use chaos_checkers::checkers::{self, CONVERGES, Verdict, Violation, state};
+use chaos_checkers::coverage::Coverage;
+use chaos_checkers::model::Model;
+use chaos_checkers::situations;
+use serde::{Deserialize, Serialize};
+use sim::scenario::Scenario;
+use sim::{ObservedRun, Opener, Outcome, Production, RunOptions, TraceHash};
+use std::collections::BTreeMap;
+
+/// The result of a run. Two runs of the same family and seed have the same result.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Trial {
+    /// The family.
+    pub story: &'static str,
+    /// The seed.
+    pub seed: u64,
+    /// A hash of the whole run.
+    pub trace: TraceHash,
+    /// Simulated time in milliseconds.
+    pub simulated_ms: u64,
+    /// PUBLISH packets that clients sent and received.
+    pub messages: u64,
+    /// The PUBLISH packets that clients sent.
+    pub published: u64,
+    /// Connections that clients opened.
+    pub connections: u64,
+    /// The faults that happened, by name, and how often.
+    pub faults: BTreeMap<&'static str, u64>,
+    /// The invariants that were violated, in the order of their numbers.
+    pub broken: Vec<ViolatedInvariant>,
+    /// The panic message of the broker, or the report of a livelock.
+    pub crash: Option<String>,
+    /// The situations that were reached, and how often.
+    pub situations: BTreeMap<&'static str, u32>,
+    /// The packets and fault phases that the run covered.
+    pub coverage: Coverage,
+}
+
+/// An invariant that was violated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ViolatedInvariant {
+    /// The invariant's number.
+    pub number: u8,
+    /// The invariant's name.
+    pub name: &'static str,
+    /// The details of the violation.
+    pub because: Violation,
+}
+
+/// A cause of a failed run. Two runs with the same cause may differ in everything else.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Cause {
+    /// The number of the violated invariant; `None` if the program under test panicked.
+    pub promise: Option<u8>,
+    /// The reason, without the names and numbers of that run.
+    pub reason: String,
+}
+
+/// The outcome of a run, the most severe first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Ending {
+    /// The program under test panicked.
+    Crash,
+    /// An invariant was violated.
+    Violation,
+    /// No safety invariant was violated, but the run did not converge.
+    Liveness,
+    /// All invariants hold.
+    Holds,
+}
+
+impl Trial {
+    /// The result of a run that left no history, with the reason.
+    pub fn broken_off(story: &ScenarioFamily, seed: u64, words: String) -> Self {
+        Trial {
+            story: story.name,
+            seed,
+            trace: TraceHash::default(),
+            simulated_ms: 0,
+            messages: 0,
+            published: 0,
+            connections: 0,
+            faults: BTreeMap::new(),
+            broken: Vec::new(),
+            crash: Some(words),
+            situations: BTreeMap::new(),
+            coverage: Coverage::default(),
+        }
+    }
+
+    /// Every cause of the failure, the most likely root cause first:
+    ///
+    /// 1. a violation in the broker's internal state, which precedes its consequences;
+    /// 2. a crash;
+    /// 3. other violations, in the order in which the history proves them;
+    /// 4. missing or duplicated messages, which many faults cause, by the invariant's number;
+    /// 5. a run that did not converge.
+    pub fn causes(&self) -> Vec<Cause> {
+        let cause = |violated: Option<&ViolatedInvariant>| match violated {
+            Some(ViolatedInvariant { number, because, .. }) => {
+                // The state monitor appends the values of this run after a semicolon.
+                let is_internal = state::is_safety(*number) || state::is_liveness(*number);
+                let statement = because.statement();
+                let summary = statement.split_once("; ").filter(|_| is_internal).map(|(summary, _)| summary);
+                Cause { promise: Some(*number), reason: general(summary.unwrap_or(statement)) }
+            }
+            None => {
+                // Two panics are the same if they come from the same source location.
+                let message = self.crash.as_deref().unwrap_or_default();
+                let location = message.rsplit_once(", at ").map(|(_, location)| location.to_owned());
+                Cause { promise: None, reason: location.unwrap_or_else(|| general(message)) }
+            }
+        };
+        self.ranked().into_iter().map(cause).collect()
+    }
+
+    /// The violated invariants in the order of [`Trial::causes`]. `None` stands for the crash.
+    pub(crate) fn ranked(&self) -> Vec<Option<&ViolatedInvariant>> {
+        let crash = self.crash.iter().map(|_| None);
+        let mut ranked: Vec<_> = self.broken.iter().map(Some).chain(crash).collect();
+        ranked.sort_by_key(|violated| match violated {
+            Some(violated) if state::is_safety(violated.number) => (1, 0),
+            None => (2, 0),
+            Some(violated) if violated.number == CONVERGES => (5, 0),
+            Some(violated) if checkers::SYMPTOMS.contains(&violated.number) => (4, 0),
+            // An invariant that the history could not decide cites no record.
+            Some(violated) => violated.because.causes.last().map_or((4, 1), |proof| (3, *proof)),
+        });
+        ranked
+    }
+
+    /// The most likely root cause.
+    pub fn cause(&self) -> Option<Cause> {
+        self.causes().into_iter().next()
+    }
+
+    /// The violated invariant that is the most likely root cause. `None` if that cause is a crash.
+    pub fn finding(&self) -> Option<&ViolatedInvariant> {
+        self.ranked().into_iter().next()?
+    }
+
+    /// Repeats a failed run of `scenario` on a simulated cluster to find the stage that failed. The cause
+    /// is appended to the message of [`Trial::finding`], and replaces the context of all violations.
+    /// Without a diagnosis, nothing changes.
+    #[doc(hidden)]
+    pub fn diagnose(&mut self, scenario: &Scenario, opener: &dyn Opener) -> Option<Diagnosis> {
+        // A violation in the internal state already names its cause, unless it involves two nodes.
+        let needs_cause =
+            |it: &&ViolatedInvariant| !state::is_safety(it.number) || diagnosis::is_disagreement(&it.because);
+        // The diagnosis follows a message through one cluster.
+        let first = self.finding().filter(needs_cause).filter(|_| scenario.bridge_count() == 0)?.number;
+        let ranked = self.ranked().into_iter().flatten();
+        let violations: Vec<_> = ranked.map(|violated| (violated.name, &violated.because)).collect();
+        let diagnosis = diagnosis::diagnose(scenario, opener, self.trace, &violations)?;
+        for ViolatedInvariant { number, because, .. } in &mut self.broken {
+            because.what.truncate(because.statement().len());
+            if *number == first {
+                because.what.extend([checkers::CAUSE_SEPARATOR, &diagnosis.cause]);
+            }
+        }
+        Some(diagnosis)
+    }
+
+    /// The time at which the root cause became visible. For a crash, that is the end of the run.
+    pub fn seen_at(&self) -> Instant {
+        let end = Instant::from_millis(self.simulated_ms);
+        self.finding().map_or(end, |broken| broken.because.at)
+    }
+
+    /// How the run ended.
+    pub fn ending(&self) -> Ending {
+        if self.crash.is_some() {
+            Ending::Crash
+        } else if self
+            .broken
+            .iter()
+            .any(|broken| broken.number != CONVERGES && !state::is_liveness(broken.number))
+        {
+            Ending::Violation
+        } else if !self.broken.is_empty() {
+            Ending::Liveness
+        } else {
+            Ending::Holds
+        }
+    }
+}
+
+/// Runs `story` with `seed` and judges the run.
+pub fn run(story: &ScenarioFamily, seed: u64) -> Trial {
+    judge_observed(story, &story.run(seed, story.mistake), &story.mistake)
+}
+
+/// Like [`judge`], and adds the markers and buggify points that the run reached to its situations.
+/// A failed run is repeated on the cores of `opener` for its diagnosis.
+pub(crate) fn judge_observed(family: &ScenarioFamily, run: &ObservedRun, opener: &dyn Opener) -> Trial {
+    let mut trial = judge(family, &run.scenario, &run.outcome);
+    trial.situations.extend(situations::markers::reached(run));
+    trial.diagnose(&run.scenario, opener);
+    trial
+}
+
+/// Runs a scenario on the production core.
+pub fn perform(scenario: &Scenario) -> Outcome {
+    sim::run(scenario, &Production, RunOptions::default())
+}
+
+/// Judges a run of `scenario`, which is one of `story`.
+pub fn judge(story: &ScenarioFamily, scenario: &Scenario, outcome: &Outcome) -> Trial {
+    let model = Model::new(scenario, &outcome.history);
+    let broken = checkers::judge(&model).into_iter().filter_map(|(checker, verdict)| {
+        let because = match verdict {
+            Verdict::Holds => return None,
+            Verdict::Violated(because) => because,
+            Verdict::Unknown(_) if outcome.crash.is_some() || story.leaves_open(checker.number) => {
+                return None;
+            }
+            Verdict::Unknown(why) => unjudged(&model, &why),
+        };
+        Some(ViolatedInvariant { number: checker.number, name: checker.name, because })
+    });
+    let mut situations = situations::reached(&model);
+    let broken = broken.filter(|broken| {
+        let known =
+            story.shortcomings().iter().filter(|known| known.excuses(&model, broken.number, &broken.because));
+        let known: Vec<&'static str> = known.map(|known| known.what).collect();
+        known.iter().for_each(|what| *situations.entry(*what).or_default() += 1);
+        known.is_empty()
+    });
+    let mut broken: Vec<ViolatedInvariant> = broken.collect();
+    for violated in &mut broken {
+        checkers::add_context(&model, &mut violated.because);
+    }
+    let mut faults = BTreeMap::new();
+    for window in &model.ground.windows {
+        *faults.entry(window.kind.name()).or_default() += 1;
+    }
+    let mut coverage = Coverage::of(scenario, &outcome.history);
+    if scenario.bridge_count() == 0 {
+        chaos_checkers::latency::sample(&model, &mut coverage);
+    }
+    // Absolute times mean nothing over built-in scenarios, whose seeds vary latencies by orders of magnitude.
+    if story.is_from_file() {
+        chaos_checkers::latency::sample_times(&model, &mut coverage);
+    }
+    Trial {
+        story: story.name,
+        seed: scenario.seed,
+        trace: outcome.trace,
+        simulated_ms: outcome.stats.simulated_ms,
+        messages: outcome.stats.published + outcome.stats.delivered,
+        published: outcome.stats.published,
+        connections: outcome.stats.connections,
+        faults,
+        broken,
+        crash: crash(story, outcome),
+        situations,
+        coverage,
+    }
+}
+
+/// The crash of a run. In a scenario file, the event limit may also mean that the scenario is too large.
+fn crash(story: &ScenarioFamily, outcome: &Outcome) -> Option<String> {
+    let (crash, events_max) = (outcome.crash.clone()?, RunOptions::default().events_max);
+    if story.is_from_file() && outcome.stats.events > events_max {
+        return Some(format!(
+            "{crash}, or the scenario needs more than {events_max} events; try a smaller one"
+        ));
+    }
+    Some(crash)
+}
+
+/// Removes the run-specific details from a sentence. Words that contain a digit, a quotation mark, a slash or
+/// a dollar sign are replaced.
+fn general(sentence: &str) -> String {
+    let particular =
+        |word: &str| word.contains(|letter: char| letter.is_ascii_digit() || "'/$".contains(letter));
+    let words = sentence.split_whitespace().map(|word| if particular(word) { "_" } else { word });
+    words.collect::<Vec<&str>>().join(" ")
+}
+
+/// The violation for an invariant that the family requires, but that the history leaves undecided.
+fn unjudged(model: &Model<'_>, why: &str) -> Violation {
+    Violation {
+        what: format!("the scenario family requires a verdict, but the history is inconclusive: {why}"),
+        client: None,
+        conn: None,
+        at: model.ground.last_at,
+        message: None,
+        causes: Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,252 @@
+//! Explains a failed run, as text or as a page with a timeline.
+
+mod causes;
+mod timeline;
+
+use super::labels::label;
+use crate::check::diagnosis::Diagnosis;
+use crate::check::trial::{Ending, Trial};
+use broker_core::time::Instant;
+use chaos_checkers::checkers;
+use chaos_checkers::model::Model;
+use sim::Outcome;
+use sim::history::What;
+use sim::scenario::{Architecture, FaultKind, Scenario, When};
+use std::fmt::Write as _;
+
+/// The maximum number of schedule lines that a report shows.
+const SCHEDULE_MAX: usize = 40;
+
+/// The contents of a report.
+#[derive(Clone, Copy, Debug)]
+pub struct Report<'a> {
+    /// The scenario of the run.
+    pub scenario: &'a Scenario,
+    /// The outcome of the run. A timeline also needs its trace events.
+    pub outcome: &'a Outcome,
+    /// The verdict on the run.
+    pub trial: &'a Trial,
+    /// The sizes before and after shrinking, if the run was shrunk.
+    pub reduced: Option<&'a str>,
+    /// The command that replays the run.
+    pub replay: &'a str,
+    /// The commit of the program that was run.
+    pub commit: Option<&'a str>,
+}
+
+impl Report<'_> {
+    /// The report as text: the verdict, the plan, the reason, the records that led to the failure,
+    /// and the command that replays the run.
+    pub fn text(&self) -> String {
+        self.text_with(None)
+    }
+
+    /// Like [`Report::text`], with the cause and the steps of a diagnosis after the records.
+    #[doc(hidden)]
+    pub fn text_with(&self, diagnosis: Option<&Diagnosis>) -> String {
+        let Report { scenario, outcome, trial, .. } = self;
+        let mut text = self.first_line();
+        // Writing to a string cannot fail.
+        if let Some(violated) = trial.finding() {
+            let checker = checkers::ALL.iter().find(|checker| checker.number == violated.number);
+            let statement = checker.map(|checker| format!(": {}", checker.statement)).unwrap_or_default();
+            let _ = writeln!(text, "violated invariant {} {}{statement}", violated.number, violated.name);
+        }
+        if let Some(reduced) = self.reduced {
+            let _ = writeln!(text, "reduced: {reduced}");
+        }
+        let _ = writeln!(
+            text,
+            "{}, {}, {} ms simulated, {} connections, {} messages sent, {} received",
+            counted(scenario.busy_clients().count(), "client"),
+            topology(scenario),
+            outcome.stats.simulated_ms,
+            outcome.stats.connections,
+            outcome.stats.published,
+            outcome.stats.delivered
+        );
+        text.push_str(&schedule(scenario));
+        if trial.ending() != Ending::Holds {
+            text.push('\n');
+            text.push_str(&self.account());
+        }
+        if let Some(cause) = trial.finding().and_then(|finding| finding.because.diagnosed_cause()) {
+            let _ = writeln!(text, "\ncause: {cause}");
+        }
+        for (at, step) in diagnosis.iter().flat_map(|diagnosis| &diagnosis.steps) {
+            let _ = writeln!(text, "      {}  {step}", seconds(*at));
+        }
+        if let Some(crash) = trial.crash.as_ref().filter(|_| trial.finding().is_some()) {
+            let _ = writeln!(text, "\nthe broker crashed afterwards: {crash}");
+        }
+        let others = trial.ranked().into_iter().skip(1).flatten();
+        let (same, other): (Vec<_>, Vec<_>) =
+            others.partition(|violated| violated.because.what == self.because());
+        if !same.is_empty() {
+            let names: Vec<String> =
+                same.iter().map(|violated| format!("{} {}", violated.number, violated.name)).collect();
+            let _ = writeln!(text, "\nalso violated, for the same reason: {}", names.join(", "));
+        }
+        for violated in other {
+            let _ = writeln!(
+                text,
+                "\ninvariant {} {} is also violated, because {}",
+                violated.number, violated.name, violated.because
+            );
+        }
+        let _ = write!(text, "\nreplay: {}", self.replay);
+        if let Some(commit) = self.commit {
+            let _ = write!(text, "   (at {commit})");
+        }
+        text.push('\n');
+        text
+    }
+
+    /// The reason for the failure, and the few records that led to it, as clients and nodes saw
+    /// them.
+    pub fn account(&self) -> String {
+        let model = Model::new(self.scenario, &self.outcome.history);
+        let mut text = format!("because {}\n", self.because());
+        for (number, place) in causes::of(&model, self.trial).into_iter().enumerate() {
+            let record = model.record(place);
+            let what = describe_event(self.scenario, &record.what);
+            // Writing to a string cannot fail.
+            let _ = writeln!(text, "{:>4}. {}  {what}", number + 1, seconds(record.at));
+        }
+        text
+    }
+
+    /// The report as an HTML page, with all packets and frames.
+    ///
+    /// # Panics
+    /// If the outcome has no events.
+    pub fn page(&self) -> String {
+        timeline::page(self)
+    }
+
+    /// The name of the run, for a page. It has no seed if the run was reduced, because the seed may
+    /// then differ from the requested one.
+    fn title(&self) -> String {
+        let Trial { story, seed, .. } = self.trial;
+        match self.reduced.is_some() || self.replay.ends_with(".json") {
+            true => format!("{story}, shrunk"),
+            false => format!("{story}, seed {seed}"),
+        }
+    }
+
+    /// The first line of the text. Scripts read it, so it keeps its released wording.
+    fn first_line(&self) -> String {
+        let verdict = match (&self.trial.crash, self.trial.finding()) {
+            (Some(_), None) => "the broker crashed".to_owned(),
+            (_, Some(violated)) => format!("{} {} is broken", violated.number, violated.name),
+            (None, None) => "all promises hold".to_owned(),
+        };
+        format!("story {}, seed {}: {verdict}\n", self.trial.story, self.trial.seed)
+    }
+
+    /// The verdict in a few words, for the timeline.
+    fn verdict(&self) -> String {
+        match (&self.trial.crash, self.trial.finding()) {
+            (Some(_), None) => "the broker crashed".to_owned(),
+            (_, Some(violated)) => format!("invariant {} {} is violated", violated.number, violated.name),
+            (None, None) => "all invariants hold".to_owned(),
+        }
+    }
+
+    /// The reason for the failure, in a sentence.
+    fn because(&self) -> String {
+        let violated = self.trial.finding().map(|violated| match violated.because.diagnosed_cause() {
+            Some(_) => violated.because.statement().to_owned(),
+            None => violated.because.what.clone(),
+        });
+        violated.or_else(|| self.trial.crash.clone()).unwrap_or_default()
+    }
+}
+
+/// All records of a run, one per line.
+pub fn history(outcome: &Outcome) -> String {
+    outcome.history.records.iter().map(|record| format!("{record}\n")).collect()
+}
+
+fn topology(scenario: &Scenario) -> String {
+    let nodes = counted(scenario.topology.nodes.len(), "node");
+    match scenario.architecture {
+        Architecture::Centralized => nodes,
+        Architecture::Federated(_) => format!("{nodes} in a federation"),
+        Architecture::Ownership { shards, .. } => format!("{nodes} with {}", counted(shards.into(), "shard")),
+    }
+}
+
+fn counted(count: usize, what: &str) -> String {
+    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The scenario's connects, steps and faults in chronological order.
+fn schedule(scenario: &Scenario) -> String {
+    let mut lines: Vec<(Instant, String)> = Vec::new();
+    for (place, client) in scenario.clients.iter().enumerate() {
+        let Some(at) = client.connect_at else { continue };
+        let works = client.workload.as_ref().map_or("", |_| ", and runs a random workload");
+        let node = client.nodes.first().map_or(String::new(), |node| format!(" to node {node}"));
+        lines.push((at, format!("c{place} connects{node} as '{}'{works}", client.client_id)));
+    }
+    for step in &scenario.steps {
+        let (at, when) = match step.when {
+            When::At(at) => (at, String::new()),
+            When::After { step, milestone, delay_ms } => (
+                scenario.phases.heal_at(),
+                format!(", {delay_ms} ms after step {} was {milestone:?}", step.0),
+            ),
+            When::Received { client, count, delay_ms } => (
+                scenario.phases.heal_at(),
+                format!(", {delay_ms} ms after {client} received its message number {count}"),
+            ),
+        };
+        lines.push((at, format!("{} {}{when}", step.client, step.action)));
+    }
+    for fault in &scenario.faults {
+        let until = seconds(fault.until).trim_start().to_owned();
+        lines.push((
+            fault.from,
+            format!("fault {}, until {until}: {}", fault.id, describe_fault(&fault.kind)),
+        ));
+    }
+    lines.sort_by_key(|(at, _)| *at);
+    let mut text = String::new();
+    let more = lines.len().saturating_sub(SCHEDULE_MAX);
+    for (at, line) in lines.iter().take(SCHEDULE_MAX) {
+        let _ = writeln!(text, "  {} {line}", seconds(*at));
+    }
+    if more > 0 {
+        let _ = writeln!(text, "  and {more} more; `chaos shrink` removes the irrelevant ones");
+    }
+    let _ = writeln!(text, "  {} all faults end", seconds(scenario.phases.heal_at()));
+    text
+}
+
+fn seconds(at: Instant) -> String {
+    format!("{:>7.3} s", at.as_nanos() as f64 / 1e9)
+}
+
+/// Describes a history event. The start and end of a fault include its kind and parameters.
+fn describe_event(scenario: &Scenario, what: &What) -> String {
+    let (fault, verb) = match what {
+        What::FaultStarted { fault } => (fault, "begins"),
+        What::FaultEnded { fault } => (fault, "ends"),
+        other => return other.to_string(),
+    };
+    let known = scenario.faults.iter().find(|known| known.id == *fault);
+    known.map_or_else(
+        || what.to_string(),
+        |known| format!("fault {fault} {verb}: {}", describe_fault(&known.kind)),
+    )
+}
+
+/// Describes a fault by its kind and parameters.
+fn describe_fault(kind: &FaultKind) -> String {
+    let value = serde_json::to_value(kind).expect("a fault serializes");
+    let details = value.as_object().and_then(|named| named.values().next()?.as_object());
+    let details =
+        details.into_iter().flatten().map(|(name, value)| format!(", {} {value}", name.replace('_', " ")));
+    label(kind.name()).to_owned() + &details.collect::<String>()
+}

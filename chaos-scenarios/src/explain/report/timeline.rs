@@ -1,0 +1,357 @@
+//! Draws a run as an HTML timeline of packets, frames and faults.
+
+use super::{Report, causes};
+use crate::explain::labels;
+use crate::explain::wire::Framing;
+use broker_core::event::Event;
+use broker_core::ids::{ConnId, NodeId};
+use broker_core::internal::architecture::{federated, ownership};
+use broker_core::time::Instant;
+use chaos_checkers::model::{Model, RecordIndex};
+use sans_io_sim::timeline::{Annotations, Arrow, Cause, Lane, Mark, Span, Timeline};
+use sim::TraceEvent;
+use sim::history::{ClientNo, NodeDown, Record, What, group_name};
+use sim::scenario::Scenario;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Explains the short names on the page.
+const NAMES: &str = "c0 is the first client, p3.1 is the second message of client c3, and f0 is the first \
+                     fault. docs/reference/invariants.md lists the invariants by number.";
+
+/// The page of a run.
+pub(super) fn page(report: &Report<'_>) -> String {
+    let events = report.outcome.events.as_deref().expect("the events of the trace were kept");
+    let model = Model::new(report.scenario, &report.outcome.history);
+    let places = causes::of(&model, report.trial);
+    let drawing = Drawing { report, model: &model, places: &places, lanes: Lanes::of(report, events) };
+    let end = report.outcome.history.records.last().map_or(Instant::ZERO, |record| record.at);
+    let mut arrows = drawing.between_clients_and_nodes(events);
+    arrows.extend(drawing.between_nodes(events));
+    let mut annotations = Annotations::default();
+    annotations.notes.push(NAMES.to_owned());
+    let timeline = Timeline {
+        title: report.title(),
+        verdict: report.verdict(),
+        because: report.because(),
+        replay: report.replay.to_owned(),
+        commit: report.commit.map(str::to_owned),
+        reduced: report.reduced.map(str::to_owned),
+        from_us: 0,
+        until_us: micros(end),
+        lanes: drawing.lanes.all(report),
+        spans: drawing.spans(end),
+        arrows,
+        marks: drawing.marks(events),
+        causes: places.iter().map(|place| cause(report.scenario, model.record(*place))).collect(),
+        annotations,
+    };
+    timeline.page()
+}
+
+fn micros(at: Instant) -> u64 {
+    at.as_nanos() / 1_000
+}
+
+fn cause(scenario: &Scenario, record: &Record) -> Cause {
+    Cause { at_us: micros(record.at), text: super::describe_event(scenario, &record.what) }
+}
+
+/// The lanes of the timeline: the active clients, then the nodes.
+struct Lanes {
+    clients: Vec<ClientNo>,
+    nodes: Vec<NodeId>,
+    /// The client and the node of each connection.
+    conns: BTreeMap<ConnId, (ClientNo, NodeId)>,
+}
+
+impl Lanes {
+    fn of(report: &Report<'_>, events: &[TraceEvent]) -> Self {
+        let mut conns = BTreeMap::new();
+        for record in &report.outcome.history.records {
+            if let What::Opened { client, conn, node } = &record.what {
+                conns.insert(*conn, (*client, *node));
+            }
+        }
+        let mut clients: Vec<ClientNo> = conns.values().map(|(client, _)| *client).collect();
+        clients.sort_unstable();
+        clients.dedup();
+        debug_assert!(!events.is_empty());
+        let nodes = report.scenario.topology.nodes.iter().map(|node| node.node).collect();
+        Lanes { clients, nodes, conns }
+    }
+
+    fn all(&self, report: &Report<'_>) -> Vec<Lane> {
+        let clients = self.clients.iter().map(|client| {
+            let id = &report.scenario.clients[client.index()].client_id;
+            Lane { name: format!("{client} {id}"), kind: "client" }
+        });
+        let nodes = self.nodes.iter().map(|node| Lane { name: format!("node {node}"), kind: "node" });
+        clients.chain(nodes).collect()
+    }
+
+    fn client(&self, client: ClientNo) -> Option<usize> {
+        self.clients.iter().position(|one| *one == client)
+    }
+
+    fn node(&self, node: NodeId) -> Option<usize> {
+        self.nodes.iter().position(|one| *one == node).map(|place| self.clients.len() + place)
+    }
+}
+
+struct Drawing<'a> {
+    report: &'a Report<'a>,
+    model: &'a Model<'a>,
+    places: &'a [RecordIndex],
+    lanes: Lanes,
+}
+
+impl Drawing<'_> {
+    /// The position of a record among the causes.
+    fn cause(&self, place: RecordIndex) -> Option<usize> {
+        self.places.iter().position(|cause| *cause == place)
+    }
+
+    fn records(&self) -> impl Iterator<Item = (RecordIndex, &Record)> {
+        self.report.outcome.history.records.iter().enumerate()
+    }
+
+    /// The arrows for MQTT packets. A packet arrives with its last byte. The n-th packet that was sent on a
+    /// connection is the n-th that arrives.
+    fn between_clients_and_nodes(&self, events: &[TraceEvent]) -> Vec<Arrow> {
+        let mut arrived = when_whole(events, "bytes");
+        let mut sent = when_whole(events, "send");
+        let mut arrows = Vec::new();
+        for (place, record) in self.records() {
+            let (What::Sent { client, conn, packet } | What::Received { client, conn, packet }) =
+                &record.what
+            else {
+                continue;
+            };
+            let node = self.lanes.conns.get(conn).and_then(|(_, node)| self.lanes.node(*node));
+            let (Some(client), Some(node)) = (self.lanes.client(*client), node) else { continue };
+            let up = matches!(record.what, What::Sent { .. });
+            let other = if up { &mut arrived } else { &mut sent };
+            let other = other.get_mut(conn).and_then(VecDeque::pop_front).map(|(at, _)| micros(at));
+            let here = micros(record.at);
+            arrows.push(Arrow {
+                from: if up { client } else { node },
+                to: if up { node } else { client },
+                sent_us: if up { here } else { other.unwrap_or(here) },
+                arrived_us: if up { other } else { Some(here) },
+                label: packet.to_string(),
+                detail: record.what.to_string(),
+                cause: self.cause(place),
+            });
+        }
+        // Packets that a node sent and no client received.
+        for (conn, packets) in sent {
+            let Some((client, node)) = self.lanes.conns.get(&conn) else { continue };
+            let (Some(to), Some(from)) = (self.lanes.client(*client), self.lanes.node(*node)) else {
+                continue;
+            };
+            arrows.extend(packets.into_iter().map(|(at, name)| Arrow {
+                from,
+                to,
+                sent_us: micros(at),
+                arrived_us: None,
+                label: name.to_owned(),
+                detail: format!("{name} on connection {conn}, which {client} never processed"),
+                cause: None,
+            }));
+        }
+        arrows
+    }
+
+    /// The arrows for peer frames. Frames arrive in the order in which they were sent, so a frame that was
+    /// skipped is lost.
+    fn between_nodes(&self, events: &[TraceEvent]) -> Vec<Arrow> {
+        let mut under_way: BTreeMap<(usize, usize), VecDeque<&TraceEvent>> = BTreeMap::new();
+        let mut arrows = Vec::new();
+        for event in events {
+            let [ix, peer] = event.numbers[..] else { continue };
+            let here = usize::try_from(ix).map_or(0, |ix| self.lanes.clients.len() + ix);
+            let Some(there) = u32::try_from(peer).ok().and_then(|peer| self.lanes.node(NodeId(peer))) else {
+                continue;
+            };
+            match event.kind {
+                "send frame" => under_way.entry((here, there)).or_default().push_back(event),
+                "frame" => {
+                    let sent = under_way.entry((there, here)).or_default();
+                    let place = sent.iter().position(|sent| sent.bytes == event.bytes).unwrap_or(0);
+                    for (number, frame) in sent.drain(..(place + 1).min(sent.len())).enumerate() {
+                        let arrived = (number == place).then_some(event.at);
+                        arrows.extend(self.frame(there, here, frame, arrived));
+                    }
+                }
+                _ => {}
+            }
+        }
+        for ((from, to), frames) in under_way {
+            arrows.extend(frames.into_iter().filter_map(|frame| self.frame(from, to, frame, None)));
+        }
+        arrows
+    }
+
+    /// The arrow for a frame. Returns `None` for periodic frames such as heartbeats.
+    fn frame(&self, from: usize, to: usize, sent: &TraceEvent, arrived: Option<Instant>) -> Option<Arrow> {
+        let what = describe_frame(&sent.bytes)?;
+        let message = self.report.trial.finding().and_then(|finding| finding.because.message);
+        let message = message.filter(|tag| mentions(&sent.bytes, tag.to_string().as_bytes()));
+        let before = |place: &&RecordIndex| self.model.at(**place) <= sent.at;
+        let cause = message.and_then(|_| self.places.iter().take_while(before).count().checked_sub(1));
+        Some(Arrow {
+            from,
+            to,
+            sent_us: micros(sent.at),
+            arrived_us: arrived.map(micros),
+            label: message.map_or_else(|| what.clone(), |tag| format!("{what} with {tag}")),
+            detail: format!("{what}, {} bytes", sent.bytes.len()),
+            cause,
+        })
+    }
+
+    fn spans(&self, end: Instant) -> Vec<Span> {
+        let mut spans = Vec::new();
+        let mut last = |lanes, from, until, kind, label: String, detail: String| {
+            spans.push(Span { lanes, from_us: micros(from), until_us: micros(until), kind, label, detail });
+        };
+        for (place, record) in self.records() {
+            let until = |ends: &dyn Fn(&What) -> bool| {
+                let later =
+                    self.report.outcome.history.records[place..].iter().find(|later| ends(&later.what));
+                later.map_or(end, |later| later.at)
+            };
+            match &record.what {
+                What::Opened { client, conn, node } => {
+                    let until =
+                        until(&|what| matches!(what, What::Closed { conn: closed, .. } if closed == conn));
+                    let lanes = self.lanes.client(*client).into_iter().collect();
+                    let label = format!("connection {conn} to node {node}");
+                    last(lanes, record.at, until, "connection", label.clone(), label);
+                }
+                What::NodeDown { node, .. } => {
+                    let until = until(&|what| matches!(what, What::NodeUp { node: up } if up == node));
+                    let lanes = self.lanes.node(*node).into_iter().collect();
+                    last(lanes, record.at, until, "down", "down".to_owned(), record.what.to_string());
+                }
+                What::FaultStarted { fault } => {
+                    let until =
+                        until(&|what| matches!(what, What::FaultEnded { fault: over } if over == fault));
+                    let known = self.report.scenario.faults.iter().find(|known| known.id == *fault);
+                    let Some(kind) = known.map(|known| &known.kind) else { continue };
+                    let node = kind.node().and_then(|node| self.lanes.node(node));
+                    let lane = kind.client().map_or(node, |client| self.lanes.client(client));
+                    last(
+                        lane.into_iter().collect(),
+                        record.at,
+                        until,
+                        "fault",
+                        labels::label(kind.name()).to_owned(),
+                        super::describe_fault(kind),
+                    );
+                }
+                _ => {}
+            }
+        }
+        spans
+    }
+
+    fn marks(&self, events: &[TraceEvent]) -> Vec<Mark> {
+        let mut marks = Vec::new();
+        for event in events.iter().filter(|event| event.kind == "persisted") {
+            let lane = event.numbers.first().and_then(|ix| usize::try_from(*ix).ok());
+            marks.push(Mark {
+                lane: self.lanes.clients.len() + lane.unwrap_or(0),
+                at_us: micros(event.at),
+                kind: "disk",
+                label: "on disk".to_owned(),
+                detail: "this write and all earlier ones are synced".to_owned(),
+                cause: None,
+            });
+        }
+        for (place, record) in self.records() {
+            let (lane, kind, label) = match &record.what {
+                What::Broker { event: Event::Leading { shard, .. }, node } => {
+                    (self.lanes.node(*node), "leader", format!("leads {}", group_name(*shard)))
+                }
+                What::Broker { event, node } if is_worth_a_mark(event) => {
+                    let text = format!("{event:?}");
+                    let name = text.split([' ', '{', '(']).next().unwrap_or_default();
+                    (self.lanes.node(*node), "event", name.to_owned())
+                }
+                _ => continue,
+            };
+            marks.extend(lane.map(|lane| Mark {
+                lane,
+                at_us: micros(record.at),
+                kind,
+                label,
+                detail: record.what.to_string(),
+                cause: self.cause(place),
+            }));
+        }
+        marks.extend(self.violation());
+        marks
+    }
+
+    /// The mark of the violation.
+    fn violation(&self) -> Option<Mark> {
+        let at = self.report.trial.seen_at();
+        let client = self.report.trial.finding().and_then(|finding| finding.because.client);
+        let panicked = self.records().find_map(|(_, record)| match &record.what {
+            What::NodeDown { node, why: NodeDown::Panicked(_) } => self.lanes.node(*node),
+            _ => None,
+        });
+        let lane = client.and_then(|client| self.lanes.client(client)).or(panicked);
+        let lane = lane.unwrap_or(self.lanes.clients.len());
+        self.report.trial.cause()?;
+        Some(Mark {
+            lane,
+            at_us: micros(at),
+            kind: "violation",
+            label: self.report.verdict(),
+            detail: self.report.because(),
+            cause: None,
+        })
+    }
+}
+
+const fn is_worth_a_mark(event: &Event) -> bool {
+    !matches!(
+        event,
+        Event::Connected { .. }
+            | Event::Disconnected { .. }
+            | Event::LeaderKnown { .. }
+            | Event::Durable { .. }
+            | Event::Snapshot { .. }
+            | Event::ReplicaBegun { .. }
+    )
+}
+
+/// When each packet was complete in the bytes of these events, by connection.
+fn when_whole(events: &[TraceEvent], kind: &str) -> BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> {
+    let mut framings: BTreeMap<ConnId, Framing> = BTreeMap::new();
+    let mut whole: BTreeMap<ConnId, VecDeque<(Instant, &'static str)>> = BTreeMap::new();
+    for event in events.iter().filter(|event| event.kind == kind) {
+        let Some(conn) = event.numbers.get(1).map(|conn| ConnId(*conn)) else { continue };
+        let names = framings.entry(conn).or_default().push(&event.bytes);
+        whole.entry(conn).or_default().extend(names.into_iter().map(|name| (event.at, name)));
+    }
+    whole
+}
+
+/// Describes a peer frame. Returns `None` for periodic frames such as heartbeats.
+fn describe_frame(frame: &[u8]) -> Option<String> {
+    if let Some(what) = ownership::describe_frame(frame) {
+        return Some(what);
+    }
+    let (what, packets) = federated::describe_frame(frame)?;
+    let names = Framing::default().push(packets);
+    Some(if names.is_empty() { what } else { names.join(", ") })
+}
+
+/// Whether `bytes` contain this name, and not just a longer name that begins with it.
+fn mentions(bytes: &[u8], name: &[u8]) -> bool {
+    let found = |place: usize| !bytes.get(place + name.len()).is_some_and(u8::is_ascii_digit);
+    bytes.windows(name.len()).enumerate().any(|(place, part)| part == name && found(place))
+}

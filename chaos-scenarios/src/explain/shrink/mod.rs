@@ -1,0 +1,286 @@
+//! Minimizes a failing run. The scenario runs again after each cut, and the cut is kept if the same invariant
+//! is violated for the same cause.
+//!
+//! Whole categories are removed first, then halves, quarters and single items (Zeller's delta debugging).
+//! Random workloads are converted to explicit steps, so that single operations can be removed too. The order
+//! of the attempts and the event budget are fixed, so the result is the same on every machine.
+
+mod reductions;
+mod script;
+mod simplify;
+
+use crate::check::case::Case;
+use crate::check::trial::{self, Cause, Trial};
+use reductions::{ItemKind, compact, earlier, gaps, with_shards};
+use sans_io_sim::search::{Budget, Reducer, Tried};
+
+pub(crate) use reductions::with_nodes;
+use serde::Serialize;
+use sim::scenario::Scenario;
+use sim::{Outcome, RunOptions};
+use std::fmt;
+
+/// How many events may be simulated in total. This takes about a minute on two slow cores.
+const EVENTS_MAX: u64 = 30_000_000;
+/// How many events may be simulated without a successful cut. By then the case is small, or each attempt is
+/// too slow to continue.
+const EVENTS_WITHOUT_PROGRESS_MAX: u64 = EVENTS_MAX / 4;
+/// The event limit that identifies a livelocked run during shrinking. Terminating runs stay below it.
+const ENDLESS_EVENTS: u64 = 100_000;
+/// How many seeds are tried for a cut that changes all random choices anyway.
+const SEEDS: u64 = 8;
+
+/// The size of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Size {
+    /// Nodes.
+    pub nodes: usize,
+    /// Clients that connect or have steps.
+    pub clients: usize,
+    /// Faults.
+    pub faults: usize,
+    /// PUBLISH packets that clients sent.
+    pub published: u64,
+    /// Simulated time in milliseconds.
+    pub simulated_ms: u64,
+}
+
+/// The result of reducing a run.
+#[derive(Clone, Debug)]
+pub struct Shrunk {
+    /// The small run.
+    pub case: Case,
+    /// The cause that both runs share.
+    pub cause: Cause,
+    /// The size of the original run.
+    pub before: Size,
+    /// The size of the small run.
+    pub after: Size,
+    /// How many runs the reduction took.
+    pub runs: usize,
+}
+
+/// Minimizes `case` on `jobs` threads. After each successful cut, calls `on_progress` with the size and the
+/// number of runs so far. Returns `None` if the case does not fail.
+pub fn shrink(case: &Case, jobs: usize, on_progress: &dyn Fn(Size, usize)) -> Option<Shrunk> {
+    shrink_while(case, jobs, on_progress, &|| true)
+}
+
+/// Like [`shrink`], but stops once `should_continue` returns false, with the smallest case so far.
+pub fn shrink_while(
+    case: &Case,
+    jobs: usize,
+    on_progress: &dyn Fn(Size, usize),
+    should_continue: &(dyn Fn() -> bool + Sync),
+) -> Option<Shrunk> {
+    let outcome = case.perform(RunOptions::default());
+    let judged = trial::judge(case.story, &case.scenario, &outcome);
+    let cause = judged.cause()?;
+    let before = Size::of(&case.scenario, &outcome);
+    let report_progress = |size: &Size, runs: usize| on_progress(*size, runs);
+    let shrinker = |options: RunOptions| {
+        let attempt = |scenario: &Scenario| attempt(case, &cause, scenario, options);
+        let budget = Budget { events: EVENTS_MAX, in_vain: EVENTS_WITHOUT_PROGRESS_MAX };
+        let events = outcome.stats.events.min(options.events_max);
+        let mut reducer =
+            Reducer::new(case.scenario.clone(), before, events, budget, jobs, reseeded, &attempt);
+        (reducer.heard, reducer.goes_on) = (&report_progress, should_continue);
+        let reducer = Shrinker { case, options, reducer }.shrink(&judged);
+        let Reducer { case: scenario, size: after, runs, .. } = reducer;
+        Shrunk { case: Case { scenario, ..case.clone() }, cause: cause.clone(), before, after, runs }
+    };
+    let default_options = RunOptions::default();
+    if outcome.stats.events > default_options.events_max {
+        let shrunk = shrinker(RunOptions { events_max: ENDLESS_EVENTS, ..default_options });
+        let outcome = shrunk.case.perform(default_options);
+        let small = &shrunk.case.scenario;
+        if trial::judge(case.story, small, &outcome).cause().as_ref() == Some(&cause) {
+            return Some(Shrunk { after: Size::of(small, &outcome), ..shrunk });
+        }
+    }
+    Some(shrinker(default_options))
+}
+
+/// A run that is being reduced.
+struct Shrinker<'a> {
+    case: &'a Case,
+    /// The options of each attempt.
+    options: RunOptions,
+    reducer: Reducer<'a, Scenario, Size>,
+}
+
+impl<'a> Shrinker<'a> {
+    /// Reduces the case, whose run was `judged`.
+    fn shrink(mut self, judged: &Trial) -> Reducer<'a, Scenario, Size> {
+        let original_seed = self.reducer.case.seed;
+        self.heal_earlier(judged);
+        self.reduce();
+        self.reducer.try_harder(SEEDS);
+        self.reduce();
+        self.first(&[()], |scenario, ()| Some(compact(scenario)));
+        // Many small runs fail with any seed. Prefer the original one.
+        self.first_with(1, &[()], |scenario, ()| Some(Scenario { seed: original_seed, ..scenario.clone() }));
+        self.reducer
+    }
+
+    /// Applies all reductions until none makes progress.
+    fn reduce(&mut self) {
+        loop {
+            let before = to_json(&self.reducer.case).len();
+            self.thin(ItemKind::Faults);
+            self.thin(ItemKind::Clients);
+            self.fewer_nodes();
+            self.script_workloads();
+            self.thin(ItemKind::Steps);
+            self.close_gaps();
+            self.simplify();
+            if to_json(&self.reducer.case).len() >= before || self.reducer.is_over() {
+                return;
+            }
+        }
+    }
+
+    /// Applies the first of `cuts` that changes the scenario and preserves the failure. Returns its index.
+    fn first<C: Sync>(
+        &mut self,
+        cuts: &[C],
+        cut: impl Fn(&Scenario, &C) -> Option<Scenario> + Sync,
+    ) -> Option<usize> {
+        self.first_with(self.reducer.seeds, cuts, cut)
+    }
+
+    /// Like `first`, but tries each cut with `seeds` seeds.
+    fn first_with<C: Sync>(
+        &mut self,
+        seeds: u64,
+        cuts: &[C],
+        cut: impl Fn(&Scenario, &C) -> Option<Scenario> + Sync,
+    ) -> Option<usize> {
+        let now = to_json(&self.reducer.case);
+        let cut = |scenario: &Scenario, one: &C| cut(scenario, one).filter(|rest| to_json(rest) != now);
+        self.reducer.first_with(seeds, cuts, cut)
+    }
+
+    /// Removes as many items of `kind` as possible.
+    fn thin(&mut self, kind: ItemKind) {
+        self.reducer.thin(|scenario| kind.count(scenario), |scenario, range| kind.without(scenario, range));
+    }
+
+    /// Ends the faults and the work earlier, at the latest soon after the failure can be seen.
+    fn heal_earlier(&mut self, judged: &Trial) {
+        let seen_ms = judged.seen_at().as_millis() + 1;
+        let safety_ms = self.reducer.case.phases.safety_ms;
+        let mut ends: Vec<u64> = [1, 2, 4, 6].map(|eighths| safety_ms * eighths / 8).to_vec();
+        ends.extend([seen_ms, seen_ms + 500]);
+        ends.retain(|end| *end < safety_ms);
+        ends.sort_unstable();
+        self.first(&ends, |scenario, end| {
+            let mut scenario = scenario.clone();
+            scenario.phases.safety_ms = *end;
+            Some(scenario)
+        });
+    }
+
+    fn fewer_nodes(&mut self) {
+        for nodes in [1, 2, 3, 4, 5, 6] {
+            if self.first_with(SEEDS, &[nodes], |scenario, nodes| with_nodes(scenario, *nodes)).is_some() {
+                break;
+            }
+        }
+        for shards in [1, 2, 4] {
+            if self.first_with(SEEDS, &[shards], |scenario, shards| with_shards(scenario, *shards)).is_some()
+            {
+                break;
+            }
+        }
+    }
+
+    /// Replaces the random workloads by equivalent explicit steps.
+    fn script_workloads(&mut self) {
+        if self.reducer.is_over() {
+            return;
+        }
+        let outcome = sim::run(&self.reducer.case, &self.case.mistake, self.options);
+        self.reducer.left.events = self.reducer.left.events.saturating_sub(outcome.stats.events);
+        self.first_with(SEEDS, &[()], |scenario, ()| script::of(scenario, &outcome.history));
+    }
+
+    /// Shortens the idle gaps of the schedule, the longest first.
+    fn close_gaps(&mut self) {
+        for part in [1, 2, 4] {
+            let mut from = 0;
+            while let Some(rest) = gaps(&self.reducer.case).get(from..) {
+                match self.first(rest, |scenario, gap| earlier(scenario, gap, part)) {
+                    Some(index) => from += index,
+                    None => break,
+                }
+            }
+        }
+    }
+
+    /// Resets the parameters that the failure does not depend on.
+    fn simplify(&mut self) {
+        let edits = simplify::edits(&self.reducer.case);
+        let mut from = 0;
+        let edited = |scenario: &Scenario, edit: &simplify::Edit| {
+            let mut scenario = scenario.clone();
+            edit(&mut scenario);
+            Some(scenario)
+        };
+        while let Some(index) = self.first(&edits[from..], edited) {
+            from += index + 1;
+        }
+    }
+}
+
+/// Runs and checks a candidate scenario.
+fn attempt(case: &Case, cause: &Cause, scenario: &Scenario, options: RunOptions) -> Tried<Size> {
+    let outcome = sim::run(scenario, &case.mistake, options);
+    let judged = trial::judge(case.story, scenario, &outcome);
+    let fails = (judged.cause().as_ref() == Some(cause)).then(|| Size::of(scenario, &outcome));
+    Tried { events: outcome.stats.events, fails }
+}
+
+fn reseeded(scenario: Scenario, more: u64) -> Scenario {
+    Scenario { seed: scenario.seed.wrapping_add(more), ..scenario }
+}
+
+fn to_json(scenario: &Scenario) -> String {
+    serde_json::to_string(scenario).expect("a scenario serializes")
+}
+
+impl Size {
+    /// The size of a run of `scenario`.
+    pub fn of(scenario: &Scenario, outcome: &Outcome) -> Self {
+        Size {
+            nodes: scenario.topology.nodes.len(),
+            clients: ItemKind::Clients.count(scenario),
+            faults: scenario.faults.len(),
+            published: outcome.stats.published,
+            simulated_ms: outcome.stats.simulated_ms,
+        }
+    }
+}
+
+impl fmt::Display for Shrunk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Shrunk { before, after, .. } = self;
+        let seconds = |ms: u64| format!("{:.1}", ms as f64 / 1_000.0);
+        let of = |size: &Size| {
+            let counts = [size.faults, size.clients, size.nodes].map(|count| count.to_string());
+            let [faults, clients, nodes] = counts;
+            [faults, clients, nodes, size.published.to_string(), seconds(size.simulated_ms)]
+        };
+        let names = ["faults", "clients", "nodes", "messages", "s"];
+        let all = names.into_iter().zip(of(before).into_iter().zip(of(after)));
+        let changed = all.filter(|(_, (before, after))| before != after);
+        let changed = changed.map(|(name, (before, after))| match name {
+            "s" => format!("{before} s -> {after} s"),
+            name => format!("{before} {name} -> {after}"),
+        });
+        f.write_str(&changed.collect::<Vec<String>>().join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,69 @@
+use super::{Shrunk, shrink, shrink_while, to_json};
+use crate::check::case::Case;
+use crate::generate::families;
+use crate::generate::seeded_bugs::SeededBug;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+fn case(seed: u64, bug: SeededBug) -> Case {
+    Case::of(families::find("qos2-replay").expect("the scenario family exists"), seed, bug)
+}
+
+/// A case that fails because of the early-acknowledgement bug, with few messages before the crash.
+fn failing() -> Case {
+    let mut cases = (100..200).map(|seed| case(seed, SeededBug::EarlyAcknowledgement));
+    cases.find(|case| case.trial().cause().is_some()).expect("one of these seeds catches the bug")
+}
+
+#[test]
+fn shrunk_case_is_small_and_has_the_same_cause() {
+    let case = failing();
+    let Shrunk { case: small, cause, before, after, .. } = shrink(&case, 2, &|_, _| {}).expect("it fails");
+    assert_eq!(Some(&cause), case.trial().cause().as_ref());
+    assert_eq!(small.trial().cause(), Some(cause));
+    assert!(before.faults > after.faults && after.faults <= 2, "{before:?} to {after:?}");
+    assert!(after.published <= 8 && after.clients <= 2, "{before:?} to {after:?}");
+}
+
+#[test]
+fn the_number_of_threads_makes_no_difference() {
+    let case = failing();
+    let rest = |jobs| to_json(&shrink(&case, jobs, &|_, _| {}).expect("it fails").case.scenario);
+    assert_eq!(rest(1), rest(3));
+}
+
+#[test]
+fn passing_run_is_not_shrunk() {
+    assert!(shrink(&case(0, SeededBug::None), 1, &|_, _| {}).is_none());
+}
+
+#[test]
+fn case_round_trips_through_a_file() {
+    let folder = tempfile::tempdir().expect("a temporary folder");
+    let (path, case) = (folder.path().join("run.json"), failing());
+    case.store(&path).expect("the file is writable");
+    assert_eq!(Case::load(&path).expect("the file exists").trial(), case.trial());
+    std::fs::write(&path, "{").expect("the file is writable");
+    assert!(Case::load(&path).is_err());
+}
+
+#[test]
+fn interrupted_shrink_returns_the_smallest_case_so_far() {
+    let case = failing();
+    let runs = AtomicUsize::new(0);
+    let should_continue = || runs.fetch_add(1, Ordering::Relaxed) < 30;
+    let Shrunk { case: smaller, cause, before, after, .. } =
+        shrink_while(&case, 1, &|_, _| {}, &should_continue).expect("it fails");
+    assert_eq!(smaller.trial().cause(), Some(cause));
+    assert!(after.published < before.published, "{before:?} to {after:?}");
+    let whole = shrink_while(&case, 1, &|_, _| {}, &|| false).expect("it fails");
+    assert_eq!(to_json(&whole.case.scenario), to_json(&case.scenario));
+}
+
+#[test]
+fn the_seed_changes_only_where_it_has_to() {
+    let case = failing();
+    let small = shrink(&case, 2, &|_, _| {}).expect("it fails").case;
+    let mut asked = small.clone();
+    asked.scenario.seed = case.scenario.seed;
+    assert!(small.scenario.seed == case.scenario.seed || asked.trial().cause() != small.trial().cause());
+}

@@ -1,0 +1,162 @@
+//! Families for clusters.
+
+mod backup;
+mod bounds;
+mod bridged_sites;
+mod busy_shard;
+mod clients;
+mod delayed_refusal;
+pub(crate) mod endurance;
+mod failover;
+mod forgotten_session;
+mod full_member;
+mod lost_answer;
+mod many_retained;
+mod members;
+mod subscribe_in_flight;
+mod sys_topics;
+mod unequal_disks;
+mod unlogged_publish;
+mod upgrades;
+
+use super::ScenarioFamily;
+use std::sync::LazyLock;
+
+/// Families that are made for several nodes, the swarm first.
+const OWN: [ScenarioFamily; 71] = [
+    super::general::CLUSTER_SWARM,
+    super::general::CLUSTER_GUIDED_SWARM,
+    clients::queued::FAMILY,
+    clients::gateways::PUBLISHER,
+    clients::gateways::SUBSCRIBER,
+    failover::leaders::KILLED,
+    failover::leaders::UNCOMMITTED,
+    failover::leaders::ISOLATED,
+    clients::takeover::FAMILY,
+    clients::takeover::IN_A_ROW,
+    clients::resumed::FAMILY,
+    failover::partitions::FAMILY,
+    failover::pause::FAMILY,
+    failover::blackout::FAMILY,
+    failover::restarts::FAMILY,
+    clients::wills::FAMILY,
+    clients::retained::FAMILY,
+    clients::shared::FAMILY,
+    failover::clog::FAMILY,
+    busy_shard::FAMILY,
+    failover::leases::FAMILY,
+    failover::leases::LONG_PAUSE,
+    members::JOIN,
+    members::REPLACE,
+    members::CORRUPTED,
+    members::WIPED,
+    members::DRAIN,
+    unequal_disks::FAMILY,
+    sys_topics::FAMILY,
+    many_retained::FAMILY,
+    bounds::SPAN,
+    bounds::BEHIND,
+    bounds::LARGE,
+    bounds::CROWD,
+    bounds::FLOOD,
+    bounds::MINUTE,
+    upgrades::FAMILY,
+    failover::clocks::FAMILY,
+    full_member::FAMILY,
+    clients::identifiers::FAMILY,
+    unlogged_publish::FAMILY,
+    clients::delegated_ack::FAMILY,
+    subscribe_in_flight::FAMILY,
+    failover::broken_link::FAMILY,
+    clients::partial_fanout::FAMILY,
+    clients::subscribing::FAMILY,
+    lost_answer::FAMILY,
+    failover::recovered::SNAPSHOT,
+    failover::recovered::LOG,
+    failover::applied_late::FAMILY,
+    failover::stale_entries::AFTER_PAUSE,
+    failover::stale_entries::AFTER_PARTITION,
+    delayed_refusal::FAMILY,
+    clients::takeover::BEHIND_A_WILL,
+    unequal_disks::IN_A_SYNC,
+    failover::leases::WITHIN,
+    failover::stale_requests::PUBLISH,
+    failover::stale_requests::RELEASE,
+    members::REPLICA_COUNT,
+    members::TWO_OF_FIVE,
+    super::storage::backlog_fills_disk::IN_CLUSTER,
+    super::delivery::unseen_refusal::IN_CLUSTER,
+    super::storage::long_backlog::LAGGING,
+    failover::stalled_disk::FAMILY,
+    clients::clean_crowd::FAMILY,
+    clients::presence::FAMILY,
+    clients::sleeping_devices::FAMILY,
+    failover::narrow_links::ALL_LINKS,
+    failover::narrow_links::ONE_MEMBER,
+    forgotten_session::FAMILY,
+    failover::missing_link::FAMILY,
+];
+
+/// Single-node families that are meaningless or too slow in a cluster.
+const SINGLE_NODE_ONLY: [&str; 5] = ["swarm", "guided-swarm", "id-wrap", "bit-rot", "async-crash"];
+
+/// All families for clusters: the swarm first, then the others, and those for backups and bridges last.
+pub fn all() -> &'static [ScenarioFamily] {
+    static FAMILIES: LazyLock<Vec<ScenarioFamily>> = LazyLock::new(|| {
+        let portable = super::ALL.iter().filter(|family| !SINGLE_NODE_ONLY.contains(&family.name));
+        let portable = portable.map(ScenarioFamily::in_cluster);
+        OWN.into_iter()
+            .chain(endurance::ALL)
+            .chain(portable)
+            .chain([backup::FAMILY, bridged_sites::FAMILY])
+            .collect()
+    });
+    &FAMILIES
+}
+
+/// The named families that take turns. The last two have turns of their own, in the simulator only.
+fn named() -> &'static [ScenarioFamily] {
+    &all()[2..all().len() - 2]
+}
+
+/// The family for `seed`. Even seeds get a swarm, and odd seeds get the other families in turn.
+pub fn turn(seed: u64) -> &'static ScenarioFamily {
+    let (swarm, others) = (super::general::turn(all(), seed), named());
+    let round = seed / 2 % others.len() as u64;
+    let family = &others[usize::try_from(round).expect("an index fits in usize")];
+    if seed.is_multiple_of(2) { swarm } else { family }
+}
+
+/// Like [`turn`], but the guided swarm takes the second to fourth turn of each named family. A named family
+/// seldom finds a bug that its first run has missed, so this shortens the time to the first failure.
+/// The families for backups and bridges each take one seed in 50 from the swarms.
+pub(crate) fn campaign_turn(seed: u64) -> &'static ScenarioFamily {
+    if seed % 50 == 46 {
+        return &backup::FAMILY;
+    }
+    if seed % 50 == 48 {
+        return &bridged_sites::FAMILY;
+    }
+    let round = seed / 2 / named().len() as u64;
+    if !seed.is_multiple_of(2) && (1..=3).contains(&round) { &all()[1] } else { turn(seed) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{all, campaign_turn, named};
+
+    #[test]
+    fn every_family_runs_once_before_the_guided_swarm_takes_over() {
+        let round = 2 * named().len() as u64;
+        for family in all() {
+            assert!((0..round).any(|seed| campaign_turn(seed).name == family.name), "{}", family.name);
+            assert!(
+                (4 * round..5 * round).any(|seed| campaign_turn(seed).name == family.name),
+                "{}",
+                family.name
+            );
+        }
+        let guided = (round..4 * round).filter(|seed| campaign_turn(*seed).is_guided()).count() as u64;
+        assert!(guided > 2 * round, "{guided} of {} seeds are guided", 3 * round);
+    }
+}

@@ -1,0 +1,45 @@
+//! The general families, whose scenarios come from the random generator and target no particular bug.
+
+use super::ScenarioFamily;
+use crate::generate::generator;
+
+pub(super) const SWARM: ScenarioFamily =
+    ScenarioFamily::new("swarm", "random clients, limits and faults", "ours", generator::scenario);
+
+pub(super) const CLUSTER_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "cluster-swarm",
+    "random clients, limits, node faults and network faults on a cluster",
+    "ours",
+    generator::cluster_scenario,
+);
+
+pub(super) const GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "guided-swarm",
+    "the swarm, with buggify points and with faults that are aimed at half-done operations",
+    "ours",
+    generator::scenario,
+)
+.guided();
+
+pub(super) const CLUSTER_GUIDED_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "cluster-guided-swarm",
+    "the cluster swarm, with buggify points and with faults that are aimed at half-done operations",
+    "ours",
+    generator::cluster_scenario,
+)
+.guided();
+
+/// The traits add many clients and long idle periods, which are expensive on the other engines. Their
+/// campaigns therefore use this family without traits.
+pub(super) static CLUSTER_BASE_SWARM: ScenarioFamily = ScenarioFamily::new(
+    "cluster-base-swarm",
+    "the cluster swarm without its traits",
+    "ours",
+    generator::cluster_base_scenario,
+);
+
+/// The general family of an even seed. `families` begins with the swarm and the guided swarm. One turn in
+/// four has no nemesis, because some invariants apply only while no fault is active.
+pub(super) fn turn<T>(families: &[T], seed: u64) -> &T {
+    &families[usize::from(!seed.is_multiple_of(8))]
+}

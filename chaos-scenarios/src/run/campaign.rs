@@ -1,0 +1,217 @@
+//! Campaigns: many seeds, run on several threads. Each run has its own simulated world. The results are
+//! merged in the order of the seeds, so they do not depend on the number of threads.
+
+pub mod pieces;
+mod summary;
+
+// Public only for the `chaos` command. These modules are not part of the stable API.
+#[doc(hidden)]
+pub mod checkpoints;
+#[doc(hidden)]
+pub mod manifest;
+#[doc(hidden)]
+pub mod result_file;
+
+pub use summary::Summary;
+
+use crate::check::trial::{self, Ending, Trial};
+use crate::generate::families::{self, ScenarioFamily};
+use crate::run::regressions;
+use chaos_checkers::situations;
+use sans_io_sim::search::{Runner, Schedule, Target};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One planned run.
+#[derive(Clone, Copy, Debug)]
+pub struct Task {
+    /// The family.
+    pub story: &'static ScenarioFamily,
+    /// The seed.
+    pub seed: u64,
+    /// Whether this run is a regression, which failed once and runs in addition to the requested
+    /// seeds.
+    pub regression: bool,
+}
+
+/// The tasks for `seeds` seeds from `from` on. The regressions come first. Then all families take
+/// turns, unless `only` names a single one.
+pub fn tasks(from: u64, seeds: u64, only: Option<&'static ScenarioFamily>) -> Vec<Task> {
+    let known = known(|story| match only {
+        Some(only) => only.name == story.name,
+        None => families::ALL.iter().any(|single| single.name == story.name),
+    });
+    let fresh = (from..from.saturating_add(seeds)).map(|seed| Task {
+        story: only.unwrap_or_else(|| families::turn(seed)),
+        seed,
+        regression: false,
+    });
+    known.into_iter().chain(fresh).collect()
+}
+
+/// Like [`tasks`], with the families of several nodes.
+pub fn tasks_of_cluster(from: u64, seeds: u64) -> Vec<Task> {
+    let seeds = from..from.saturating_add(seeds);
+    let fresh =
+        seeds.map(|seed| Task { story: families::cluster::campaign_turn(seed), seed, regression: false });
+    known(ScenarioFamily::is_of_cluster).into_iter().chain(fresh).collect()
+}
+
+/// Like [`tasks`], with the families of an architecture.
+pub fn tasks_of_architecture(name: &str, from: u64, seeds: u64) -> Vec<Task> {
+    match name {
+        "centralized" => return tasks(from, seeds, None),
+        "ownership" => return tasks_of_cluster(from, seeds),
+        _ => {}
+    }
+    let seeds = from..from.saturating_add(seeds);
+    let fresh = seeds.map(|seed| Task {
+        story: families::by_architecture::turn(name, seed),
+        seed,
+        regression: false,
+    });
+    known(|story| families::by_architecture::belongs_to(story, name)).into_iter().chain(fresh).collect()
+}
+
+/// The regressions of the families that `concerned` selects.
+fn known(concerned: impl Fn(&ScenarioFamily) -> bool) -> Vec<Task> {
+    let known = regressions::all().into_iter().filter_map(|regression| {
+        let story = families::find(&regression.story).filter(|story| concerned(story))?;
+        Some(Task { story, seed: regression.seed, regression: true })
+    });
+    known.collect()
+}
+
+/// Executes all runs on `jobs` threads. Calls `done` for each run when it ends, in no particular order.
+pub fn run(tasks: &[Task], jobs: usize, done: impl FnMut(&Trial)) -> Summary {
+    run_by(tasks, jobs, |task| trial::run(task.story, task.seed), done)
+}
+
+/// Like [`run`], but `perform` makes each run.
+pub fn run_by(
+    tasks: &[Task],
+    jobs: usize,
+    perform: impl Fn(&Task) -> Trial + Sync,
+    done: impl FnMut(&Trial),
+) -> Summary {
+    run_while(tasks, jobs, perform, false, || true, done)
+}
+
+/// Like [`run_by`], but can stop early. With `until_failure`, the summary ends at the first run in
+/// the order of the tasks that does not hold. It leaves out later runs that other threads have
+/// made. No new run begins once `goes_on` returns false.
+pub fn run_while(
+    tasks: &[Task],
+    jobs: usize,
+    perform: impl Fn(&Task) -> Trial + Sync,
+    until_failure: bool,
+    goes_on: impl Fn() -> bool + Sync,
+    done: impl FnMut(&Trial),
+) -> Summary {
+    let runner =
+        Runner::new(jobs).stop_at_failure(until_failure).cancel_when(|| !goes_on()).on_progress(done);
+    summary(tasks, FixedTasks { tasks, perform, is_failure }.trials(runner))
+}
+
+/// A list of tasks as a target of the campaign runner, whose seeds are the indexes of the tasks.
+struct FixedTasks<'a, P> {
+    tasks: &'a [Task],
+    perform: P,
+    is_failure: fn(&Trial) -> bool,
+}
+
+impl<P: Fn(&Task) -> Trial + Sync> FixedTasks<'_, P> {
+    /// The trials by the indexes of their tasks.
+    fn trials(&self, runner: Runner<'_, Self>) -> BTreeMap<usize, Trial> {
+        let mut trials = BTreeMap::new();
+        runner
+            .run(self, 0..self.tasks.len() as u64, |index, trial| drop(trials.insert(index as usize, trial)));
+        trials
+    }
+}
+
+impl<P: Fn(&Task) -> Trial + Sync> Target for FixedTasks<'_, P> {
+    type Report = Trial;
+    type Coverage = ();
+    type Corpus = ();
+
+    fn run(&self, index: u64, (): &()) -> (Trial, ()) {
+        ((self.perform)(&self.tasks[index as usize]), ())
+    }
+
+    fn is_failure(&self, trial: &Trial) -> bool {
+        (self.is_failure)(trial)
+    }
+
+    /// A single batch, so that no thread waits for a slow run.
+    fn schedule(&self) -> Schedule {
+        Schedule::independent(u64::MAX)
+    }
+}
+
+fn is_failure(trial: &Trial) -> bool {
+    trial.ending() != Ending::Holds
+}
+
+/// Removes the known regression seeds, so that a seeded bug must be found by search.
+pub fn unknown(tasks: Vec<Task>) -> Vec<Task> {
+    let known: BTreeSet<(&'static str, u64)> =
+        known(|_| true).iter().map(|task| (task.story.name, task.seed)).collect();
+    tasks.into_iter().filter(|task| !known.contains(&(task.story.name, task.seed))).collect()
+}
+
+fn summary(tasks: &[Task], trials: BTreeMap<usize, Trial>) -> Summary {
+    let mut summary = Summary::default();
+    let together = tasks.iter().any(|task| task.story.is_of_cluster());
+    let of_cluster = situations::names_of_cluster().filter(|_| together);
+    for name in situations::names().chain(of_cluster) {
+        summary.situations.insert(name, 0);
+    }
+    for shortcoming in tasks.iter().flat_map(|task| task.story.shortcomings()) {
+        summary.situations.insert(shortcoming.what, 0);
+    }
+    // Only the simulator reports markers.
+    let reports_markers = |trial: &Trial| {
+        trial.situations.keys().any(|name| situations::markers::minimum_per_mille(name).is_some())
+    };
+    if let Some((&place, trial)) = trials.iter().find(|(_, trial)| reports_markers(trial)) {
+        let architecture = tasks[place].story.architecture(trial.seed);
+        summary.situations.extend(situations::markers::names(architecture).map(|name| (name, 0)));
+    }
+    for (place, trial) in trials {
+        summary.count(trial, tasks[place].regression);
+    }
+    summary
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The indexes and seeds of the runs that are made if a seed ending in 3 or 8 is the last.
+    fn places_run(jobs: usize) -> Vec<(usize, u64)> {
+        let tasks = tasks(0, 40, None);
+        let tasks: Vec<Task> = unknown(tasks).into_iter().take(12).collect();
+        let perform = |task: &Task| trial::run(task.story, task.seed);
+        let target = FixedTasks { tasks: &tasks, perform, is_failure: |trial| trial.seed % 5 == 3 };
+        let trials = target.trials(Runner::new(jobs).stop_at_failure(true));
+        trials.into_iter().map(|(place, trial)| (place, trial.seed)).collect()
+    }
+
+    #[test]
+    fn a_campaign_ends_at_the_first_failure_in_order_on_however_many_threads() {
+        let ran = places_run(1);
+        assert_eq!(ran, [(0, 0), (1, 1), (2, 2), (3, 3)]);
+        assert_eq!(places_run(4), ran);
+    }
+
+    #[test]
+    fn what_failed_once_is_no_discovery() {
+        let tasks = tasks_of_cluster(0, 100);
+        let regressions = tasks.iter().filter(|task| task.regression).count();
+        assert!(regressions > 0);
+        let unknown = unknown(tasks);
+        assert!(unknown.iter().all(|task| !task.regression));
+        let of_swarm = |task: &&Task| task.story.name == "cluster-swarm";
+        assert!(unknown.iter().filter(of_swarm).all(|task| task.seed != 9 && task.seed != 16));
+    }
+}

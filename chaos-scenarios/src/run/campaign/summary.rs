@@ -1,0 +1,259 @@
+//! The results of a campaign.
+
+use crate::check::trial::{Ending, Trial};
+use crate::input_file;
+use chaos_checkers::coverage::Coverage;
+use chaos_checkers::latency::Distribution;
+use chaos_checkers::situations;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
+
+/// The statistics of many runs, and the failed runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
+pub struct Summary {
+    /// Runs, without the regressions that were run first.
+    pub seeds: u64,
+    /// Regressions that were run first.
+    pub regressions: u64,
+    /// Runs in which an invariant was violated.
+    pub violations: u64,
+    /// Runs that violated no safety invariant, but did not converge.
+    pub liveness_failures: u64,
+    /// Runs in which the program under test panicked.
+    pub crashes: u64,
+    /// Simulated time in milliseconds.
+    pub simulated_ms: u64,
+    /// PUBLISH packets that clients sent and received.
+    pub messages: u64,
+    /// PUBLISH packets that clients sent.
+    pub published: u64,
+    /// Connections that clients opened.
+    pub connections: u64,
+    /// How often each fault happened, by name.
+    pub faults: BTreeMap<&'static str, u64>,
+    /// For each family, the number of runs and the number of runs that failed.
+    pub stories: BTreeMap<&'static str, (u64, u64)>,
+    /// For each invariant, the number of runs that violated it.
+    pub broken: BTreeMap<&'static str, u64>,
+    /// For each situation, the number of runs that reached it.
+    pub situations: BTreeMap<&'static str, u64>,
+    /// The packets and fault phases that the runs covered.
+    pub coverage: Coverage,
+    /// The failed runs, in the order of the tasks.
+    pub failures: Vec<Trial>,
+}
+
+impl Summary {
+    /// Counts a run, either as a requested seed or as a regression.
+    pub(super) fn count(&mut self, trial: Trial, regression: bool) {
+        match regression {
+            true => self.regressions += 1,
+            false => self.seeds += 1,
+        }
+        self.add(trial);
+    }
+
+    fn add(&mut self, trial: Trial) {
+        self.simulated_ms += trial.simulated_ms;
+        self.messages += trial.messages;
+        self.published += trial.published;
+        self.connections += trial.connections;
+        for (name, times) in &trial.faults {
+            *self.faults.entry(name).or_default() += times;
+        }
+        for name in trial.situations.keys() {
+            *self.situations.entry(name).or_default() += 1;
+        }
+        self.coverage.join(&trial.coverage);
+        let story = self.stories.entry(trial.story).or_default();
+        story.0 += 1;
+        match trial.ending() {
+            Ending::Holds => return,
+            Ending::Violation => self.violations += 1,
+            Ending::Liveness => self.liveness_failures += 1,
+            Ending::Crash => self.crashes += 1,
+        }
+        story.1 += 1;
+        for broken in &trial.broken {
+            *self.broken.entry(broken.name).or_default() += 1;
+        }
+        self.failures.push(trial);
+    }
+
+    /// Loads a summary from a file that `chaos run --json` wrote.
+    ///
+    /// # Errors
+    /// If the file cannot be read or holds no summary.
+    pub fn load(path: &Path) -> io::Result<Self> {
+        // The names in the text must live as long as the program's own, so the text is leaked. That
+        // costs a few kilobytes.
+        let text: &'static str = input_file::read(path)?.leak();
+        serde_json::from_str(text).map_err(io::Error::other)
+    }
+
+    /// The most severe outcome of all runs. A latency percentile above its bound is a liveness failure.
+    pub fn ending(&self) -> Ending {
+        let latency = self.latency_violation().map(|_| Ending::Liveness);
+        self.failures.iter().map(Trial::ending).chain(latency).min().unwrap_or(Ending::Holds)
+    }
+
+    /// Describes the first latency percentile that exceeds its bound.
+    #[doc(hidden)]
+    pub fn latency_violation(&self) -> Option<String> {
+        Distribution::all(&self.coverage).iter().find_map(Distribution::violation)
+    }
+
+    /// The situations that no run reached.
+    pub fn never(&self) -> Vec<&'static str> {
+        self.situations.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect()
+    }
+
+    /// The situations that too few runs reached, each with its minimum. The minimums are meant for a
+    /// campaign of all families and a thousand seeds or more.
+    #[doc(hidden)]
+    pub fn below_minimum(&self) -> BTreeMap<&'static str, u64> {
+        let minimums = self.situations.keys().map(|name| (*name, situations::minimum_runs(name, self.seeds)));
+        minimums.filter(|(name, minimum)| self.situations[name] < *minimum).collect()
+    }
+
+    /// The line that ends a campaign.
+    pub fn line(&self) -> String {
+        format!(
+            "{} seeds, {} violations, {} liveness failures, {} crashes",
+            self.seeds, self.violations, self.liveness_failures, self.crashes
+        )
+    }
+
+    /// The last line of a campaign that ends at the first failure. It also names the failed run and
+    /// the invariants that this run violated, the root cause first.
+    pub fn line_until_failure(&self) -> String {
+        let Some(first) = self.failures.first() else {
+            // No single run has failed, so the line names the number of runs in place of a seed.
+            let latency =
+                self.latency_violation().map(|_| format!("; first: campaign {}: Latency", self.seeds));
+            return self.line() + &latency.unwrap_or_default();
+        };
+        let broken: Vec<&str> =
+            first.ranked().iter().map(|cause| cause.map_or("crash", |cause| cause.name)).collect();
+        format!("{}; first: {} {}: {}", self.line(), first.story, first.seed, broken.join(", "))
+    }
+
+    /// Adds the results of another part of the campaign. Returns whether they cover a new situation, packet
+    /// or fault phase.
+    pub fn join(&mut self, other: Summary) -> bool {
+        let reached = |summary: &Summary| summary.situations.values().filter(|count| **count > 0).count();
+        let before = reached(self);
+        self.seeds += other.seeds;
+        self.regressions += other.regressions;
+        self.violations += other.violations;
+        self.liveness_failures += other.liveness_failures;
+        self.crashes += other.crashes;
+        self.simulated_ms += other.simulated_ms;
+        self.messages += other.messages;
+        self.published += other.published;
+        self.connections += other.connections;
+        for (name, times) in other.faults {
+            *self.faults.entry(name).or_default() += times;
+        }
+        for (name, (runs, failed)) in other.stories {
+            let story = self.stories.entry(name).or_default();
+            *story = (story.0 + runs, story.1 + failed);
+        }
+        for (name, runs) in other.broken {
+            *self.broken.entry(name).or_default() += runs;
+        }
+        for (name, runs) in other.situations {
+            *self.situations.entry(name).or_default() += runs;
+        }
+        let is_new = self.coverage.join(&other.coverage);
+        self.failures.extend(other.failures);
+        is_new || reached(self) > before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::trial::ViolatedInvariant;
+    use crate::generate::families;
+    use crate::run::campaign::{self, Task};
+    use chaos_checkers::checkers::Violation;
+
+    #[test]
+    fn the_last_line_names_the_first_failure() {
+        let mut summary = Summary { seeds: 7, ..Summary::default() };
+        assert_eq!(summary.line_until_failure(), "7 seeds, 0 violations, 0 liveness failures, 0 crashes");
+        let because = Violation {
+            what: "it did not come".to_owned(),
+            client: None,
+            conn: None,
+            at: Default::default(),
+            message: None,
+            causes: Vec::new(),
+        };
+        let broken = |number, name| ViolatedInvariant { number, name, because: because.clone() };
+        summary.add(Trial {
+            story: "cluster-swarm",
+            seed: 6,
+            trace: Default::default(),
+            simulated_ms: 0,
+            messages: 0,
+            published: 0,
+            connections: 0,
+            faults: BTreeMap::new(),
+            broken: vec![broken(1, "AckOwned"), broken(15, "Order")],
+            crash: None,
+            situations: BTreeMap::new(),
+            coverage: Coverage::default(),
+        });
+        assert_eq!(
+            summary.line_until_failure(),
+            "7 seeds, 1 violations, 0 liveness failures, 0 crashes; first: cluster-swarm 6: AckOwned, Order"
+        );
+        summary.failures[0].crash = Some("it fell".to_owned());
+        summary.failures[0].broken.truncate(1);
+        assert!(summary.line_until_failure().ends_with("first: cluster-swarm 6: crash, AckOwned"));
+    }
+
+    #[test]
+    fn a_situation_needs_its_minimum_share_of_the_runs() {
+        let reached =
+            [("marker: will-sent", 19), ("marker: session-ended", 20), ("will sent", 1), ("other", 0)];
+        let summary = Summary { seeds: 2_000, situations: reached.into(), ..Summary::default() };
+        assert_eq!(
+            summary.below_minimum(),
+            [("marker: will-sent", 20), ("will sent", 2), ("other", 1)].into()
+        );
+    }
+
+    #[test]
+    fn a_summary_lists_the_unreached_markers_of_its_architecture() {
+        let tasks = campaign::unknown(campaign::tasks(0, 1, families::find("lost-pubrel")));
+        let listed = campaign::run(&tasks, 1, |_| {}).situations;
+        let runs = |name| listed.get(name).copied();
+        assert_eq!(runs("marker: qos2-publish-answered"), Some(1));
+        assert_eq!(runs("buggify: early-snapshot"), Some(0));
+        assert_eq!(runs("marker: vote-granted"), None);
+    }
+
+    #[test]
+    fn parts_in_files_come_to_the_whole() {
+        let tasks = campaign::unknown(campaign::tasks(0, 12, families::find("lost-pubrel")));
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
+        let mut together = Summary::default();
+        for part in 0..3 {
+            let tasks: Vec<Task> = tasks.iter().copied().skip(part).step_by(3).collect();
+            let path = folder.path().join(format!("{part}.json"));
+            let text =
+                serde_json::to_string(&campaign::run(&tasks, 1, |_| {})).expect("the file is writable");
+            std::fs::write(&path, text).expect("there is room for a file");
+            together.join(Summary::load(&path).expect("the file exists"));
+        }
+        let text = |summary: &Summary| serde_json::to_string(summary).expect("the file is writable");
+        assert_eq!(text(&together), text(&campaign::run(&tasks, 1, |_| {})));
+        assert_eq!(together.seeds, 12);
+    }
+}

@@ -1,0 +1,303 @@
+//! The engine `process`: real `quorate serve` processes on this machine, with real sockets, disks
+//! and signals, in real time.
+//!
+//! ```text
+//!   clients ──TCP──► node 1 ──TCP──► relay ──TCP──► node 2 ◄──TCP── clients
+//!                      │ log           ▲ delays         │ log
+//!                      └────► history ◄┴── conductor ◄──┘
+//! ```
+//! Runs are not deterministic.
+
+pub(super) mod faketime;
+mod log_parser;
+mod nodes;
+mod operator;
+mod reconnect_loop;
+mod relay;
+mod setup;
+pub(super) mod volume;
+
+use super::clients::connect_client;
+use super::loopback::{self, free_net};
+use super::run_context::{RunContext, SharedRunContext};
+use super::tls::{Certificates, EncryptedNet, is_encrypted};
+use crate::generate::families;
+use crate::run::campaign::Task;
+use broker_core::ids::NodeId;
+use broker_core::internal::base::rng::Rng;
+use broker_core::time::Instant;
+use faketime::WallClock;
+use nodes::{ProcessNode, ProcessNodes};
+use operator::Operator;
+use quorate_node::node::run::ShutdownSignal as _;
+use quorate_node::os::signals::StopSignals;
+use quorate_node::transport::{Net, TokioNet};
+use relay::Relays;
+use sim::Outcome;
+use sim::conductor::Cue;
+use sim::scenario::{FaultKind, Scenario};
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::task::Poll;
+use std::time::Duration;
+use std::{fs, io};
+use tokio::runtime::{Builder, LocalOptions};
+use tokio::task::spawn_local;
+use tokio::time::{MissedTickBehavior, interval};
+use volume::Volume;
+
+/// How often the engine advances the scenario.
+const TICK: Duration = Duration::from_millis(2);
+/// How long a cluster may take to serve clients before the run begins.
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+/// The scenarios that need real sockets and disks most.
+const FREQUENT: [&str; 3] = ["packet-loss", "restarts-in-a-row", "backlog-fills-members"];
+
+/// Options of the `process` engine.
+#[derive(Clone, Debug)]
+pub struct ProcessOptions {
+    /// The `quorate` under test.
+    pub quorate: PathBuf,
+    /// The events that abort a run.
+    pub watch: AbortOn,
+}
+
+/// The events that abort a run. An aborted run still cleans up its processes and files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AbortOn {
+    /// The run is never aborted.
+    Nothing,
+    /// SIGINT and SIGTERM. This process handles both from then on.
+    Signals,
+    /// Both signals, and the end of standard input, which must be a pipe.
+    SignalsAndInput,
+}
+
+impl ProcessOptions {
+    /// Uses the `quorate` at `path`, or else the one beside this program.
+    ///
+    /// # Errors
+    /// If there is none.
+    pub fn find(path: Option<&Path>, watch: AbortOn) -> Result<Self, String> {
+        let beside = || std::env::current_exe().ok().and_then(|own| Some(own.parent()?.join("quorate")));
+        let quorate = path.map(Path::to_owned).or_else(beside).unwrap_or_default();
+        if quorate.is_file() {
+            return Ok(ProcessOptions { quorate, watch });
+        }
+        let release = if quorate.ends_with("debug/quorate") { "" } else { "--release " };
+        Err(format!(
+            "the broker executable {} is missing; build it with `cargo build {release}-p real-runtime --bin \
+             quorate`, or name another one with --quorate",
+            quorate.display()
+        ))
+    }
+}
+
+/// Describes the faults that this host cannot inject, and why.
+pub fn left_out() -> Vec<&'static str> {
+    let disks = (!volume::can_mount())
+        .then_some("disk-full and small-disk faults are skipped: mounting a tmpfs requires root");
+    let clocks =
+        (!faketime::is_available()).then_some("wall-clock faults are skipped: `faketime` is not installed");
+    disks.into_iter().chain(clocks).collect()
+}
+
+/// The runs of a campaign. This engine completes only a few hundred seeds an hour, so every fourth seed goes
+/// to packet loss, consecutive restarts or small disks.
+pub fn tasks(from: u64, seeds: u64) -> Vec<Task> {
+    let family = |seed: u64| match seed % 4 {
+        0 => {
+            families::find(FREQUENT[(seed / 4 % FREQUENT.len() as u64) as usize]).expect("a cluster scenario")
+        }
+        _ => families::cluster::turn(seed).for_other_engines(),
+    };
+    let seeds = from..from.saturating_add(seeds);
+    seeds.map(|seed| Task { story: family(seed), seed, regression: false }).collect()
+}
+
+/// Adapts a scenario to this engine. Returns `None` if the engine does not support it.
+pub(super) fn adapted(mut scenario: Scenario) -> Option<Scenario> {
+    setup::fit(&mut scenario);
+    setup::is_possible(&scenario).then_some(scenario)
+}
+
+/// Runs an adapted scenario. If `events` is set, the outcome includes the trace events.
+pub fn perform(scenario: &Scenario, events: bool, options: &ProcessOptions) -> Outcome {
+    let runtime = Builder::new_current_thread().enable_all().build_local(LocalOptions::default());
+    let runtime = runtime.expect("the tokio runtime starts");
+    // The clock of the run starts when the cluster serves.
+    let begun: Rc<Cell<Option<std::time::Instant>>> = Rc::default();
+    let clock = begun.clone();
+    let now = move || {
+        let passed = clock.get().map_or(Duration::ZERO, |begun| begun.elapsed());
+        Instant::ZERO + passed
+    };
+    let run_context = RunContext::new(scenario.clone(), events, now);
+    let crash = runtime.block_on(async {
+        let folder = tempfile::Builder::new().prefix("quorate-chaos-").tempdir()?;
+        let participants = set_up(&run_context, scenario, options, folder.path()).await?;
+        let ended = drive(&run_context, scenario, &participants, &begun, options.watch).await;
+        participants.processes.end().await;
+        Ok::<_, io::Error>(ended?.or_else(|| participants.processes.finding()))
+    });
+    drop(runtime);
+    RunContext::finish(run_context, crash.unwrap_or_else(|error| Some(format!("the engine failed: {error}"))))
+}
+
+/// All participants except the clients.
+struct Participants {
+    processes: ProcessNodes,
+    relays: Relays,
+    operator: Rc<Operator>,
+    /// The loopback network that holds all addresses of the run.
+    net: Ipv4Addr,
+    /// How clients connect, if everything is encrypted.
+    encrypted: Option<EncryptedNet<TokioNet>>,
+}
+
+/// Prepares the nodes and the relays between them.
+async fn set_up(
+    run_context: &SharedRunContext,
+    scenario: &Scenario,
+    options: &ProcessOptions,
+    folder: &Path,
+) -> io::Result<Participants> {
+    let nodes: Vec<NodeId> = scenario.topology.nodes.iter().map(|spec| spec.node).collect();
+    loopback::check_available()?;
+    let net = free_net(u8::try_from(nodes.len()).expect("fewer than 256 nodes"));
+    let relays = Relays::between(&nodes, &Rng::from_seed(scenario.seed).fork("packet loss"));
+    let certs = folder.join("certs");
+    let certificates = is_encrypted(scenario.seed)
+        .then(|| Certificates::make(&certs, setup::all_hosts(net, &nodes)))
+        .transpose()?;
+    let (mut process_nodes, mut founders) = (Vec::new(), Vec::new());
+    for spec in &scenario.topology.nodes {
+        let node = spec.node;
+        let mut volume = Volume::new(folder.join(node.to_string()))?;
+        let may_fail = scenario.faults.iter().any(|fault| fault.kind == FaultKind::DiskFull { node });
+        let capacity = scenario.faults.iter().find_map(|fault| match fault.kind {
+            FaultKind::SmallDisk { node: small, bytes } if small == node => Some(bytes),
+            _ => None,
+        });
+        if let Some(bytes) = capacity.or(may_fail.then_some(volume::DEFAULT_CAPACITY_BYTES))
+            && let Err(error) = volume.mount(bytes)
+        {
+            eprintln!("skipping the full-disk fault of node {node}, because mounting failed: {error}");
+        }
+        let mut config = setup::configuration(scenario, spec, net, volume.data());
+        certificates.iter().try_for_each(|certificates| certificates.encrypt(&mut config))?;
+        let path = folder.join(format!("{node}.toml"));
+        fs::write(&path, toml::to_string(&config).map_err(io::Error::other)?)?;
+        if !spec.joins {
+            founders.push(path.clone());
+        }
+        let is_wall_jump =
+            |kind: &FaultKind| matches!(kind, FaultKind::WallJump { node: target, .. } if *target == node);
+        let wall = scenario.faults.iter().any(|fault| is_wall_jump(&fault.kind));
+        let wall = wall.then(|| WallClock::new(folder.join(format!("{node}.wall")))).transpose()?;
+        process_nodes.push(ProcessNode::new(spec, path, volume, may_fail, config.cluster.is_none(), wall));
+        for to in nodes.iter().copied().filter(|to| *to != node) {
+            let listener = TokioNet.bind(setup::relay_address(net, node, to)).await?;
+            relays.open(node, to, listener, setup::members_address(net, to));
+        }
+    }
+    let operator = Rc::new(Operator::new(options.quorate.clone(), founders));
+    let processes = ProcessNodes::new(run_context.clone(), options.quorate.clone(), process_nodes, scenario);
+    // Clients never listen, so the peer port is irrelevant.
+    let encrypted = certificates.map(|certificates| certificates.net(TokioNet, 0)).transpose()?;
+    Ok(Participants { processes, relays, operator, net, encrypted })
+}
+
+/// Runs the scenario to its end. Returns the reason if the run was aborted.
+async fn drive(
+    run_context: &SharedRunContext,
+    scenario: &Scenario,
+    Participants { processes, relays, operator, net, encrypted }: &Participants,
+    begun: &Cell<Option<std::time::Instant>>,
+    watch: AbortOn,
+) -> io::Result<Option<String>> {
+    let mut signals = match watch {
+        AbortOn::Nothing => None,
+        AbortOn::Signals => Some(StopSignals::install()?),
+        AbortOn::SignalsAndInput => Some(StopSignals::install()?.with_stdin_eof()?),
+    };
+    let operator_task = operator.clone();
+    spawn_local(async move { operator_task.run().await });
+    let mut ticker = interval(TICK);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let started = std::time::Instant::now();
+    loop {
+        let stopped = poll_fn(|context| {
+            match signals.as_mut().map_or(Poll::Pending, |signals| signals.poll_next(context)) {
+                Poll::Ready(name) => Poll::Ready(Some(name)),
+                Poll::Pending => ticker.poll_tick(context).map(|_| None),
+            }
+        });
+        if let Some(name) = stopped.await {
+            return Ok(Some(format!("the run was interrupted by {name}")));
+        }
+        if begun.get().is_some() {
+            if run_context.advance() {
+                return Ok(None);
+            }
+        } else if processes.is_ready() {
+            begun.set(Some(std::time::Instant::now()));
+            match encrypted {
+                None => start_clients(run_context, scenario, *net, &TokioNet),
+                Some(encrypted) => start_clients(run_context, scenario, *net, encrypted),
+            }
+        } else if started.elapsed() > START_TIMEOUT {
+            return Ok(Some(format!("the cluster did not serve within {} s", START_TIMEOUT.as_secs())));
+        }
+        while let Some(cue) = run_context.next_cue() {
+            match cue {
+                Cue::ResetPeers(a, b) => relays.reset(a, b),
+                Cue::Begin(FaultKind::Join { node }) => {
+                    operator.request(format!("join {node} {}", setup::members_address(*net, node)));
+                }
+                Cue::Begin(FaultKind::Leave { node }) => operator.request(format!("leave {node}")),
+                Cue::Begin(FaultKind::Drain { node }) => operator.request(format!("drain {node}")),
+                Cue::End(FaultKind::Drain { node }) => operator.request(format!("serve {node}")),
+                Cue::Begin(FaultKind::SetReplicas { replicas }) => {
+                    operator.request(format!("replicas {replicas}"));
+                }
+                Cue::Begin(FaultKind::PermanentFailure { node }) => processes.fail_permanently(node)?,
+                Cue::Begin(FaultKind::Replace { old, new, lost }) => {
+                    if lost {
+                        processes.fail_permanently(old)?;
+                    }
+                    operator.request(format!("replace {old} {new} {}", setup::members_address(*net, new)));
+                }
+                cue => processes.apply_cue(&cue)?,
+            }
+        }
+        relays.set(|from, to| (run_context.peer_weather(from, to), run_context.packet_loss(from, to)));
+        processes.tick()?;
+        if let Some(finding) = processes.finding() {
+            return Ok(Some(finding));
+        }
+    }
+}
+
+/// Starts the clients.
+fn start_clients<N>(run_context: &SharedRunContext, scenario: &Scenario, net: Ipv4Addr, over: &N)
+where
+    N: Net + Clone + 'static,
+{
+    let address_of: Rc<dyn Fn(NodeId) -> SocketAddr> = Rc::new(move |node| setup::clients_address(net, node));
+    for client in (0..).map(sim::history::ClientNo).take(scenario.clients.len()) {
+        spawn_local(connect_client(
+            run_context.clone(),
+            over.clone(),
+            client,
+            address_of.clone(),
+            Duration::ZERO,
+        ));
+    }
+}
+
+#[doc(hidden)]
+pub use crate::compat::names::process::*;

@@ -1,0 +1,46 @@
+//! The seeds that first found a defect. Campaigns run them before the requested seeds.
+//!
+//! A seed yields another run when its scenario family or the broker's timing changes. The lasting test
+//! of each defect is therefore a scenario file in the repository's `chaos-scenarios/regressions`.
+
+use serde::Deserialize;
+
+/// A seed that found a defect.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Regression {
+    /// The name of the scenario family.
+    pub story: String,
+    /// The seed.
+    pub seed: u64,
+    /// The defect.
+    pub why: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    #[serde(default)]
+    regression: Vec<Regression>,
+}
+
+/// The seeds in `regressions.toml`.
+///
+/// # Panics
+/// If the file, which is compiled into the program, is invalid.
+pub fn all() -> Vec<Regression> {
+    let file: File =
+        toml::from_str(include_str!("../../regressions.toml")).expect("regressions.toml is well formed");
+    file.regression
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_regression_names_a_known_family() {
+        for regression in super::all() {
+            assert!(crate::generate::families::find(&regression.story).is_some(), "{}", regression.story);
+            assert!(!regression.why.is_empty());
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Compares the architectures by running the same clients, workload and faults on each.
+//!
+//! All times are simulated, so a comparison gives the same results on every machine.
+
+mod charts;
+mod measure;
+mod scenario;
+
+pub use crate::study::experiment::{Chart, FaultClass, Percentiles};
+#[doc(hidden)]
+pub use crate::study::experiment::{Estimated, Table, Variant, json_lines};
+pub use charts::charts;
+#[doc(hidden)]
+pub use charts::tables;
+pub(crate) use charts::tabulated_settings;
+pub use measure::{Figures, Measured};
+
+use crate::study::experiment::{calibrated_costs, run_seeds};
+use chaos_checkers::architectures::{self, Architecture};
+use serde::{Deserialize, Serialize};
+use sim::measure::Operations;
+use std::collections::BTreeSet;
+
+/// One cell of the comparison: an architecture in one situation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Setting {
+    /// The architecture, as its index in [`architectures::ALL`]. A file has its name instead.
+    #[serde(with = "by_name")]
+    pub architecture: usize,
+    /// How many nodes there are. The centralized architecture uses only one of them.
+    pub nodes: u32,
+    /// The percentage of subscribers that are at the same node as their publisher.
+    pub near_percent: u32,
+    /// How long a message takes from one site to another, in milliseconds.
+    pub delay_ms: u64,
+    /// The quality of service of all publishes and subscriptions.
+    pub qos: u8,
+    /// Which node a client connects to.
+    pub choice: Choice,
+    /// The fault that is injected in the middle of the run.
+    pub trouble: FaultClass,
+}
+
+/// Which node a client connects to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Choice {
+    /// The node of the client's own site.
+    Nearest,
+    /// Round robin, like a load balancer that is unaware of sites.
+    InTurn,
+    /// The first node for every client. This happens when all clients are given one address.
+    First,
+}
+
+impl Choice {
+    /// All choices.
+    pub const ALL: [Choice; 3] = [Choice::Nearest, Choice::InTurn, Choice::First];
+
+    /// A short description.
+    pub fn words(self) -> &'static str {
+        match self {
+            Choice::Nearest => "the nearest node",
+            Choice::InTurn => "each node in turn",
+            Choice::First => "all the same node",
+        }
+    }
+}
+
+/// The base setting, which all others vary.
+const BASELINE: Setting = Setting {
+    architecture: 0,
+    nodes: 3,
+    near_percent: 0,
+    delay_ms: 0,
+    qos: 1,
+    choice: Choice::Nearest,
+    trouble: FaultClass::None,
+};
+
+/// The extent of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// Only the settings that answer the main questions. This takes minutes.
+    Quick,
+    /// Every combination of node count, locality, delay and QoS.
+    Full,
+}
+
+/// A setting and its results.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Row {
+    /// The setting.
+    pub setting: Setting,
+    /// The figures of all seeds together.
+    pub figures: Figures,
+}
+
+/// The settings to be compared.
+pub fn settings(extent: Extent) -> Vec<Setting> {
+    let mut settings = settings_with_bridges(extent);
+    settings.retain(|setting| Variant(setting.architecture) != Variant::BRIDGED);
+    settings
+}
+
+/// Like [`settings`], with the variant `bridged`, whose index follows those of [`architectures::ALL`].
+#[doc(hidden)]
+pub fn settings_with_bridges(extent: Extent) -> Vec<Setting> {
+    let mut settings = BTreeSet::from_iter(tabulated_settings());
+    match extent {
+        Extent::Quick => settings.retain(|setting| (3..=9).contains(&setting.nodes)),
+        Extent::Full => {
+            for architecture in 0..architectures::ALL.len() {
+                for nodes in [1, 3, 5, 9, 27] {
+                    for (near_percent, delay_ms) in
+                        [0, 50, 100].into_iter().flat_map(|near| [0, 25, 50].map(|delay| (near, delay)))
+                    {
+                        let setting = Setting { architecture, nodes, near_percent, delay_ms, ..BASELINE };
+                        settings.extend([0, 1, 2].map(|qos| Setting { qos, ..setting }));
+                    }
+                }
+            }
+        }
+    }
+    settings.into_iter().collect()
+}
+
+/// Runs each setting with `seeds` seeds on `jobs` threads. Calls `done` after each run.
+///
+/// # Panics
+/// If a simulated node panics.
+pub fn compare(settings: &[Setting], seeds: u64, jobs: usize, mut done: impl FnMut()) -> Vec<Row> {
+    let rows = estimate(settings, None, seeds, jobs, &mut done).unwrap_or_else(|error| panic!("{error}"));
+    rows.into_iter().map(|estimated| estimated.row).collect()
+}
+
+/// Like [`compare`], with confidence intervals. `costs_us` replaces the calibrated CPU costs.
+#[doc(hidden)]
+pub fn estimate(
+    settings: &[Setting],
+    costs_us: Option<Operations>,
+    seeds: u64,
+    jobs: usize,
+    done: &mut dyn FnMut(),
+) -> Result<Vec<Estimated<Row>>, String> {
+    let costs_us = costs_us.unwrap_or_else(calibrated_costs);
+    let settings = Vec::from_iter(BTreeSet::from_iter(settings.iter().copied().filter(|_| seeds > 0)));
+    let runs =
+        run_seeds(&settings, 0..seeds, jobs, |setting, seed| Measured::run(*setting, costs_us, seed), done)?;
+    let row = |(setting, runs): (Setting, Vec<Measured>)| {
+        let samples: Vec<_> = runs.iter().map(Measured::sample).collect();
+        Estimated::new(Row { setting, figures: Figures::of(&runs) }, &samples)
+    };
+    Ok(settings.into_iter().zip(runs).map(row).collect())
+}
+
+/// Formats charts as tables for a terminal.
+pub fn table(charts: &[Chart]) -> String {
+    Table::text(&Table::from_charts(charts))
+}
+
+/// Formats charts as Markdown.
+pub fn markdown(charts: &[Chart]) -> String {
+    Table::markdown(&Table::from_charts(charts))
+}
+
+/// Formats charts as a self-contained HTML page. `command` is the command that generated the page.
+pub fn page(charts: &[Chart], command: &str) -> String {
+    Table::html(&Table::from_charts(charts), &[], command)
+}
+
+impl Setting {
+    /// The architecture.
+    ///
+    /// # Panics
+    /// If there is no architecture at that index.
+    pub fn of(&self) -> &'static Architecture {
+        Variant(self.architecture).architecture()
+    }
+}
+
+/// Stores an architecture by its name, because the indexes change when an architecture is added.
+mod by_name {
+    use crate::study::experiment::Variant;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(index: &usize, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(Variant(*index).name())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<usize, D::Error> {
+        let name = String::deserialize(from)?;
+        Variant::named(&name).map(|variant| variant.0).map_err(D::Error::custom)
+    }
+}
+
+#[doc(hidden)]
+pub use crate::compat::names::compare::*;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn figures(name: &str, trouble: FaultClass) -> Figures {
+        let architecture =
+            architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
+        let setting = Setting { architecture, trouble, ..BASELINE };
+        compare(&[setting], 2, 2, || {}).remove(0).figures
+    }
+
+    #[test]
+    fn nothing_is_lost_without_faults() {
+        for architecture in &architectures::ALL {
+            let figures = figures(architecture.name, FaultClass::None);
+            assert!(figures.published > 300, "{} {figures:?}", architecture.name);
+            assert_eq!((figures.lost, figures.doubled, figures.late), (0, 0, 0), "{}", architecture.name);
+        }
+    }
+
+    #[test]
+    fn a_flood_costs_a_message_and_its_answer_for_each_other_node() {
+        let figures = figures("flooding", FaultClass::None);
+        assert!((3.9..4.6).contains(&figures.frames_each), "{figures:?}");
+        assert!(figures.frames_each > 0.0 && figures.latency_ms.p50 > 0.0);
+    }
+
+    #[test]
+    fn messages_are_missed_after_suback_only_with_asynchronous_route_propagation() {
+        let missed_ms = |name: &str| {
+            let architecture =
+                architectures::ALL.iter().position(|one| one.name == name).expect("the architecture exists");
+            compare(&[Setting { architecture, delay_ms: 25, ..BASELINE }], 1, 1, || {})
+                .remove(0)
+                .figures
+                .missed_ms
+        };
+        assert!(missed_ms("routes").is_some_and(|missed| (20.0..200.0).contains(&missed)));
+        assert_eq!((missed_ms("flooding"), missed_ms("ownership")), (Some(0.0), Some(0.0)));
+    }
+
+    #[test]
+    fn architectures_are_serialized_by_name() {
+        let text =
+            serde_json::to_string(&Setting { architecture: 1, ..BASELINE }).expect("the file is writable");
+        assert!(text.contains(architectures::ALL[1].name), "{text}");
+        let read: Setting = serde_json::from_str(&text).expect("the architecture exists");
+        assert_eq!(read.architecture, 1);
+        let unknown = text.replace(architectures::ALL[1].name, "star");
+        let error = serde_json::from_str::<Setting>(&unknown).expect_err("there is none").to_string();
+        assert!(error.contains("there is no architecture 'star'"), "{error}");
+    }
+
+    #[test]
+    fn a_partition_loses_what_is_forwarded_from_memory_only() {
+        assert!(figures("flooding-memory", FaultClass::Partition).lost > 0);
+        assert_eq!(figures("flooding", FaultClass::Partition).lost, 0);
+    }
+}

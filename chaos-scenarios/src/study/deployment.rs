@@ -1,0 +1,201 @@
+//! `chaos compare --deployment`: simulates a user's deployment, described in a file, on each architecture.
+
+mod charts;
+mod comparison;
+mod file;
+mod memory;
+mod plot;
+mod scenario;
+mod topics;
+mod verdict;
+
+pub use charts::charts;
+#[doc(hidden)]
+pub use comparison::{Comparison, Request};
+pub use file::{Clients, Deployment, Session};
+pub use plot::plot;
+
+use crate::study::experiment::{
+    Estimated, Experiment, Layout, Metric, Percentiles, READY_MS, Sample, Tally, Variant, calibrated_costs,
+    percent, round, run_seeds,
+};
+use chaos_checkers::architectures::{self, Architecture};
+use serde::{Deserialize, Serialize};
+use sim::measure::Operations;
+
+/// The results of a deployment on one architecture.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Row {
+    /// The name of the deployment.
+    pub deployment: String,
+    /// How many clients it has.
+    pub clients: u64,
+    /// The name of the architecture.
+    pub architecture: String,
+    /// The seed that reproduces this row.
+    pub seed: u64,
+    /// The figures.
+    pub figures: Figures,
+}
+
+/// The figures of a run.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Figures {
+    /// Messages that were acknowledged. With QoS 0, messages that were sent.
+    pub published: u64,
+    /// Deliveries to subscribers, without duplicates.
+    pub delivered: u64,
+    /// Deliveries of any QoS that were owed and never happened.
+    pub lost: u64,
+    /// Duplicate deliveries, to a client or to a shared subscription.
+    pub doubled: u64,
+    /// Messages that arrived after a later message of the same publisher.
+    pub late: u64,
+    /// The time from production to arrival, in milliseconds.
+    pub latency_ms: Percentiles,
+    /// The time that disconnected clients took to reconnect, in milliseconds.
+    pub away_ms: Percentiles,
+    /// The peak rate of client packets at one node, per second.
+    pub packets_per_s: u64,
+    /// Peer frames per message, including idle traffic.
+    pub frames_each: f64,
+    /// Peer traffic, in bytes per second.
+    pub frame_bytes_per_s: u64,
+}
+
+/// Simulates each deployment on each architecture, on `jobs` threads. Calls `done` after each run.
+///
+/// # Errors
+/// If a deployment does not fit in memory, or a run does not terminate.
+pub fn compare(
+    deployments: &[Deployment],
+    architectures: &[&'static Architecture],
+    seed: u64,
+    jobs: usize,
+    mut done: impl FnMut(),
+) -> Result<Vec<Row>, String> {
+    let mut cases = Vec::new();
+    for deployment in deployments {
+        for architecture in architectures {
+            let mut case = Case::new(deployment, Variant(0), calibrated_costs());
+            // The caller may have defined an architecture of its own.
+            (case.name, case.layout.architecture) = (architecture.name, architecture.kind);
+            cases.push(case);
+        }
+    }
+    Ok(simulate(&cases, seed, 1, jobs, &mut done)?.into_iter().map(|estimated| estimated.row).collect())
+}
+
+/// A deployment on one variant.
+pub(crate) struct Case<'a> {
+    deployment: &'a Deployment,
+    name: &'static str,
+    layout: Layout,
+}
+
+impl<'a> Case<'a> {
+    pub(crate) fn new(deployment: &'a Deployment, variant: Variant, costs_us: Operations) -> Self {
+        Case {
+            deployment,
+            name: variant.name(),
+            layout: Layout::new(variant, deployment.nodes, deployment.apart_ms, costs_us),
+        }
+    }
+}
+
+/// Runs each case with `seeds` seeds, on as many of `jobs` threads as fit in memory.
+pub(crate) fn simulate(
+    cases: &[Case<'_>],
+    first_seed: u64,
+    seeds: u64,
+    mut jobs: usize,
+    done: &mut dyn FnMut(),
+) -> Result<Vec<Estimated<Row>>, String> {
+    let limit = memory::limit_bytes();
+    for case in cases {
+        jobs = jobs.min((limit / memory::run_bytes(case.deployment, &case.layout, limit)?) as usize);
+    }
+    let run = |case: &Case<'_>, offset| {
+        let experiment = scenario::build(case.deployment, &case.layout, first_seed.wrapping_add(offset));
+        measure(&experiment).map_err(|error| format!("{} on {error}", case.deployment.name))
+    };
+    let row = |(case, runs): (&Case<'_>, Vec<(Figures, Sample)>)| {
+        let (mut figures, samples): (Vec<_>, Vec<_>) = runs.into_iter().unzip();
+        let (deployment, architecture) = (case.deployment.name.clone(), case.name.to_owned());
+        let row = Row {
+            deployment,
+            clients: case.deployment.size(),
+            architecture,
+            seed: first_seed,
+            figures: figures.swap_remove(0),
+        };
+        Estimated::new(row, &samples)
+    };
+    Ok(cases.iter().zip(run_seeds(cases, 0..seeds.max(1), jobs, run, done)?).map(row).collect())
+}
+
+fn measure(experiment: &Experiment) -> Result<(Figures, Sample), String> {
+    let observation = experiment.run()?;
+    let tally = Tally::of(experiment, &observation);
+    let figures = Figures {
+        published: tally.accepted,
+        delivered: tally.delivered,
+        lost: tally.lost(),
+        doubled: tally.duplicated,
+        late: tally.reordered,
+        latency_ms: Percentiles::of(tally.latencies_us.iter().copied(), 1_000.0),
+        away_ms: Percentiles::of(observation.reconnect_ms.iter().copied(), 1.0),
+        packets_per_s: observation.packets.values().copied().max().unwrap_or(0),
+        frames_each: round(observation.stats.frames as f64 / tally.accepted.max(1) as f64),
+        frame_bytes_per_s: observation.stats.frame_bytes * 1_000 / (experiment.end_ms - READY_MS).max(1),
+    };
+    let sample = tally.sample().into_iter().chain(figures.load_metrics()).collect();
+    Ok((figures, sample))
+}
+
+impl Row {
+    /// The heading of the row's column.
+    fn case(&self) -> String {
+        format!("{}, {} clients", self.deployment, self.clients)
+    }
+}
+
+impl Figures {
+    /// The metrics that follow from these figures alone, for rows without estimates.
+    fn sample(&self) -> Sample {
+        let share = |part, whole| round(percent(part, whole).unwrap_or(0.0));
+        let values = [
+            (Metric::LostPercent, share(self.lost, self.delivered + self.lost)),
+            (Metric::DuplicatedOrReorderedPercent, share(self.doubled + self.late, self.delivered)),
+            (Metric::P50Ms, self.latency_ms.p50),
+            (Metric::P99Ms, self.latency_ms.p99),
+        ];
+        values.into_iter().chain(self.load_metrics()).collect()
+    }
+
+    fn load_metrics(&self) -> [(Metric, f64); 4] {
+        [
+            (Metric::ReconnectMs, self.away_ms.p99),
+            (Metric::PeakPacketsPerS, self.packets_per_s as f64),
+            (Metric::FramesPerMessage, self.frames_each),
+            (Metric::FrameKbPerS, round(self.frame_bytes_per_s as f64 / 1_000.0)),
+        ]
+    }
+}
+
+/// The architectures with these names, or all if there are no names.
+///
+/// # Errors
+/// If a name is unknown.
+pub fn architectures<'n>(
+    names: impl ExactSizeIterator<Item = &'n str>,
+) -> Result<Vec<&'static Architecture>, String> {
+    if names.len() == 0 {
+        return Ok(architectures::ALL.iter().collect());
+    }
+    let find = |name| architectures::find(name).ok_or_else(|| format!("there is no architecture '{name}'"));
+    names.map(find).collect()
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,256 @@
+//! The deployment file format.
+
+use super::topics::Topic;
+use crate::input_file;
+use crate::study::experiment::FaultClass;
+use broker_core::{TopicFilter, TopicName};
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// The maximum number of clients.
+const CLIENTS_MAX: u64 = 200_000;
+/// The maximum number of nodes.
+pub(super) const NODES_MAX: u32 = 100;
+/// The longest run, in seconds.
+const SECONDS_MAX: u64 = 3_600;
+/// The maximum number of messages in a run. Received messages stay in memory until the run ends.
+const MESSAGES_MAX: f64 = 2_000_000.0;
+
+/// A deployment: its nodes and its groups of clients.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Deployment {
+    /// The name. Defaults to the file's name.
+    #[serde(default)]
+    pub name: String,
+    /// A one-sentence description.
+    pub about: String,
+    /// How many nodes there are. The centralized architecture uses only one of them.
+    pub nodes: u32,
+    /// How long a message takes from the site of one node to that of another, in milliseconds.
+    #[serde(default)]
+    pub apart_ms: u64,
+    /// How long clients work, in simulated seconds.
+    pub seconds: u64,
+    /// The fault that is injected in the middle of the run, for a fifth of its duration.
+    #[serde(default)]
+    pub trouble: Option<FaultClass>,
+    /// The client groups.
+    pub clients: Vec<Clients>,
+}
+
+/// A group of clients with the same behaviour.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Clients {
+    /// The group's name, in one word.
+    pub name: String,
+    /// How many there are.
+    pub count: u64,
+    /// The topic that each client publishes to.
+    #[serde(default)]
+    pub publish: Option<String>,
+    /// The pause between two messages of a client, on average, in seconds.
+    #[serde(default)]
+    pub every_s: f64,
+    /// The payload size, in bytes.
+    #[serde(default = "default_bytes")]
+    pub bytes: u32,
+    /// Whether messages are retained.
+    #[serde(default)]
+    pub retain: bool,
+    /// The filters that each client subscribes to.
+    #[serde(default)]
+    pub subscribe: Vec<String>,
+    /// The quality of service of all publishes and subscriptions.
+    #[serde(default = "default_qos")]
+    pub qos: u8,
+    /// Whether their sessions outlive a connection.
+    #[serde(default)]
+    pub session: Session,
+    /// The keep alive, in seconds.
+    #[serde(default = "default_keep_alive_s")]
+    pub keep_alive_s: u16,
+    /// The percentage of connected clients over time, interpolated linearly between these points. If empty,
+    /// all clients are connected.
+    #[serde(default)]
+    pub connected: Vec<(f64, f64)>,
+}
+
+/// Whether a session outlives a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Session {
+    /// Persistent for subscribers, clean for other clients.
+    #[default]
+    Usual,
+    /// Persistent: messages are queued while the client is offline.
+    Kept,
+    /// The session ends with the connection.
+    Clean,
+}
+
+fn default_bytes() -> u32 {
+    64
+}
+
+fn default_qos() -> u8 {
+    1
+}
+
+fn default_keep_alive_s() -> u16 {
+    30
+}
+
+impl Clients {
+    /// Whether messages wait for a client that is away.
+    pub fn keeps_session(&self) -> bool {
+        match self.session {
+            Session::Usual => !self.subscribe.is_empty(),
+            Session::Kept => true,
+            Session::Clean => false,
+        }
+    }
+}
+
+impl Deployment {
+    /// Reads a deployment file.
+    ///
+    /// # Errors
+    /// If the file is unreadable or invalid.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let shown = path.display();
+        let text = input_file::read(path).map_err(|error| format!("cannot read {shown}: {error}"))?;
+        let mut deployment = Deployment::parse(&text).map_err(|error| format!("{shown}: {error}"))?;
+        if deployment.name.is_empty() {
+            deployment.name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        }
+        Ok(deployment)
+    }
+
+    /// Parses the text of a deployment file.
+    ///
+    /// # Errors
+    /// If the text is invalid.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        // Skip a byte order mark.
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let deployment: Deployment = toml::from_str(text).map_err(|error| error.to_string())?;
+        deployment.check()?;
+        Ok(deployment)
+    }
+
+    /// How many clients there are.
+    pub fn size(&self) -> u64 {
+        self.clients.iter().map(|kind| kind.count).sum()
+    }
+
+    /// Scales the deployment to `clients` clients, with at least one in each group.
+    ///
+    /// # Errors
+    /// If the result exceeds the limits.
+    pub fn with_clients(&self, clients: u64) -> Result<Self, String> {
+        let (mut scaled, size) = (self.clone(), u128::from(self.size()));
+        for kind in &mut scaled.clients {
+            let count = (u128::from(kind.count) * u128::from(clients) + size / 2) / size;
+            kind.count = u64::try_from(count).unwrap_or(u64::MAX).max(1);
+        }
+        scaled.check()?;
+        Ok(scaled)
+    }
+
+    /// Each client's group, its number in the group from 0, and its site from 1.
+    pub(super) fn each_client(&self) -> impl Iterator<Item = (&Clients, u64, u32)> {
+        let clients = self.clients.iter().flat_map(|kind| (0..kind.count).map(move |number| (kind, number)));
+        clients.zip((1..=self.nodes).cycle()).map(|((kind, number), site)| (kind, number, site))
+    }
+
+    /// Whether the sites are distant, or can be cut off.
+    pub(super) fn has_separate_sites(&self) -> bool {
+        self.apart_ms > 0 || self.trouble == Some(FaultClass::SiteCut)
+    }
+
+    /// Whether a cluster at each site is an option that can be simulated.
+    pub(super) fn can_be_bridged(&self) -> bool {
+        (2..=NODES_MAX / 3).contains(&self.nodes)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let within = |name: &str, value: u64, most: u64| {
+            (1..=most)
+                .contains(&value)
+                .then_some(())
+                .ok_or(format!("{name} = {value} is not between 1 and {most}"))
+        };
+        within("nodes", self.nodes.into(), NODES_MAX.into())?;
+        within("seconds", self.seconds, SECONDS_MAX)?;
+        if self.apart_ms > 10_000 {
+            return Err(format!("apart_ms = {} is more than 10000", self.apart_ms));
+        }
+        if self.clients.is_empty() {
+            return Err("there is no [[clients]] table".to_owned());
+        }
+        let size = self.clients.iter().fold(0_u64, |sum, kind| sum.saturating_add(kind.count));
+        within("the total client count", size, CLIENTS_MAX)?;
+        let mut names = BTreeSet::new();
+        for kind in &self.clients {
+            let name = &kind.name;
+            if !names.insert(name) {
+                return Err(format!("two [[clients]] have the name '{name}'"));
+            }
+            kind.check(self.seconds).map_err(|why| format!("in the [[clients]] '{name}', {why}"))?;
+        }
+        let publishers = self.clients.iter().filter(|kind| kind.publish.is_some());
+        let messages: f64 = publishers.map(|kind| (kind.count * self.seconds) as f64 / kind.every_s).sum();
+        if messages > MESSAGES_MAX {
+            return Err(format!(
+                "its clients would publish {messages:.0} messages, and at most {MESSAGES_MAX:.0} can be simulated; lower \
+                 seconds or count, or raise every_s"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Clients {
+    fn check(&self, seconds: u64) -> Result<(), String> {
+        if self.count == 0 {
+            return Err("count is 0".to_owned());
+        }
+        if self.qos > 2 {
+            return Err(format!("qos = {} is invalid; use 0, 1 or 2", self.qos));
+        }
+        if self.bytes > 1 << 20 {
+            return Err(format!("bytes = {} is more than 1048576", self.bytes));
+        }
+        if let Some(topic) = &self.publish {
+            if TopicName::parse(Topic::parse(topic)?.of(self.count, NODES_MAX).into()).is_err() {
+                return Err(format!(
+                    "publish = '{topic}' is not a valid topic: it must not be empty or contain + or #"
+                ));
+            }
+            if self.every_s == 0.0 {
+                return Err("every_s is missing: the pause between two messages, in seconds".to_owned());
+            }
+            if !(0.001..=3_600.0).contains(&self.every_s) {
+                return Err(format!("every_s = {} is not between 0.001 and 3600", self.every_s));
+            }
+        } else if self.retain || self.every_s > 0.0 {
+            return Err("publish is missing, and every_s or retain is set".to_owned());
+        }
+        for filter in &self.subscribe {
+            let longest = Topic::parse(filter)?.of(self.count, NODES_MAX);
+            TopicFilter::parse(&longest.as_str().into())
+                .map_err(|_| format!("subscribe contains the invalid topic filter '{filter}'"))?;
+        }
+        let is_sound = |(second, percent): &(f64, f64)| {
+            (0.0..=seconds as f64).contains(second) && (0.0..=100.0).contains(percent)
+        };
+        if !self.connected.iter().all(is_sound) || !self.connected.is_sorted_by(|one, next| one.0 < next.0) {
+            let shape = "[[second, percent], ...], with rising seconds of the run and 0 to 100 percent";
+            return Err(format!("connected is not {shape}"));
+        }
+        Ok(())
+    }
+}

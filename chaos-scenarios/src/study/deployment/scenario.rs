@@ -1,0 +1,116 @@
+//! Builds the experiment of a deployment. Its clients are spread over the sites.
+
+use super::file::{Clients, Deployment};
+use super::topics::Topic;
+use crate::study::experiment::{Experiment, Layout, READY_MS, periodic, qos};
+use broker_core::time::Instant;
+use sim::history::{Disconnect, Subscription, Version};
+use sim::scenario::{Action, Backoff, ClientSpec, Conduct, PublishSpec, Span, Workload};
+
+/// The period over which the initial clients connect, in milliseconds.
+const ARRIVAL_MS: f64 = 2_000.0;
+
+/// The pause of a client that publishes nothing, in milliseconds.
+const IDLE_MS: u64 = 3_600_000;
+/// Multiples of the golden ratio modulo 1 are a low-discrepancy sequence, which spreads any range of clients
+/// evenly over 0 to 1.
+const GOLDEN: f64 = 0.618_033_988_749_895;
+
+pub(super) fn build(deployment: &Deployment, layout: &Layout, seed: u64) -> Experiment {
+    let at = |percent: u64| READY_MS + deployment.seconds * percent * 10;
+    // Bridges detect a failure as soon as the fastest client.
+    let keep_alives = deployment.clients.iter().map(|kind| kind.keep_alive_s).filter(|seconds| *seconds > 0);
+    let mut experiment = Experiment::new(layout, seed, at(100), keep_alives.min().unwrap_or(30));
+    for (index, (kind, number, site)) in (0..).zip(deployment.each_client()) {
+        add(&mut experiment, kind, (number, site), index % layout.sites);
+    }
+    if let Some(fault) = deployment.trouble {
+        experiment.inject(fault, at(40), at(60));
+    }
+    experiment
+}
+
+/// Adds a client at `location`. Its `number` and `site` fill the placeholders of its topics.
+fn add(experiment: &mut Experiment, kind: &Clients, (number, site): (u64, u32), location: u32) {
+    let (nodes, end_ms) = (experiment.assign_nodes(location), experiment.end_ms);
+    let share = ((number as f64 + 0.5) * GOLDEN).fract();
+    let topic = |text: &str| Topic::parse(text).expect("the file was checked").of(number, site);
+    let changes = changes(&kind.connected, share * 100.0);
+    let arrival_ms = (share * ARRIVAL_MS) as u64;
+    let at_ms = |second: f64| READY_MS + arrival_ms.max((second * 1_000.0) as u64);
+    let first = changes.first().map(|second| Instant::from_millis(at_ms(*second)));
+    let client_id = format!("{}-{number}", kind.name);
+    let spec = match kind.keeps_session() {
+        true => ClientSpec::durable(&client_id, Version::V5),
+        false => ClientSpec::clean(&client_id, Version::V5),
+    };
+    // Devices reconnect with backoff.
+    let conduct = Conduct {
+        backoff: Backoff { first_ms: 500, max_ms: 10_000 },
+        patience_ms: 5_000,
+        ..Conduct::default()
+    };
+    let spec = ClientSpec { nodes, connect_at: first, keep_alive_s: kind.keep_alive_s, conduct, ..spec };
+    let client = experiment.client(location, spec);
+    for (index, second) in changes.iter().enumerate().skip(1) {
+        let leave = Action::Disconnect(Disconnect { reason: 0, session_expiry_s: None });
+        let come = Action::Connect { clean_start: None, node: None };
+        experiment.step(
+            Instant::from_millis(at_ms(*second)),
+            client,
+            if index % 2 == 1 { leave } else { come },
+        );
+    }
+    let Some(from) = first else { return };
+    let (qos, mut published) = (qos(kind.qos), kind.publish.as_deref().map(topic));
+    if let Some(retained) = published.take_if(|_| kind.retain) {
+        // A workload draws the quality of service of retained messages.
+        let pause_ms = kind.every_s * 1_000.0;
+        let mut due_ms = READY_MS as f64 + ARRIVAL_MS + share * pause_ms;
+        while due_ms < end_ms as f64 {
+            let publish = PublishSpec { payload_bytes: Some(kind.bytes), ..PublishSpec::new(&retained, qos) };
+            experiment.step(Instant::from_millis(due_ms as u64), client, Action::Publish(publish.retained()));
+            due_ms += pause_ms;
+        }
+    }
+    let pause = |times: f64| ((kind.every_s * 1_000.0 * times) as u64).max(1);
+    let pause_ms =
+        if published.is_none() { Span::exactly(IDLE_MS) } else { Span { min: pause(0.5), max: pause(1.5) } };
+    let subscriptions: Vec<Subscription> =
+        kind.subscribe.iter().map(|filter| Subscription::plain(topic(filter), qos)).collect();
+    experiment.scenario.clients[client.index()].workload = Some(Workload {
+        initial: u16::try_from(subscriptions.len()).unwrap_or(u16::MAX),
+        subscriptions,
+        ..periodic(published, qos, kind.bytes, pause_ms, from..Instant::from_millis(end_ms))
+    });
+}
+
+/// The seconds at which a client connects, leaves, connects again, and so on. It is connected while
+/// more than `rank` percent are.
+fn changes(curve: &[(f64, f64)], rank: f64) -> Vec<f64> {
+    let mut is_on = curve.first().is_none_or(|(_, percent)| *percent > rank);
+    let mut changes: Vec<f64> = is_on.then_some(0.0).into_iter().collect();
+    for pair in curve.windows(2) {
+        let ((from, before), (until, after)) = (pair[0], pair[1]);
+        if (after > rank) != is_on {
+            is_on = !is_on;
+            changes.push(from + (until - from) * (rank - before) / (after - before));
+        }
+    }
+    changes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::changes;
+
+    #[test]
+    fn clients_come_and_go_with_the_curve() {
+        assert_eq!(changes(&[], 99.0), [0.0], "all are there without a curve");
+        let day = [(0.0, 20.0), (10.0, 100.0), (20.0, 100.0), (30.0, 0.0)];
+        assert_eq!(changes(&day, 10.0), [0.0, 29.0]);
+        assert_eq!(changes(&day, 60.0), [5.0, 24.0]);
+        assert_eq!(changes(&[(0.0, 50.0), (10.0, 0.0), (20.0, 100.0)], 25.0), [0.0, 5.0, 12.5]);
+        assert_eq!(changes(&[(0.0, 50.0)], 75.0), [0.0; 0], "it is never there");
+    }
+}
