@@ -80,7 +80,10 @@ fn verify(issuer: &X509Certificate<'_>, subject: &X509Certificate<'_>) -> Option
     let (key_x, key_y) = coordinates.split_at(coordinates.len() / 2);
     let (base, key) = ([x, y, 1.into()], [number(key_x), number(key_y), 1.into()]);
     let (_, signature) = EcdsaSigValue::from_der(&subject.signature_value.data).ok()?;
-    let (r, s) = (signature.r.as_bigint(), signature.s.as_bigint());
+    let (r, s) = (
+        BigInt::from_signed_bytes_be(signature.r.as_ref()),
+        BigInt::from_signed_bytes_be(signature.s.as_ref()),
+    );
     if [&r, &s].iter().any(|value| value.sign() != Sign::Plus || **value >= n) {
         return None;
     }
