@@ -43,6 +43,7 @@ pub mod inspect {
         apply_meta_entry, batched_frames, raft_claim, restore_meta,
     };
     pub use crate::gateway::inspect::QueueView;
+    pub use crate::membership::directory::DirectoryUpdate;
     pub use crate::raft::{RaftClaim, RaftView};
     pub use crate::replication::node_log::inspect::{
         MemberMetadata, MemberRecord, MemberSnapshot, MetadataChange,

@@ -17,6 +17,7 @@ mod presence;
 mod raft_groups;
 mod recovery;
 mod scenarios;
+mod settings;
 mod shard_key;
 mod shard_model;
 mod slow_links;

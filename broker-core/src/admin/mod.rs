@@ -6,7 +6,9 @@
 pub mod backup;
 mod error;
 
-pub use crate::membership::settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange};
+pub use crate::membership::settings::{
+    SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX, Settings, SettingsChange,
+};
 pub use crate::message::Message;
 pub use error::AdminError;
 

@@ -41,6 +41,8 @@ impl FeatureLevel {
     pub(crate) const LINK_LANES: FeatureLevel = FeatureLevel::FOURTH;
     /// The retained messages of a subscription may exceed the limits of a session's queue.
     pub(crate) const PACED_RETAINED: FeatureLevel = FeatureLevel::FOURTH;
+    /// Members send and store only the changes of the settings, which may exceed 4 MiB.
+    pub(crate) const SETTINGS_DELTAS: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

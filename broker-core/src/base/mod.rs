@@ -12,7 +12,8 @@ pub mod limits;
 pub(crate) mod name_index;
 pub mod password;
 pub mod rng;
-pub(crate) mod shared_map;
+#[doc(hidden)]
+pub mod shared_map;
 pub(crate) mod shared_queue;
 pub(crate) mod snapshot_reader;
 pub(crate) mod stepwise;

@@ -7,6 +7,10 @@
 //! Snapshots rely on this: a clone preserves the state at one point while the original keeps
 //! changing.
 
+mod pointer;
+
+pub use pointer::{Atomic, Local, Pointer};
+
 use serde::de::{MapAccess, Visitor};
 use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -24,40 +28,52 @@ const WIDTH_MIN: usize = WIDTH_MAX / 4;
 
 /// A copy-on-write ordered map. Clones share all unmodified nodes.
 #[derive(Clone)]
-pub(crate) struct SharedMap<K, V> {
-    root: Rc<MapNode<K, V>>,
+pub struct SharedMap<K, V, P: Pointer = Local> {
+    root: Link<K, V, P>,
     len: usize,
 }
 
+/// A [`SharedMap`] that threads can share.
+pub type SyncMap<K, V> = SharedMap<K, V, Atomic>;
+
 /// A B-tree node. All leaves are at the same depth.
 #[derive(Clone)]
-enum MapNode<K, V> {
+enum MapNode<K, V, P: Pointer = Local> {
     Leaf(Vec<(K, V)>),
     /// Children, each with a separator key that is greater than all keys of the previous child and
     /// at most the child's own smallest key. The first child's separator is ignored.
-    Inner(Vec<Child<K, V>>),
+    Inner(Vec<Child<K, V, P>>),
 }
 
-type Child<K, V> = (K, Rc<MapNode<K, V>>);
+type Link<K, V, P> = <P as Pointer>::To<MapNode<K, V, P>>;
+type Child<K, V, P> = (K, Link<K, V, P>);
 
 impl<K, V> SharedMap<K, V> {
     /// An empty map.
     pub(crate) fn new() -> Self {
-        SharedMap { root: Rc::new(MapNode::Leaf(Vec::new())), len: 0 }
+        SharedMap::default()
     }
 
+    /// Returns a cursor over the current entries. It does not borrow the map and does not see later
+    /// changes.
+    pub(crate) fn walk(&self) -> Walk<K, V> {
+        Walk { path: vec![(self.root.clone(), 0)] }
+    }
+}
+
+impl<K, V, P: Pointer> SharedMap<K, V, P> {
     /// The number of entries.
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.len
     }
 
     /// Whether the map is empty.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// The first entry.
-    pub(crate) fn first(&self) -> Option<(&K, &V)> {
+    pub fn first(&self) -> Option<(&K, &V)> {
         let mut node = &*self.root;
         loop {
             match node {
@@ -67,8 +83,21 @@ impl<K, V> SharedMap<K, V> {
         }
     }
 
+    /// The entry that `number` selects. Different numbers reach all entries, but not equally often.
+    pub fn sample(&self, number: u64) -> Option<(&K, &V)> {
+        let (mut node, mut rest) = (&*self.root, number);
+        loop {
+            let width = node.width() as u64;
+            let index = usize::try_from(rest.checked_rem(width)?).expect("the index is below the width");
+            match node {
+                MapNode::Leaf(entries) => return Some((&entries[index].0, &entries[index].1)),
+                MapNode::Inner(children) => (node, rest) = (&*children[index].1, rest / width),
+            }
+        }
+    }
+
     /// All entries, in order.
-    pub(crate) fn iter(&self) -> Iter<'_, K, V> {
+    pub fn iter(&self) -> Iter<'_, K, V, P> {
         let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
         iter.descend(&self.root);
         iter
@@ -80,7 +109,7 @@ impl<K, V> SharedMap<K, V> {
     }
 
     /// Iterates from the first key for which `order` does not return [`Ordering::Less`].
-    pub(crate) fn iter_from(&self, order: impl Fn(&K) -> Ordering) -> Iter<'_, K, V> {
+    pub fn iter_from(&self, order: impl Fn(&K) -> Ordering) -> Iter<'_, K, V, P> {
         let mut iter = Iter { ancestors: Vec::new(), leaf: [].iter() };
         let mut node = &*self.root;
         loop {
@@ -101,7 +130,7 @@ impl<K, V> SharedMap<K, V> {
 
     /// Advances `iter` to the first key for which `order` does not return [`Ordering::Less`]. Has a
     /// fast path for a key in the current leaf.
-    pub(crate) fn seek<'m>(&'m self, iter: &mut Iter<'m, K, V>, order: impl Fn(&K) -> Ordering) {
+    pub(crate) fn seek<'m>(&'m self, iter: &mut Iter<'m, K, V, P>, order: impl Fn(&K) -> Ordering) {
         let rest = iter.leaf.as_slice();
         if rest.last().is_some_and(|(key, _)| order(key).is_ge()) {
             iter.leaf = rest[rest.partition_point(|(key, _)| order(key).is_lt())..].iter();
@@ -111,7 +140,7 @@ impl<K, V> SharedMap<K, V> {
     }
 
     /// The value of the key for which `order` returns [`Ordering::Equal`].
-    pub(crate) fn find(&self, order: impl Fn(&K) -> Ordering) -> Option<&V> {
+    pub fn find(&self, order: impl Fn(&K) -> Ordering) -> Option<&V> {
         let mut node = &*self.root;
         loop {
             match node {
@@ -125,15 +154,9 @@ impl<K, V> SharedMap<K, V> {
             }
         }
     }
-
-    /// Returns a cursor over the current entries. It does not borrow the map and does not see later
-    /// changes.
-    pub(crate) fn walk(&self) -> Walk<K, V> {
-        Walk { path: vec![(self.root.clone(), 0)] }
-    }
 }
 
-impl<K: Ord, V> SharedMap<K, V> {
+impl<K: Ord, V, P: Pointer> SharedMap<K, V, P> {
     /// The value of a key.
     pub(crate) fn get(&self, key: &K) -> Option<&V> {
         self.find(|other| other.cmp(key))
@@ -145,10 +168,10 @@ impl<K: Ord, V> SharedMap<K, V> {
     }
 }
 
-impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
+impl<K: Ord + Clone, V: Clone, P: Pointer> SharedMap<K, V, P> {
     /// A mutable reference to the value of `key`.
     pub(crate) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
-        let mut node = Rc::make_mut(&mut self.root);
+        let mut node = P::make_mut(&mut self.root);
         loop {
             match node {
                 MapNode::Leaf(entries) => {
@@ -157,7 +180,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
                 }
                 MapNode::Inner(children) => {
                     let index = child_index(children, &|other| other.cmp(key));
-                    node = Rc::make_mut(&mut children[index].1);
+                    node = P::make_mut(&mut children[index].1);
                 }
             }
         }
@@ -173,11 +196,11 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Inserts a value for `key`, and returns the previous value.
-    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
-        let (before, split) = insert(&mut self.root, key, value);
+    pub fn insert(&mut self, key: K, value: V) -> Option<V> {
+        let (before, split) = insert::<K, V, P>(&mut self.root, key, value);
         if let Some((key, right)) = split {
-            let left = mem::replace(&mut self.root, Rc::new(MapNode::Inner(Vec::with_capacity(2))));
-            if let MapNode::Inner(children) = Rc::make_mut(&mut self.root) {
+            let left = mem::replace(&mut self.root, P::allocate(MapNode::Inner(Vec::with_capacity(2))));
+            if let MapNode::Inner(children) = P::make_mut(&mut self.root) {
                 children.extend([(key.clone(), left), (key, right)]);
             }
         }
@@ -186,12 +209,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 
     /// Removes a key, and returns its value.
-    pub(crate) fn remove(&mut self, key: &K) -> Option<V> {
-        let value = remove(&mut self.root, key)?;
+    pub fn remove(&mut self, key: &K) -> Option<V> {
+        let value = remove::<K, V, P>(&mut self.root, key)?;
         self.len -= 1;
         while let MapNode::Inner(children) = &*self.root {
             match &children[..] {
-                [] => self.root = Rc::new(MapNode::Leaf(Vec::new())),
+                [] => self.root = P::allocate(MapNode::Leaf(Vec::new())),
                 [(_, only)] => self.root = only.clone(),
                 _ => break,
             }
@@ -201,29 +224,29 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
 }
 
 /// The index of the child whose key range contains the key that `order` searches for.
-fn child_index<K, V>(children: &[Child<K, V>], order: &impl Fn(&K) -> Ordering) -> usize {
+fn child_index<K, T>(children: &[(K, T)], order: &impl Fn(&K) -> Ordering) -> usize {
     children[1..].partition_point(|(key, _)| order(key).is_le())
 }
 
 /// Inserts into a subtree. Returns the previous value, and the new right sibling if the node split.
-fn insert<K: Ord + Clone, V: Clone>(
-    node: &mut Rc<MapNode<K, V>>,
+fn insert<K: Ord + Clone, V: Clone, P: Pointer>(
+    node: &mut Link<K, V, P>,
     key: K,
     value: V,
-) -> (Option<V>, Option<Child<K, V>>) {
-    match Rc::make_mut(node) {
+) -> (Option<V>, Option<Child<K, V, P>>) {
+    match P::make_mut(node) {
         MapNode::Leaf(entries) => match entries.binary_search_by(|(other, _)| other.cmp(&key)) {
             Ok(index) => (Some(mem::replace(&mut entries[index].1, value)), None),
             Err(index) => {
                 let right = insert_at(entries, index, (key, value));
-                (None, right.map(|right| (right[0].0.clone(), Rc::new(MapNode::Leaf(right)))))
+                (None, right.map(|right| (right[0].0.clone(), P::allocate(MapNode::Leaf(right)))))
             }
         },
         MapNode::Inner(children) => {
             let index = child_index(children, &|other| other.cmp(&key));
-            let (before, split) = insert(&mut children[index].1, key, value);
+            let (before, split) = insert::<K, V, P>(&mut children[index].1, key, value);
             let right = split.and_then(|child| insert_at(children, index + 1, child));
-            (before, right.map(|right| (right[0].0.clone(), Rc::new(MapNode::Inner(right)))))
+            (before, right.map(|right| (right[0].0.clone(), P::allocate(MapNode::Inner(right)))))
         }
     }
 }
@@ -247,18 +270,18 @@ fn insert_at<T>(items: &mut Vec<T>, index: usize, item: T) -> Option<Vec<T>> {
 }
 
 /// Removes `key` from a subtree. This may leave the node empty.
-fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Option<V> {
-    match Rc::make_mut(node) {
+fn remove<K: Ord + Clone, V: Clone, P: Pointer>(node: &mut Link<K, V, P>, key: &K) -> Option<V> {
+    match P::make_mut(node) {
         MapNode::Leaf(entries) => {
             let index = entries.binary_search_by(|(other, _)| other.cmp(key)).ok()?;
             Some(entries.remove(index).1)
         }
         MapNode::Inner(children) => {
             let index = child_index(children, &|other| other.cmp(key));
-            let value = remove(&mut children[index].1, key)?;
+            let value = remove::<K, V, P>(&mut children[index].1, key)?;
             match children[index].1.width() {
                 0 => drop(children.remove(index)),
-                1..WIDTH_MIN => merge_with_next(children, index.saturating_sub(1)),
+                1..WIDTH_MIN => merge_with_next::<K, V, P>(children, index.saturating_sub(1)),
                 _ => {}
             }
             Some(value)
@@ -268,13 +291,13 @@ fn remove<K: Ord + Clone, V: Clone>(node: &mut Rc<MapNode<K, V>>, key: &K) -> Op
 
 /// Merges the child at `index` with its right sibling, if there is one and the merged node would be
 /// at most three quarters full.
-fn merge_with_next<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, index: usize) {
+fn merge_with_next<K: Clone, V: Clone, P: Pointer>(children: &mut Vec<Child<K, V, P>>, index: usize) {
     let [(_, left), (_, right), ..] = &children[index..] else { return };
     if left.width() + right.width() > WIDTH_MAX * 3 / 4 {
         return;
     }
     let (key, right) = children.remove(index + 1);
-    match (Rc::make_mut(&mut children[index].1), Rc::unwrap_or_clone(right)) {
+    match (P::make_mut(&mut children[index].1), P::unwrap_or_clone(right)) {
         (MapNode::Leaf(entries), MapNode::Leaf(more)) => entries.extend(more),
         (MapNode::Inner(children), MapNode::Inner(mut more)) => {
             // The separator key of the right node's first child is ignored and may be stale. After
@@ -286,7 +309,7 @@ fn merge_with_next<K: Clone, V: Clone>(children: &mut Vec<Child<K, V>>, index: u
     }
 }
 
-impl<K, V> MapNode<K, V> {
+impl<K, V, P: Pointer> MapNode<K, V, P> {
     fn width(&self) -> usize {
         match self {
             MapNode::Leaf(entries) => entries.len(),
@@ -296,15 +319,15 @@ impl<K, V> MapNode<K, V> {
 }
 
 /// An iterator over the entries in key order.
-pub(crate) struct Iter<'m, K, V> {
+pub struct Iter<'m, K, V, P: Pointer = Local> {
     /// For each ancestor of the current leaf, the children that are still to be visited.
-    ancestors: Vec<slice::Iter<'m, Child<K, V>>>,
+    ancestors: Vec<slice::Iter<'m, Child<K, V, P>>>,
     leaf: slice::Iter<'m, (K, V)>,
 }
 
-impl<'m, K, V> Iter<'m, K, V> {
+impl<'m, K, V, P: Pointer> Iter<'m, K, V, P> {
     /// Descends to the leftmost leaf of `node`.
-    fn descend(&mut self, mut node: &'m MapNode<K, V>) {
+    fn descend(&mut self, mut node: &'m MapNode<K, V, P>) {
         loop {
             match node {
                 MapNode::Leaf(entries) => return self.leaf = entries.iter(),
@@ -319,7 +342,7 @@ impl<'m, K, V> Iter<'m, K, V> {
     }
 }
 
-impl<'m, K, V> Iterator for Iter<'m, K, V> {
+impl<'m, K, V, P: Pointer> Iterator for Iter<'m, K, V, P> {
     type Item = (&'m K, &'m V);
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -363,36 +386,36 @@ impl<K, V> Walk<K, V> {
     }
 }
 
-impl<K, V> Default for SharedMap<K, V> {
+impl<K, V, P: Pointer> Default for SharedMap<K, V, P> {
     fn default() -> Self {
-        SharedMap::new()
+        SharedMap { root: P::allocate(MapNode::Leaf(Vec::new())), len: 0 }
     }
 }
 
-impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for SharedMap<K, V> {
+impl<K: fmt::Debug, V: fmt::Debug, P: Pointer> fmt::Debug for SharedMap<K, V, P> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter()).finish()
     }
 }
 
-impl<K: PartialEq, V: PartialEq> PartialEq for SharedMap<K, V> {
+impl<K: PartialEq, V: PartialEq, P: Pointer> PartialEq for SharedMap<K, V, P> {
     fn eq(&self, other: &Self) -> bool {
         self.len == other.len && self.iter().eq(other.iter())
     }
 }
 
-impl<K: Eq, V: Eq> Eq for SharedMap<K, V> {}
+impl<K: Eq, V: Eq, P: Pointer> Eq for SharedMap<K, V, P> {}
 
-impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for SharedMap<K, V> {
+impl<K: Ord + Clone, V: Clone, P: Pointer> FromIterator<(K, V)> for SharedMap<K, V, P> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
-        let mut map = SharedMap::new();
+        let mut map = SharedMap::default();
         entries.into_iter().for_each(|(key, value)| drop(map.insert(key, value)));
         map
     }
 }
 
 /// Serializes like a standard map.
-impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
+impl<K: Serialize, V: Serialize, P: Pointer> Serialize for SharedMap<K, V, P> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(Some(self.len))?;
         self.iter().try_for_each(|(key, value)| map.serialize_entry(key, value))?;
@@ -400,21 +423,23 @@ impl<K: Serialize, V: Serialize> Serialize for SharedMap<K, V> {
     }
 }
 
-impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone> Deserialize<'de>
-    for SharedMap<K, V>
+impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: Pointer> Deserialize<'de>
+    for SharedMap<K, V, P>
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Read<K, V>(PhantomData<(K, V)>);
+        struct Read<K, V, P>(PhantomData<(K, V, P)>);
 
-        impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone> Visitor<'de> for Read<K, V> {
-            type Value = SharedMap<K, V>;
+        impl<'de, K: Deserialize<'de> + Ord + Clone, V: Deserialize<'de> + Clone, P: Pointer> Visitor<'de>
+            for Read<K, V, P>
+        {
+            type Value = SharedMap<K, V, P>;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a map")
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-                let mut map = SharedMap::new();
+                let mut map = SharedMap::default();
                 while let Some((key, value)) = entries.next_entry()? {
                     map.insert(key, value);
                 }

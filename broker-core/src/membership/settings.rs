@@ -1,32 +1,53 @@
-//! Replicated settings: a small key-value map that the driver interprets, for example as users and
+//! Replicated settings: a key-value map that the driver interprets, for example as users and
 //! access rules.
 //!
 //! A cluster keeps the map in its [`Directory`](super::Directory), so that every member has a copy.
 //! A standalone node keeps it in its shard state.
 
+mod delta;
+mod journal;
+
+pub(crate) use delta::SettingsDelta;
+
+use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::NodeId;
+use crate::base::shared_map::SyncMap;
 use bytes::Bytes;
+use journal::Journal;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::Bound;
 use std::sync::Arc;
 
-/// The maximum total size of all keys and values. Each change sends the whole map to every member.
+/// The maximum size of the keys and values of one change. Below feature level 4, where each change sends the
+/// whole map to every member, it also limits the whole map.
 pub const SETTINGS_BYTES_MAX: usize = 4 << 20;
+
+/// The maximum total size of all keys and values, from feature level 4 on. Replicas refuse changes by it, so
+/// another value needs another feature level.
+pub const SETTINGS_TOTAL_BYTES_MAX: usize = 64 << 20;
 
 /// The number of applied changes that are remembered for deduplication.
 const RECENT_CHANGES_MAX: usize = 64;
 
-/// The replicated settings. Clones share the map.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The replicated settings. Clones share the map, and a change costs time in proportion to its own size.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "StoredSettings")]
 pub struct Settings {
     revision: u64,
-    entries: Arc<BTreeMap<String, Bytes>>,
+    entries: SyncMap<Key, Bytes>,
     /// The latest applied changes, oldest first. A change that is resent to a new leader must not
     /// apply twice.
     recent: Vec<ChangeId>,
+    #[serde(skip)]
+    bytes: usize,
+    #[serde(skip)]
+    journal: Journal,
 }
+
+type Key = Arc<str>;
+
+/// The encoded fields of [`Settings`].
+type StoredSettings = (u64, SyncMap<Key, Bytes>, Vec<ChangeId>);
 
 /// An atomic update of the [`Settings`].
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,7 +71,7 @@ pub(crate) struct ChangeId {
 pub enum SettingsRefusal {
     /// The revision differs from the expected one.
     Conflict,
-    /// The result would exceed [`SETTINGS_BYTES_MAX`].
+    /// The result would exceed the size limit: see [`SETTINGS_TOTAL_BYTES_MAX`].
     Full,
 }
 
@@ -60,20 +81,25 @@ impl Settings {
         self.revision
     }
 
+    /// The total size of all keys and values.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// The value of `key`.
     pub fn get(&self, key: &str) -> Option<&Bytes> {
-        self.entries.get(key)
+        self.entries.find(|other| (**other).cmp(key))
     }
 
     /// All entries, ordered by key.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Bytes)> {
-        self.entries.iter().map(|(key, value)| (key.as_str(), value))
+        self.entries.iter().map(|(key, value)| (&**key, value))
     }
 
     /// The entries whose keys start with `prefix`, ordered by key. The keys include the prefix.
     pub fn with_prefix<'s>(&'s self, prefix: &'s str) -> impl Iterator<Item = (&'s str, &'s Bytes)> {
-        let from = self.entries.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        from.map(|(key, value)| (key.as_str(), value)).take_while(move |(key, _)| key.starts_with(prefix))
+        let from = self.entries.iter_from(|key| (**key).cmp(prefix));
+        from.map(|(key, value)| (&**key, value)).take_while(move |(key, _)| key.starts_with(prefix))
     }
 
     /// Applies `change`, and returns the new revision. A change without entries only checks the revision.
@@ -81,37 +107,49 @@ impl Settings {
     /// # Errors
     /// If the change is refused.
     pub fn apply(&mut self, change: &SettingsChange) -> Result<u64, SettingsRefusal> {
+        self.apply_at(FeatureLevel::NEWEST, change)
+    }
+
+    /// Like [`Settings::apply`], with the size limit of the replicated state's feature level.
+    pub(crate) fn apply_at(
+        &mut self,
+        level: FeatureLevel,
+        change: &SettingsChange,
+    ) -> Result<u64, SettingsRefusal> {
         if change.expected_revision.is_some_and(|expected| expected != self.revision) {
             return Err(SettingsRefusal::Conflict);
         }
         if change.entries.is_empty() {
             return Ok(self.revision);
         }
-        let mut entries = BTreeMap::clone(&self.entries);
+        let (mut next, mut changed) = (self.clone(), Vec::new());
         for (key, value) in &change.entries {
-            match value {
-                Some(value) => entries.insert(key.clone(), value.clone()),
-                None => entries.remove(key),
-            };
+            let key = Key::from(key.as_str());
+            if next.set(&key, value.as_ref()) {
+                changed.push(key);
+            }
         }
-        if entries.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > SETTINGS_BYTES_MAX {
+        let has_deltas = level >= FeatureLevel::SETTINGS_DELTAS;
+        if next.bytes > if has_deltas { SETTINGS_TOTAL_BYTES_MAX } else { SETTINGS_BYTES_MAX } {
             return Err(SettingsRefusal::Full);
         }
-        self.entries = Arc::new(entries);
+        *self = next;
         self.revision = self.revision.saturating_add(1);
+        self.journal.record(self.revision, changed.into());
         Ok(self.revision)
     }
 
-    /// Like [`Settings::apply`], but a repetition of a recent change succeeds without effect.
+    /// Like [`Settings::apply_at`], but a repetition of a recent change succeeds without effect.
     pub(crate) fn apply_once(
         &mut self,
+        level: FeatureLevel,
         id: ChangeId,
         change: &SettingsChange,
     ) -> Result<u64, SettingsRefusal> {
         if self.recent.contains(&id) {
             return Ok(self.revision);
         }
-        let revision = self.apply(change)?;
+        let revision = self.apply_at(level, change)?;
         if change.entries.is_empty() {
             return Ok(revision);
         }
@@ -121,7 +159,36 @@ impl Settings {
         self.recent.push(id);
         Ok(revision)
     }
+
+    /// Stores or removes a value, and returns whether that has changed the map.
+    fn set(&mut self, key: &Key, value: Option<&Bytes>) -> bool {
+        if self.get(key) == value {
+            return false;
+        }
+        let before = match value {
+            Some(value) => self.entries.insert(key.clone(), value.clone()),
+            None => self.entries.remove(key),
+        };
+        let size = |value: Option<&Bytes>| value.map_or(0, |value| key.len() + value.len());
+        self.bytes = self.bytes + size(value) - size(before.as_ref());
+        true
+    }
 }
+
+impl From<StoredSettings> for Settings {
+    fn from((revision, entries, recent): StoredSettings) -> Self {
+        let bytes = entries.iter().map(|(key, value)| key.len() + value.len()).sum();
+        Settings { revision, entries, recent, bytes, journal: Journal::starting_at(revision) }
+    }
+}
+
+impl PartialEq for Settings {
+    fn eq(&self, other: &Self) -> bool {
+        (self.revision, &self.recent, &self.entries) == (other.revision, &other.recent, &other.entries)
+    }
+}
+
+impl Eq for Settings {}
 
 impl SettingsChange {
     /// The total size of the keys and values.
@@ -150,7 +217,10 @@ impl fmt::Debug for SettingsChange {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, ChangeId, NodeId, SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsRefusal};
+    use super::{Bytes, ChangeId, FeatureLevel, NodeId, Settings, SettingsChange, SettingsRefusal};
+    use super::{SETTINGS_BYTES_MAX, SETTINGS_TOTAL_BYTES_MAX};
+
+    const LEVEL: FeatureLevel = FeatureLevel::NEWEST;
 
     fn set(key: &str, value: impl Into<Bytes>) -> SettingsChange {
         SettingsChange { expected_revision: None, entries: vec![(key.to_owned(), Some(value.into()))] }
@@ -163,8 +233,14 @@ mod tests {
         let before = settings.clone();
         let stale = SettingsChange { expected_revision: Some(0), ..set("user/a", "2") };
         assert_eq!(settings.apply(&stale), Err(SettingsRefusal::Conflict));
-        assert_eq!(settings.apply(&set("big", vec![0; SETTINGS_BYTES_MAX])), Err(SettingsRefusal::Full));
-        assert_eq!(settings, before);
+        let big = set("big", vec![0; SETTINGS_BYTES_MAX]);
+        assert_eq!(settings.apply_at(FeatureLevel::THIRD, &big), Err(SettingsRefusal::Full));
+        assert_eq!(
+            settings.apply(&set("big", vec![0; SETTINGS_TOTAL_BYTES_MAX])),
+            Err(SettingsRefusal::Full)
+        );
+        assert_eq!((settings.bytes(), &settings), (7, &before));
+        assert_eq!(settings.apply(&big), Ok(2));
     }
 
     #[test]
@@ -172,9 +248,9 @@ mod tests {
         let id = |request| ChangeId { node: NodeId(1), boot_epoch: 1, request };
         let mut settings = Settings::default();
         let removal = SettingsChange { expected_revision: None, entries: vec![("user/a".to_owned(), None)] };
-        assert_eq!(settings.apply_once(id(1), &set("user/a", "1")), Ok(1));
-        assert_eq!(settings.apply_once(id(2), &removal), Ok(2));
-        assert_eq!(settings.apply_once(id(1), &set("user/a", "1")), Ok(2));
+        assert_eq!(settings.apply_once(LEVEL, id(1), &set("user/a", "1")), Ok(1));
+        assert_eq!(settings.apply_once(LEVEL, id(2), &removal), Ok(2));
+        assert_eq!(settings.apply_once(LEVEL, id(1), &set("user/a", "1")), Ok(2));
         assert_eq!(settings.get("user/a"), None);
     }
 
@@ -183,8 +259,8 @@ mod tests {
         let id = ChangeId { node: NodeId(1), boot_epoch: 1, request: 1 };
         let empty = |revision| SettingsChange { expected_revision: Some(revision), entries: Vec::new() };
         let mut settings = Settings::default();
-        assert_eq!(settings.apply_once(id, &empty(1)), Err(SettingsRefusal::Conflict));
-        assert_eq!(settings.apply_once(id, &empty(0)), Ok(0));
+        assert_eq!(settings.apply_once(LEVEL, id, &empty(1)), Err(SettingsRefusal::Conflict));
+        assert_eq!(settings.apply_once(LEVEL, id, &empty(0)), Ok(0));
         assert_eq!(settings, Settings::default());
     }
 

@@ -2,7 +2,7 @@
 
 use super::Testbed;
 use broker_core::ids::{ConnId, NodeId};
-use broker_core::membership::Change;
+use broker_core::membership::{Change, Directory};
 use broker_core::time::{Duration, Instant};
 use broker_core::view::health::Health;
 use broker_core::wal::DiskSpace;
@@ -27,6 +27,10 @@ impl Testbed {
         self.now
     }
 
+    pub(crate) fn directory(&self, node: u32) -> &Directory {
+        self.nodes[&NodeId(node)].0.directory().expect("a member")
+    }
+
     /// The shard key of a member.
     pub(crate) fn key_levels(&self, node: u32) -> u8 {
         self.nodes[&NodeId(node)].0.directory().expect("a member").placement().key_levels()
@@ -36,6 +40,13 @@ impl Testbed {
     pub(crate) fn set_free_space_of(&mut self, node: u32, bytes: u64) {
         let (node, _) = self.nodes.get_mut(&NodeId(node)).expect("the node is running");
         node.set_room(self.now, DiskSpace { bytes, reserve: 0 });
+        self.advance(Duration::from_secs(1));
+    }
+
+    /// Reports `bytes` of free disk space to one node, of which 64 KiB are reserved.
+    pub(crate) fn set_space_with_reserve(&mut self, node: u32, bytes: u64) {
+        let (node, _) = self.nodes.get_mut(&NodeId(node)).expect("the node is running");
+        node.set_room(self.now, DiskSpace { bytes, reserve: 64 << 10 });
         self.advance(Duration::from_secs(1));
     }
 

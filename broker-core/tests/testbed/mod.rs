@@ -75,6 +75,9 @@ pub(crate) struct Testbed {
     /// The number of frames that nodes have received, without coalesced heartbeats. The number of those
     /// depends on whether the quorum checks of a node's groups coincide.
     pub(crate) frame_count: usize,
+    /// The bytes of all frames that have arrived, and of all WAL records.
+    pub(crate) frame_bytes: usize,
+    pub(crate) record_bytes: usize,
     pub(crate) groups: GroupLimits,
     /// By default, a few messages fill a segment.
     pub(crate) backlog: BacklogPolicy,
@@ -119,6 +122,8 @@ impl Testbed {
             links: Default::default(),
             rewrite: |frame| frame,
             frame_count: 0,
+            frame_bytes: 0,
+            record_bytes: 0,
             groups: GroupLimits::default(),
             backlog: BacklogPolicy {
                 segment_bytes: 600,
@@ -230,6 +235,7 @@ impl Testbed {
             } else if [from, to].iter().all(|end| self.nodes.contains_key(end) && self.isolated != Some(*end))
             {
                 self.frame_count += usize::from(frame.get(1) != Some(&COALESCED_HEARTBEAT));
+                self.frame_bytes += frame.len();
                 self.input(to, Input::PeerFrame { peer: from, frame: (self.rewrite)(frame) });
             }
         }
@@ -251,6 +257,7 @@ impl Testbed {
             for output in outputs.drain(..) {
                 match output {
                     Output::Persist { write, records, .. } => {
+                        self.record_bytes += records.iter().map(|record| record.body.len()).sum::<usize>();
                         wal.append(&records).and_then(|()| wal.sync()).expect("the disk works");
                         if self.sync_time.contains_key(&to.0) {
                             self.unsynced.push((to, self.now, write));

@@ -68,7 +68,9 @@ impl RecordKind {
             MemberRecord::Base { base, .. } if base.index.0 <= 1 => RecordKind::NewReplica,
             MemberRecord::Base { .. } => RecordKind::InstalledSnapshot,
             MemberRecord::Removed { .. } => RecordKind::RemovedReplica,
-            MemberRecord::Metadata(MetadataChange::Directory(_)) => RecordKind::Directory,
+            MemberRecord::Metadata(MetadataChange::Directory(_) | MetadataChange::DirectoryUpdate(_)) => {
+                RecordKind::Directory
+            }
             MemberRecord::Metadata(_) => RecordKind::Metadata,
         }
     }

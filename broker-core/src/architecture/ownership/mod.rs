@@ -92,6 +92,7 @@ pub struct Ownership {
     shard_client: ShardClient,
     /// This node's copy of the cluster directory: the members and the replica assignments.
     directory: Directory,
+    directory_sync: cluster::directory_sync::DirectorySync,
     replicas: Replicas,
     /// This node's replica of the meta group, which replicates the directory.
     meta: Option<MetaReplica>,
@@ -206,7 +207,7 @@ impl Ownership {
             frames.push(Frame::Identity(Some(id)));
         }
         if self.directory.version() > 0 {
-            frames.push(Frame::for_directory(&self.directory));
+            frames.push(self.directory_offer(self.directory.settings().revision()));
         }
         let meta = self.meta.as_ref().and_then(|meta| Some((META, meta.serving_since()?)));
         let leading =
@@ -242,6 +243,7 @@ impl Ownership {
         self.shard_client.on_peer_down(peer);
         self.disks.on_peer_down(peer);
         self.disk_stalls.on_peer_down(peer);
+        self.directory_sync.on_peer_down(peer);
         for (leader, _) in self.leaders.iter_mut().filter(|(leader, _)| *leader == Some(peer)) {
             *leader = None;
         }
@@ -292,6 +294,7 @@ impl Ownership {
             out.extend(heartbeats.into_frames());
             self.changes.retain(|_, (since, _)| now.saturating_since(*since) < CHANGE_TIMEOUT);
             self.poll_admin(now, &mut out);
+            self.poll_directory_sync(gateway, &mut out);
             if !self.is_stopping() {
                 self.reconfigure_groups(&mut out);
             }

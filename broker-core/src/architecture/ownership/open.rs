@@ -179,6 +179,7 @@ impl Ownership {
             meta_leader: (None, 0),
             changes: BTreeMap::new(),
             admin: super::cluster::admin::AdminRequests::default(),
+            directory_sync: super::cluster::directory_sync::DirectorySync::default(),
             statuses: Statuses::default(),
             vouched: BTreeMap::new(),
             links: Links::default(),

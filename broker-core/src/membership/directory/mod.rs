@@ -11,6 +11,7 @@ mod settings;
 
 pub use refusal::Refusal;
 pub use replica_count::ReplicaCountError;
+pub use settings::DirectoryUpdate;
 
 use super::Placement;
 use super::layout;
@@ -332,7 +333,7 @@ impl Directory {
             }
             MetaOp::Settings { id, change } => {
                 let before = self.settings.revision();
-                self.settings.apply_once(*id, change).is_ok_and(|revision| revision != before)
+                self.settings.apply_once(self.level, *id, change).is_ok_and(|revision| revision != before)
             }
             MetaOp::Gone(node) => self.remove_if_drained(*node),
             MetaOp::Lead => false,

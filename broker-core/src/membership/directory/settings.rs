@@ -1,7 +1,43 @@
 //! The replicated settings of a cluster, which the directory carries to every member.
 
 use super::Directory;
-use crate::membership::settings::{ChangeId, Settings, SettingsChange, SettingsRefusal};
+use crate::base::feature_level::FeatureLevel;
+use crate::base::format::FormatError;
+use crate::membership::settings::{ChangeId, Settings, SettingsChange, SettingsDelta, SettingsRefusal};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+/// A directory that holds only the recent changes of its settings. From feature level 4 on, members send
+/// and store this form.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DirectoryUpdate {
+    /// The encoded directory without its settings.
+    membership: Bytes,
+    settings: SettingsDelta,
+}
+
+impl DirectoryUpdate {
+    /// The new directory without its settings.
+    pub(crate) fn membership(&self) -> Result<Directory, FormatError> {
+        Directory::decode(&self.membership)
+    }
+
+    /// Adds the settings to the result of [`DirectoryUpdate::membership`]. `None` if the update does not
+    /// cover the revision in `earlier`.
+    pub(crate) fn complete(&self, membership: Directory, earlier: &Directory) -> Option<Directory> {
+        Some(Directory { settings: earlier.settings.with_delta(&self.settings)?, ..membership })
+    }
+
+    /// The new directory. `None` if the update is malformed, or does not follow `earlier`.
+    pub(crate) fn apply_to(&self, earlier: &Directory) -> Option<Directory> {
+        self.complete(self.membership().ok()?, earlier)
+    }
+
+    /// The size of the changed keys and values.
+    pub(crate) fn bytes(&self) -> usize {
+        self.settings.bytes()
+    }
+}
 
 impl Directory {
     /// The replicated settings.
@@ -15,7 +51,42 @@ impl Directory {
         id: ChangeId,
         change: &SettingsChange,
     ) -> Result<u64, SettingsRefusal> {
-        self.settings.clone().apply_once(id, change)
+        self.settings.clone().apply_once(self.level, id, change)
+    }
+
+    /// A copy with only the members and their assignments.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_settings(&self) -> Directory {
+        Directory { settings: Settings::default(), ..self.clone() }
+    }
+
+    /// The update for a holder of `revision` of the settings. `None` if the whole directory must be used: the
+    /// feature level is too low, there are no settings, or the changes are no longer known.
+    pub(crate) fn update_since(&self, revision: u64) -> Option<DirectoryUpdate> {
+        if self.level < FeatureLevel::SETTINGS_DELTAS || self.settings.revision() == 0 {
+            return None;
+        }
+        let settings = self.settings.delta_since(revision)?;
+        Some(DirectoryUpdate { membership: self.without_settings().encode(), settings })
+    }
+}
+
+#[cfg(test)]
+impl DirectoryUpdate {
+    /// An update that stores one key and removes another, for the golden files.
+    pub(crate) fn example() -> Self {
+        use super::{Member, MetaOp, NodeId};
+        let node = NodeId(1);
+        let mut directory = Directory::bootstrap(1, 1, [(node, Member::plain(node, "a"))].into());
+        directory.apply(&MetaOp::Raise { version: 1, level: FeatureLevel::FOURTH }).expect("valid");
+        for (request, key, value) in [(1, "a", Some("1")), (2, "b", Some("2")), (3, "a", None)] {
+            let entries = vec![(key.to_owned(), value.map(Bytes::from))];
+            let change = SettingsChange { expected_revision: None, entries };
+            let id = ChangeId { node, boot_epoch: 300, request };
+            directory.apply(&MetaOp::Settings { id, change }).expect("valid");
+        }
+        directory.update_since(1).expect("the journal has all revisions")
     }
 }
 

@@ -8,6 +8,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::format;
 use crate::base::ids::{Index, NodeId, ShardId};
 use crate::base::time::ClockOffset;
+use crate::membership::directory::DirectoryUpdate;
 use crate::membership::{Directory, Introduction};
 use crate::replication::replica::{HardState, LogEntry, Replica, SnapshotMeta};
 use bytes::Bytes;
@@ -35,6 +36,7 @@ pub enum MemberRecord {
 pub enum MetadataChange {
     BootEpoch(u64),
     Directory(Box<Directory>),
+    DirectoryUpdate(Box<DirectoryUpdate>),
     DataDirId(u64),
     Introduction(NodeId, Introduction),
     Clocks(BTreeMap<ShardId, ClockOffset>),
@@ -78,6 +80,9 @@ impl MemberRecord {
             Body::ReplicaRemoved { group } => MemberRecord::Removed { group },
             Body::Directory(decoded) => directory(decoded),
             Body::Cluster(bytes) => directory(Directory::decode(&bytes).map_err(NodeLogError::Directory)?),
+            Body::DirectoryUpdate(update) => {
+                MemberRecord::Metadata(MetadataChange::DirectoryUpdate(Box::new(update)))
+            }
             Body::BootEpoch(epoch) => MemberRecord::Metadata(MetadataChange::BootEpoch(epoch)),
             Body::DataDirId(id) => MemberRecord::Metadata(MetadataChange::DataDirId(id)),
             Body::PeerIntroduced { member, introduction } => {
@@ -94,6 +99,9 @@ impl MemberMetadata {
         match change {
             MetadataChange::BootEpoch(epoch) => self.boot_epoch = *epoch,
             MetadataChange::Directory(directory) => self.directory = Some(Directory::clone(directory)),
+            MetadataChange::DirectoryUpdate(update) => {
+                self.directory = self.directory.as_ref().and_then(|earlier| update.apply_to(earlier));
+            }
             MetadataChange::DataDirId(id) => self.data_dir_id = Some(*id),
             MetadataChange::Introduction(member, introduction) => {
                 self.introductions.insert(*member, *introduction);

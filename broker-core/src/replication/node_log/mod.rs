@@ -291,7 +291,13 @@ impl NodeLog {
     /// Records this node's current copy of the cluster directory: the members and their replica
     /// assignments.
     pub fn directory(&mut self, directory: &Directory) {
-        self.directory = Some(directory.clone());
+        let earlier = self.directory.replace(directory.clone());
+        if let Some(update) =
+            earlier.and_then(|earlier| directory.update_since(earlier.settings().revision()))
+        {
+            self.push(&Body::DirectoryUpdate(update));
+            return;
+        }
         self.push(&match directory.level() {
             FeatureLevel::FIRST => Body::Directory(directory.clone()),
             _ => Body::Cluster(directory.encode()),

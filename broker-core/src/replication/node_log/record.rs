@@ -6,6 +6,7 @@ use crate::base::format;
 use crate::base::format::{FormatError, Versions};
 use crate::base::ids::{Index, Lsn, NodeId, ShardId};
 use crate::base::time::ClockOffset;
+use crate::membership::directory::DirectoryUpdate;
 use crate::membership::{Directory, Introduction};
 use crate::replication::local;
 use crate::replication::replica::{HardState, LogEntry, SnapshotMeta};
@@ -17,7 +18,7 @@ use std::fmt;
 /// The format versions of [`Body`] and of node snapshots. They are disjoint from the record
 /// versions of a standalone node, so that the two kinds of log can be distinguished.
 pub(super) const VERSIONS: Versions =
-    Versions(&[(7, FeatureLevel::FIRST), (9, FeatureLevel::OWNED_SESSIONS)]);
+    Versions(&[(7, FeatureLevel::FIRST), (9, FeatureLevel::OWNED_SESSIONS), (24, FeatureLevel::FOURTH)]);
 
 /// The content of a WAL record. The variant order is part of the format: add new variants at the
 /// end, and assign them a feature level.
@@ -52,12 +53,15 @@ pub(super) enum Body {
     /// For each shard on this node, the offset between the node's wall clock and the shard's expiry
     /// clock. Replaces all earlier offsets.
     Clocks(BTreeMap<ShardId, ClockOffset>),
+    /// The cluster directory, with the changes of its settings since the previous directory in this log.
+    DirectoryUpdate(DirectoryUpdate),
 }
 
 impl Body {
     /// The feature level required to read this record.
     fn level(&self) -> FeatureLevel {
         match self {
+            Body::DirectoryUpdate(_) => FeatureLevel::SETTINGS_DELTAS,
             Body::Cluster(_) | Body::Clocks(_) => FeatureLevel::OWNED_SESSIONS,
             Body::BootEpoch(_)
             | Body::GroupUpdate { .. }

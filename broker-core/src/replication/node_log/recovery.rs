@@ -94,6 +94,10 @@ pub(super) fn read(
             Body::Cluster(directory) => {
                 found.directory = Some(Directory::decode(&directory).map_err(NodeLogError::Directory)?);
             }
+            Body::DirectoryUpdate(update) => {
+                let updated = found.directory.as_ref().and_then(|earlier| update.apply_to(earlier));
+                found.directory = Some(updated.ok_or(NodeLogError::Malformed(record.lsn))?);
+            }
             Body::DataDirId(data_dir_id) => found.data_dir_id = Some(data_dir_id),
             Body::PeerIntroduced { member, introduction } => {
                 found.introductions.insert(member, introduction);

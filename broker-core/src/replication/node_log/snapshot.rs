@@ -95,7 +95,8 @@ pub(super) fn encode(node_state: NodeRecord) -> Vec<Bytes> {
         chunks.extend(replica.machine);
         chunks.extend(entries);
     }
-    let version = VERSIONS.of(level);
+    // Later levels have added records, but kept the header.
+    let version = VERSIONS.of(level.min(FeatureLevel::OWNED_SESSIONS));
     chunks[0] = if level == FeatureLevel::FIRST {
         format::encode(
             version,

@@ -333,7 +333,19 @@ fn older_binary_rejects_log_of_upgraded_cluster() {
     assert_eq!(opened.directory, Some(raised()));
     let refused =
         NodeLog::open_as(FeatureLevel::FIRST, &stored.disk, Instant::ZERO).map(|opened| opened.directory);
-    assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.newest(FeatureLevel::NEWEST))));
+    assert_eq!(refused, Err(NodeLogError::Version(Lsn(1), VERSIONS.of(FeatureLevel::OWNED_SESSIONS))));
+}
+
+#[test]
+fn directory_update_keeps_its_form_and_needs_an_earlier_directory() {
+    let update = Body::DirectoryUpdate(crate::membership::directory::DirectoryUpdate::example());
+    let record = |body: &Bytes| Record { lsn: Lsn(1), body: body.clone() };
+    let recovered = Recovered { snapshot: None, records: vec![record(&update.encode())] };
+    let error = |level| NodeLog::open_as(level, &recovered, Instant::ZERO).err();
+    assert_eq!(error(FeatureLevel::FOURTH), Some(NodeLogError::Malformed(Lsn(1))));
+    assert_eq!(error(FeatureLevel::THIRD), Some(NodeLogError::Version(Lsn(1), 24)));
+    let decode = |body: &Bytes| Body::decode(FeatureLevel::NEWEST, &record(body)).ok();
+    check_golden_bytes("Body", decode, Body::encode, &[("DirectoryUpdate", update)]);
 }
 
 #[test]

@@ -33,7 +33,9 @@ impl ShardState {
         effects: &mut Vec<Effect>,
     ) -> AdminVerdict {
         match op {
-            AdminOp::ChangeSettings(change) => AdminVerdict::Settings(self.admin.settings.apply(change)),
+            AdminOp::ChangeSettings(change) => {
+                AdminVerdict::Settings(self.admin.settings.apply_at(self.context.level, change))
+            }
             AdminOp::Barrier => {
                 // The request's own sequence number is recorded after it has been executed.
                 let request = |gateway| (gateway, self.last_sequence(Producer::Gateway(gateway)) + 1);

@@ -156,6 +156,10 @@ impl Ownership {
                 }
             }
             AdminFrame::Exchanges { session, exchanges } => gateway.expect_exchanges(session, exchanges),
+            AdminFrame::DirectoryUpdate(update) => self.on_directory_update(from, &update, gateway, out),
+            AdminFrame::DirectoryRequest { revision } => {
+                out.push(OutgoingFrame { to: from, frame: self.directory_answer(revision) });
+            }
             AdminFrame::SettingsChanged { id, result } => {
                 if id.boot_epoch == self.log.boot_epoch() && self.admin.changes.remove(&id.request).is_some()
                 {

@@ -84,14 +84,10 @@ impl Ownership {
         gateway: &mut Gateway,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        if directory.version() <= self.directory.version() {
+        if !self.is_successor(&directory, gateway) || !self.admit_directory(&directory) {
             return;
         }
-        if !self.directory.is_compatible_with(&directory) {
-            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
-            gateway.event(Event::OtherShape { cluster: founded(&directory), own: founded(&self.directory) });
-            return;
-        }
+        let revision = self.directory.settings().revision();
         marker!(DirectoryAdopted);
         self.placement = directory.placement();
         self.shard_client.placement = self.placement;
@@ -99,8 +95,22 @@ impl Ownership {
         self.statuses.on_directory(&self.directory, &directory);
         self.directory = directory;
         self.reconcile_replicas(Some(gateway));
-        let frame = Frame::for_directory(&self.directory);
+        let frame = self.directory_offer(revision);
         out.extend(self.up.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
+        self.request_directory(out);
+    }
+
+    /// Whether `directory` is newer than this node's, and compatible. An event reports an incompatible one.
+    pub(super) fn is_successor(&self, directory: &Directory, gateway: &mut Gateway) -> bool {
+        if directory.version() <= self.directory.version() {
+            return false;
+        }
+        let is_compatible = self.directory.is_compatible_with(directory);
+        if !is_compatible {
+            let founded = |directory: &Directory| (directory.shape().0, directory.founding_replicas());
+            gateway.event(Event::OtherShape { cluster: founded(directory), own: founded(&self.directory) });
+        }
+        is_compatible
     }
 
     /// Handles an operator's request for a membership change.

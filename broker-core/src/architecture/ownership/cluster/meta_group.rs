@@ -43,6 +43,9 @@ struct MetaLeader {
     planned: Option<u64>,
     /// The directory version and feature level of the last proposed `MetaOp::Raise`.
     raised: Option<(u64, FeatureLevel)>,
+    /// The proposed changes of the settings that are not applied yet. Members resend a change while it is
+    /// slow to commit, and each copy in the log would slow it further.
+    pending_changes: Vec<ChangeId>,
 }
 
 /// An entry of the meta group.
@@ -148,8 +151,12 @@ impl MetaReplica {
         id: ChangeId,
         change: SettingsChange,
     ) {
-        if self.serving_since().is_some() && self.directory.level() >= FeatureLevel::THIRD {
-            self.propose(MetaOp::Settings { id, change }, None);
+        let is_new = |leader: &MetaLeader| leader.serves && !leader.pending_changes.contains(&id);
+        if self.leader.as_ref().is_some_and(is_new)
+            && self.directory.level() >= FeatureLevel::THIRD
+            && self.propose(MetaOp::Settings { id, change }, None)
+        {
+            self.leader.as_mut().expect("a serving replica has leader state").pending_changes.push(id);
         }
     }
 
@@ -203,8 +210,14 @@ impl MetaReplica {
             return;
         };
         if self.leader.as_ref().is_none_or(|leader| leader.term != term) {
-            self.leader =
-                Some(MetaLeader { term, proposed: false, serves: false, planned: None, raised: None });
+            self.leader = Some(MetaLeader {
+                term,
+                proposed: false,
+                serves: false,
+                planned: None,
+                raised: None,
+                pending_changes: Vec::new(),
+            });
         }
         if self.leader.as_ref().is_some_and(|leader| !leader.proposed) {
             let proposed = self.propose(MetaOp::Lead, None);
@@ -247,7 +260,8 @@ impl MetaReplica {
     ) {
         let MetaEntry { op, asked } = MetaEntry::decode(FeatureLevel::NEWEST, data)
             .expect("the entry was validated before it was stored");
-        if let (MetaOp::Settings { id, change }, Some(_)) = (&op, &self.leader) {
+        if let (MetaOp::Settings { id, change }, Some(leader)) = (&op, &mut self.leader) {
+            leader.pending_changes.retain(|pending| pending != id);
             let frame =
                 AdminFrame::SettingsChanged { id: *id, result: self.directory.check_settings(*id, change) };
             out.push(OutgoingFrame { to: id.node, frame: Frame::Admin(Box::new(frame)) });

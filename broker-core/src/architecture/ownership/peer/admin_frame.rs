@@ -2,6 +2,8 @@
 
 use crate::admin::AdminError;
 use crate::admin::backup::{Chunk, ExportRequest};
+use crate::base::feature_level::FeatureLevel;
+use crate::membership::directory::DirectoryUpdate;
 use crate::membership::settings::{ChangeId, SettingsChange, SettingsRefusal};
 use crate::shard::Attachment;
 use crate::shard::admin::record::Exchanges;
@@ -20,11 +22,31 @@ pub(in crate::architecture::ownership) enum AdminFrame {
     Exported { id: (u64, u64), result: Result<Chunk, AdminError> },
     /// The open QoS 2 exchanges of a restored session. Directly precedes the answer to its attach.
     Exchanges { session: Attachment, exchanges: Exchanges },
+    /// The sender's copy of the directory, without the settings that the receiver is expected to have.
+    DirectoryUpdate(DirectoryUpdate),
+    /// Asks for the receiver's directory. The sender has this revision of the settings.
+    DirectoryRequest { revision: u64 },
+}
+
+impl AdminFrame {
+    /// The lowest feature level that can decode this frame.
+    pub(super) fn level(&self) -> FeatureLevel {
+        match self {
+            AdminFrame::DirectoryUpdate(_) | AdminFrame::DirectoryRequest { .. } => {
+                FeatureLevel::SETTINGS_DELTAS
+            }
+            AdminFrame::ChangeSettings { .. }
+            | AdminFrame::SettingsChanged { .. }
+            | AdminFrame::Export { .. }
+            | AdminFrame::Exported { .. }
+            | AdminFrame::Exchanges { .. } => FeatureLevel::THIRD,
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{AdminError, AdminFrame, Attachment, ChangeId, Chunk, ExportRequest};
+    use super::{AdminError, AdminFrame, Attachment, ChangeId, Chunk, DirectoryUpdate, ExportRequest};
     use crate::architecture::ownership::peer::frame::Frame;
     use crate::base::feature_level::FeatureLevel;
     use crate::base::format::tests::check_golden_bytes;
@@ -54,6 +76,8 @@ mod tests {
             AdminFrame::Exported { id, result: Err(AdminError::Unavailable) },
             AdminFrame::Exported { id, result: Err(AdminError::Invalid("why".to_owned())) },
             AdminFrame::Exchanges { session, exchanges: exchanges() },
+            AdminFrame::DirectoryUpdate(DirectoryUpdate::example()),
+            AdminFrame::DirectoryRequest { revision: 300 },
         ];
         let frames = frames.map(|frame| ("Admin", Frame::Admin(Box::new(frame))));
         check_golden_bytes(

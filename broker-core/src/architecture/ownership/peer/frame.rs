@@ -384,6 +384,7 @@ impl Frame {
                 ..
             } => FeatureLevel::THIRD,
             Frame::Forward { op, .. } => op.level(),
+            Frame::Admin(frame) => frame.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::Cluster(_)
             | Frame::OutOfLevel(_)
@@ -403,7 +404,6 @@ impl Frame {
                 verdict: Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_),
                 ..
             }
-            | Frame::Admin(_)
             | Frame::Segment(_)
             | Frame::Batch(_)
             | Frame::PushBatch(_)

@@ -16,8 +16,10 @@ impl Frame {
                 return (!matches!(**frame, SegmentFrame::Fetch(..))).then_some(Lane::Files);
             }
             Frame::Admin(frame) => match &**frame {
-                AdminFrame::ChangeSettings { .. } | AdminFrame::Export { .. } => Lane::ToLeader(META),
-                AdminFrame::SettingsChanged { .. } => Lane::FromLeader(META),
+                AdminFrame::ChangeSettings { .. }
+                | AdminFrame::Export { .. }
+                | AdminFrame::DirectoryRequest { .. } => Lane::ToLeader(META),
+                AdminFrame::SettingsChanged { .. } | AdminFrame::DirectoryUpdate(_) => Lane::FromLeader(META),
                 AdminFrame::Exchanges { session, .. } => Lane::FromLeader(session.incarnation.shard()),
                 AdminFrame::Exported { .. } => Lane::Files,
             },

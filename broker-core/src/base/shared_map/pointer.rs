@@ -1,0 +1,58 @@
+//! The reference-counted pointers between the nodes of a map.
+
+use std::ops::Deref;
+use std::rc::Rc;
+use std::sync::Arc;
+
+/// A kind of reference-counted pointer.
+pub trait Pointer: Clone + 'static {
+    /// The pointer to a `T`.
+    type To<T>: Clone + Deref<Target = T>;
+
+    /// See [`Rc::new`].
+    fn allocate<T>(value: T) -> Self::To<T>;
+    /// See [`Rc::make_mut`].
+    fn make_mut<T: Clone>(pointer: &mut Self::To<T>) -> &mut T;
+    /// See [`Rc::unwrap_or_clone`].
+    fn unwrap_or_clone<T: Clone>(pointer: Self::To<T>) -> T;
+}
+
+/// [`Rc`], for a map that stays on one thread.
+#[derive(Clone, Debug)]
+pub enum Local {}
+
+/// [`Arc`], for a map that threads share.
+#[derive(Clone, Debug)]
+pub enum Atomic {}
+
+impl Pointer for Local {
+    type To<T> = Rc<T>;
+
+    fn allocate<T>(value: T) -> Rc<T> {
+        Rc::new(value)
+    }
+
+    fn make_mut<T: Clone>(pointer: &mut Rc<T>) -> &mut T {
+        Rc::make_mut(pointer)
+    }
+
+    fn unwrap_or_clone<T: Clone>(pointer: Rc<T>) -> T {
+        Rc::unwrap_or_clone(pointer)
+    }
+}
+
+impl Pointer for Atomic {
+    type To<T> = Arc<T>;
+
+    fn allocate<T>(value: T) -> Arc<T> {
+        Arc::new(value)
+    }
+
+    fn make_mut<T: Clone>(pointer: &mut Arc<T>) -> &mut T {
+        Arc::make_mut(pointer)
+    }
+
+    fn unwrap_or_clone<T: Clone>(pointer: Arc<T>) -> T {
+        Arc::unwrap_or_clone(pointer)
+    }
+}
