@@ -93,3 +93,30 @@ fn cluster_that_awaits_a_restore_refuses_devices_until_it_has_their_users_and_se
     let (mut logger, connack) = connect(three, "logger", false, bob);
     assert_eq!((connack, logger.message("lab/a").as_str()), ([1, ACCEPTED], "21.5"));
 }
+
+#[test]
+fn users_beyond_the_limit_of_one_change_are_restored_and_listed() {
+    let lab = Lab::new();
+    lab.with_password("passwd --stdin passwords-2 gone", "one");
+    let line = lab.read("passwords-2");
+    let hash = line.strip_prefix("gone:").expect("the only user");
+    // 4.6 MB in total.
+    let name = |number: usize| format!("{number:04}{}", "n".repeat(4_000));
+    lab.write(
+        "passwords-1",
+        &(0..1_100).flat_map(|number| [name(number), format!(":{hash}")]).collect::<String>(),
+    );
+    let [_source, (_target, address)] = [1, 2].map(|node| {
+        lab.configure(node, "");
+        lab.serve(node)
+    });
+    lab.succeed("users remove gone --yes --config 2.toml");
+    lab.succeed("backup --config 1.toml backup");
+    lab.succeed("restore --config 2.toml backup");
+    assert_eq!(login(address, "c", &name(1_099), "one"), ACCEPTED);
+    let list = lab.json("users list --config 2.toml");
+    let names =
+        list["items"].as_array().expect("a list").iter().map(|user| user["name"].as_str().map(str::to_owned));
+    assert!(names.eq((0..1_100).map(name).chain(["gone".to_owned()]).map(Some)));
+    assert_eq!(list["total"], 1_101);
+}

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-pub(super) const PREFIX: &str = "ban/";
+pub(crate) const PREFIX: &str = "ban/";
 
 /// The clients that a ban applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,7 +6,7 @@ use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use quorate_common::config::ProtectionOptions;
 
-pub(super) const PREFIX: &str = "limit/";
+pub(crate) const PREFIX: &str = "limit/";
 
 /// One option of `[protection]`.
 #[derive(Clone, Copy, Debug)]

@@ -6,7 +6,7 @@ use super::stored::{decode, encode};
 use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
 
-pub(super) const PREFIX: &str = "revoked/";
+pub(crate) const PREFIX: &str = "revoked/";
 
 /// The stored details of a revocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

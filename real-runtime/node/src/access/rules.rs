@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// The key of the list. It stays after the last rule is removed, so that the empty list denies
 /// everything.
-pub(super) const KEY: &str = "acl";
+pub(crate) const KEY: &str = "acl";
 
 /// The replicated rules in the order of evaluation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -31,6 +31,14 @@ fn effective_users(files: &FileAccess, settings: &Settings) -> Vec<String> {
     passwords.entries().map(|(name, hash)| format!("{name}:{hash}")).collect()
 }
 
+fn import(
+    files: &FileAccess,
+    settings: &Settings,
+    entries: Vec<(String, Bytes)>,
+) -> (Vec<Entry>, Vec<String>) {
+    transfer::import(files, settings, &users::effective(files, settings).unwrap_or_default(), entries)
+}
+
 fn may_publish(settings: &Settings, topic: &str) -> bool {
     let acl = rules::effective(&FileAccess::default(), settings);
     let topic = TopicName::parse(topic.into()).expect("a valid topic");
@@ -45,6 +53,39 @@ fn replicated_users_override_and_hide_file_entries() {
     assert_eq!(effective_users(&files, &settings), ["a:4", "c:3", "d:5"]);
     apply(&mut settings, users::unset("b"));
     assert_eq!(effective_users(&files, &settings), ["a:4", "b:2", "c:3", "d:5"]);
+}
+
+#[test]
+fn updating_the_changed_users_equals_a_rebuild() {
+    let (files, mut settings) = (files(&[("a", "1"), ("b", "SCRAM-SHA-256$2")], &[]), Settings::default());
+    let mut passwords = users::effective(&files, &settings).expect("passwords are checked");
+    let removal = |name| users::remove(&Settings::default(), name);
+    for entries in [
+        users::set("a", "SCRAM-SHA-256$3"),
+        users::set("c", "4"),
+        removal("b"),
+        users::unset("a"),
+        removal("c"),
+    ] {
+        let earlier = settings.clone();
+        apply(&mut settings, entries);
+        let keys = settings.changed_keys(&earlier);
+        let names: Vec<&str> = keys.iter().filter_map(|key| key.strip_prefix(users::PREFIX)).collect();
+        assert_eq!(names.len(), 1);
+        passwords = users::updated(&passwords, &files, &settings, &names);
+        assert_eq!(Some(&passwords), users::effective(&files, &settings).as_ref());
+    }
+}
+
+#[test]
+fn import_counts_the_users_that_the_target_keeps() {
+    let names: Vec<String> = (10..24).map(|number| number.to_string()).collect();
+    let target = files(&names.iter().map(|name| (name.as_str(), "1")).collect::<Vec<_>>(), &[]);
+    let backup =
+        transfer::export(&files(&[("10", "1"), ("12", "2"), ("new", "3")], &[]), &Settings::default());
+    let (_, notes) = import(&target, &Settings::default(), backup);
+    assert!(notes[0].ends_with("of the target: 12"), "{notes:?}");
+    assert!(notes[1].ends_with(": 11, 13, 14, 15, 16, 17, 18, 19, 20, 21 and 2 more"), "{notes:?}");
 }
 
 #[test]
@@ -116,11 +157,11 @@ fn import_reproduces_the_effective_access_and_is_idempotent() {
     let backup = transfer::export(&source, &settings);
     for target in [source, FileAccess::default(), files(&[("a", "other"), ("b", "2")], &[])] {
         let mut restored = Settings::default();
-        let (change, _) = transfer::import(&target, &restored, backup.clone());
+        let (change, _) = import(&target, &restored, backup.clone());
         apply(&mut restored, change);
         assert_eq!(effective_users(&target, &restored), ["a:1", "c:3"]);
         assert_eq!(*rules::effective(&target, &restored), [allow("replicated"), allow("file")]);
         assert_eq!(users::get(&restored, "a").is_none(), target.hash_of("a") == Some("1"));
-        assert_eq!(transfer::import(&target, &restored, backup.clone()).0, []);
+        assert_eq!(import(&target, &restored, backup.clone()).0, []);
     }
 }

@@ -2,14 +2,14 @@
 
 use super::rules::{self, RuleList};
 use super::stored::{decode, encode};
-use super::users::{self, User, name_list};
+use super::users::{self, User, counted_name_list, name_list};
 use super::{Entry, FileAccess, bans, limits, revocations};
+use crate::auth::Passwords;
 use broker_core::internal::admin::Settings;
-use broker_core::internal::base::collect::CollectBTree as _;
 use bytes::Bytes;
 use quorate_common::config::AclRule;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of exported settings of each kind.
 #[derive(Debug, Serialize)]
@@ -73,22 +73,16 @@ pub fn export(files: &FileAccess, settings: &Settings) -> Vec<(String, Bytes)> {
 ///
 /// The target keeps its other users, rules, bans, revocations and limits. If both have a user of the
 /// same name, the backup's password wins, because the restored sessions belong to that user. A user
-/// who was removed at the target stays removed.
+/// who was removed at the target stays removed. `own` holds the target's users, for the remarks.
 pub fn import(
     files: &FileAccess,
     settings: &Settings,
+    own: &Passwords,
     entries: Vec<(String, Bytes)>,
 ) -> (Vec<Entry>, Vec<String>) {
     let (mut changed, mut notes): (Vec<Entry>, _) = (Vec::new(), Vec::new());
     let (mut overridden, mut removed) = (Vec::new(), Vec::new());
-    let restored: BTreeMap<&str, String> = users_in(&entries).into_iter().collect_btree();
-    let own = users::effective(files, settings).unwrap_or_default();
-    let kept: Vec<String> = own
-        .entries()
-        .map(|(name, _)| name)
-        .filter(|name| !restored.contains_key(name))
-        .map(str::to_owned)
-        .collect();
+    let mut replaced = BTreeSet::new();
     for (key, value) in entries {
         if key == rules::KEY {
             changed.extend(import_rules(files, settings, &RuleList::decode(&value), &mut notes));
@@ -99,6 +93,9 @@ pub fn import(
             // The target's administrator has added a user whom the source had removed.
             if user == User::Removed && matches!(users::get(settings, name), Some(User::Hash(_))) {
                 continue;
+            }
+            if own.contains_user(name) {
+                replaced.insert(name.to_owned());
             }
             if own.hash_of(name).is_some_and(|hash| Some(hash) != user.hash()) {
                 overridden.push(name.to_owned());
@@ -122,9 +119,13 @@ pub fn import(
         }
         changed.push((key, Some(value)));
     }
-    let kept: Vec<String> = kept.into_iter().filter(|name| !overridden.contains(name)).collect();
+    let kept = own.entries().map(|(name, _)| name).filter(|name| !replaced.contains(*name));
     notes.extend(name_list("the backup has replaced or removed these users of the target", &overridden));
-    notes.extend(name_list("the target keeps these users, which the backup does not have", &kept));
+    notes.extend(counted_name_list(
+        "the target keeps these users, which the backup does not have",
+        kept,
+        own.users() - replaced.len(),
+    ));
     notes.extend(name_list(
         "these users stay removed at the target, but their sessions are restored",
         &removed,

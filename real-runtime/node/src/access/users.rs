@@ -7,7 +7,7 @@ use broker_core::internal::admin::Settings;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-pub(super) const PREFIX: &str = "user/";
+pub(crate) const PREFIX: &str = "user/";
 /// Marks a removed user whose sessions may still exist.
 pub(super) const PURGE_PREFIX: &str = "purge/";
 /// Set with the first replicated user and never removed, so that removing the last user does not
@@ -79,6 +79,25 @@ pub(crate) fn effective(files: &FileAccess, settings: &Settings) -> Option<Arc<P
     }))))
 }
 
+/// The hash of `name` at a node with these `files`.
+pub(crate) fn hash_of(files: &FileAccess, settings: &Settings, name: &str) -> Option<String> {
+    match get(settings, name) {
+        Some(User::Hash(hash)) => Some(hash),
+        Some(User::Removed) => None,
+        None => files.hash_of(name).map(str::to_owned),
+    }
+}
+
+/// The result of [`effective`], given its `earlier` result and the `names` that have changed since.
+pub(crate) fn updated(
+    earlier: &Passwords,
+    files: &FileAccess,
+    settings: &Settings,
+    names: &[&str],
+) -> Arc<Passwords> {
+    Arc::new(earlier.overlaid(names.iter().map(|name| (*name, hash_of(files, settings, name)))))
+}
+
 /// A warning if replicated users override entries that differ between `files` and the `new` password file.
 pub fn override_warning(files: &FileAccess, settings: &Settings, new: &Passwords) -> Option<String> {
     let overridden = all(settings).filter(|(name, user)| {
@@ -92,8 +111,17 @@ pub fn override_warning(files: &FileAccess, settings: &Settings, new: &Passwords
 
 /// `text` followed by the first `names`. `None` if there are no names.
 pub(super) fn name_list(text: &str, names: &[String]) -> Option<String> {
-    let (shown, rest) = names.split_at(names.len().min(NAMES_SHOWN_MAX));
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+    counted_name_list(text, names.iter().map(String::as_str), names.len())
+}
+
+/// Like [`name_list`], for `count` names of which only the first are read.
+pub(super) fn counted_name_list<'n>(
+    text: &str,
+    names: impl Iterator<Item = &'n str>,
+    count: usize,
+) -> Option<String> {
+    let shown: Vec<&str> = names.take(NAMES_SHOWN_MAX).collect();
+    let more = if count > shown.len() { format!(" and {} more", count - shown.len()) } else { String::new() };
     (!shown.is_empty()).then(|| format!("{text}: {}{more}", shown.join(", ")))
 }
 

@@ -84,14 +84,19 @@ impl PasswordGate {
     }
 
     /// Replaces the passwords, and returns the users who were added, removed or given another
-    /// password. The cache keeps the other users.
-    pub(crate) fn update(&mut self, passwords: Arc<Passwords>) -> BTreeSet<String> {
+    /// password. The cache keeps the other users. If `candidates` is given, no other user may differ.
+    pub(crate) fn update(
+        &mut self,
+        passwords: Arc<Passwords>,
+        candidates: Option<&[&str]>,
+    ) -> BTreeSet<String> {
         let (old, new) = (&self.passwords, &passwords);
-        let names = old.entries().chain(new.entries()).map(|(name, _)| name);
+        let all = || old.entries().chain(new.entries()).map(|(name, _)| name).collect();
+        let names = candidates.map_or_else(all, <[&str]>::to_vec).into_iter();
         let changed: BTreeSet<String> =
             names.filter(|name| old.hash_of(name) != new.hash_of(name)).map(str::to_owned).collect_btree();
         if !changed.is_empty() {
-            // Checks in progress keep the old cache, so they cannot add an old password to this one.
+            // Checks in progress keep the old version of the cache, so they cannot add an old password.
             (self.passwords, self.cache) =
                 (passwords.clone(), Arc::new(self.cache.updated(passwords, &changed)));
         }
@@ -275,7 +280,7 @@ mod tests {
         let (mut in_progress, old) = (gate.clone(), credentials(Some("alice"), Some("one")));
         let hash = Passwords::hash(b"two", true).expect("a hash");
         assert_eq!(
-            gate.update(Arc::new(passwords.overlaid([("alice", Some(hash))]))),
+            gate.update(Arc::new(passwords.overlaid([("alice", Some(hash))])), None),
             ["alice".into()].into()
         );
         assert!(matches!(in_progress.authenticate(&old), Decision::Allowed(_)));

@@ -26,14 +26,18 @@ pub struct PasswordCache {
     passwords: Arc<Passwords>,
     /// A random number that distinguishes this cache's sequence numbers from those before a restart.
     epoch: u64,
-    entries: Mutex<Entries>,
+    /// Shared with the earlier versions, which checks in progress may still use.
+    entries: Arc<Mutex<Entries>>,
 }
 
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Entries {
-    tags: BTreeMap<Arc<str>, Digest>,
-    /// The keys of `tags` with their sequence numbers, in order of insertion.
-    order: Vec<(u64, Arc<str>)>,
+    /// The newest version of the users. Every tag belongs to a hash in it.
+    passwords: Arc<Passwords>,
+    /// Each user's tag, with its sequence number.
+    tags: BTreeMap<Arc<str>, (Digest, u64)>,
+    /// The keys of `tags` by their sequence numbers, which follow the order of insertion.
+    order: BTreeMap<u64, Arc<str>>,
     last_sequence: u64,
 }
 
@@ -63,28 +67,36 @@ struct SharedTag {
 
 impl PasswordCache {
     pub(super) fn new(passwords: Arc<Passwords>) -> Self {
+        let entries = Arc::new(Mutex::new(Entries { passwords: passwords.clone(), ..Entries::default() }));
         // Without a random epoch, other members merely miss some tags after a restart.
-        PasswordCache { passwords, epoch: getrandom::u64().unwrap_or_default(), entries: Mutex::default() }
+        PasswordCache { passwords, epoch: getrandom::u64().unwrap_or_default(), entries }
     }
 
-    /// A copy of this cache for `passwords`, without the entries of the `changed` users.
+    /// The version of this cache for `passwords`, without the entries of the `changed` users.
     pub(super) fn updated(&self, passwords: Arc<Passwords>, changed: &BTreeSet<String>) -> Self {
-        let mut entries = self.entries().clone();
-        entries.tags.retain(|user, _| !changed.contains(&**user));
-        entries.order.retain(|(_, user)| !changed.contains(&**user));
-        PasswordCache { passwords, epoch: self.epoch, entries: Mutex::new(entries) }
+        let mut entries = self.entries();
+        entries.passwords = passwords.clone();
+        for user in changed {
+            if let Some((_, sequence)) = entries.tags.remove(&**user) {
+                entries.order.remove(&sequence);
+            }
+        }
+        PasswordCache { passwords, epoch: self.epoch, entries: self.entries.clone() }
     }
 
     /// Records `password` as verified for `user`.
     pub(super) fn add(&self, user: &str, password: &[u8]) {
         let tag = self.tag(user, password);
-        self.entries().insert(user, tag);
+        let mut entries = self.entries();
+        if entries.passwords.hash_of(user) == self.passwords.hash_of(user) {
+            entries.insert(user, tag);
+        }
     }
 
     /// Whether `password` is the verified password of `user`.
     pub(super) fn has(&self, user: &str, password: &[u8]) -> bool {
         let known = self.entries().tags.get(user).copied();
-        known.is_some_and(|known| known.ct_eq(&self.tag(user, password)).into())
+        known.is_some_and(|(known, _)| known.ct_eq(&self.tag(user, password)).into())
     }
 
     /// The number of users with a tag.
@@ -96,40 +108,38 @@ impl PasswordCache {
     pub fn export(&self, cursor: TagCursor) -> Option<TagPage> {
         let entries = self.entries();
         let after = if cursor.epoch == self.epoch { cursor.sequence } else { 0 };
-        let start = entries.order.partition_point(|(sequence, _)| *sequence <= after);
         let (mut page, mut bytes) = (TagPage::default(), 0);
-        for (sequence, user) in &entries.order[start..] {
+        for (sequence, user) in entries.order.range(after.saturating_add(1)..) {
             if bytes >= PAGE_BYTES {
                 page.has_more = true;
                 break;
             }
             bytes += user.len() + 2 * PROOF_BYTES;
             page.next = TagCursor { epoch: self.epoch, sequence: *sequence };
-            if let Some(fingerprint) = self.fingerprint(user) {
-                page.tags.push(SharedTag { user: user.to_string(), fingerprint, tag: entries.tags[user] });
+            if let Some(fingerprint) = entries.fingerprint(user) {
+                page.tags.push(SharedTag { user: user.to_string(), fingerprint, tag: entries.tags[user].0 });
             }
         }
         (bytes > 0).then_some(page)
     }
 
-    /// Adds the tags of the users who have no tag yet, and the same stored hash as at the sender.
-    pub fn import(&self, page: &TagPage) {
-        let mut entries = self.entries();
+    /// Adds the tags of the users who have no tag yet, and the same stored hash as at the sender. Returns
+    /// false if a stored hash differs, so that the page may hold more after a change of users.
+    pub fn import(&self, page: &TagPage) -> bool {
+        let (mut entries, mut all_match) = (self.entries(), true);
         for SharedTag { user, fingerprint, tag } in &page.tags {
-            if !entries.tags.contains_key(&**user) && self.fingerprint(user) == Some(*fingerprint) {
+            if entries.fingerprint(user) != Some(*fingerprint) {
+                all_match = false;
+            } else if !entries.tags.contains_key(&**user) {
                 entries.insert(user, *tag);
             }
         }
+        all_match
     }
 
     fn tag(&self, user: &str, password: &[u8]) -> Digest {
         let stored = self.passwords.hash_of(user).unwrap_or_default();
         Secret::from_bytes("quorate password tag").prove(&[stored.as_bytes(), user.as_bytes(), password])
-    }
-
-    fn fingerprint(&self, user: &str) -> Option<Digest> {
-        let stored = self.passwords.hash_of(user)?;
-        Some(Secret::from_bytes("quorate hash fingerprint").prove(&[stored.as_bytes(), user.as_bytes()]))
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
@@ -139,11 +149,19 @@ impl PasswordCache {
 
 impl Entries {
     fn insert(&mut self, user: &str, tag: Digest) {
-        let user: Arc<str> = user.into();
-        if self.tags.insert(user.clone(), tag).is_none() {
-            self.last_sequence += 1;
-            self.order.push((self.last_sequence, user));
+        if let Some((known, _)) = self.tags.get_mut(user) {
+            *known = tag;
+            return;
         }
+        let user: Arc<str> = user.into();
+        self.last_sequence += 1;
+        self.tags.insert(user.clone(), (tag, self.last_sequence));
+        self.order.insert(self.last_sequence, user);
+    }
+
+    fn fingerprint(&self, user: &str) -> Option<Digest> {
+        let stored = self.passwords.hash_of(user)?;
+        Some(Secret::from_bytes("quorate hash fingerprint").prove(&[stored.as_bytes(), user.as_bytes()]))
     }
 }
 
@@ -180,11 +198,12 @@ mod tests {
     #[test]
     fn stale_member_cannot_restore_a_changed_or_removed_password() {
         let stale = warm(&["alice", "bob"]);
-        let current = stale.updated(passwords(&["alice"], "new"), &["alice".into(), "bob".into()].into());
         let mut page = stale.export(TagCursor::default()).expect("two tags");
-        current.import(&page);
+        let current = stale.updated(passwords(&["alice"], "new"), &["alice".into(), "bob".into()].into());
+        assert!(!current.import(&page));
+        stale.add("alice", b"one");
         assert!(current.users() == 0 && current.export(TagCursor::default()).is_none());
-        page.tags[0].fingerprint = current.fingerprint("alice").expect("a user");
+        page.tags[0].fingerprint = current.entries().fingerprint("alice").expect("a user");
         current.import(&page);
         assert!(!current.has("alice", b"one"), "the tag itself is bound to the stored hash");
     }
@@ -196,7 +215,7 @@ mod tests {
         let (from, to) = (warm(&users), PasswordCache::new(passwords(&users, "hash")));
         let (mut cursor, mut has_more) = (TagCursor::default(), Vec::new());
         while let Some(page) = from.export(cursor) {
-            to.import(&page);
+            assert!(to.import(&page));
             cursor = page.next;
             has_more.push(page.has_more);
         }

@@ -9,13 +9,14 @@ use super::password_line;
 use super::scram::{Exchange, METHOD, ScramError, Verifier};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use broker_core::internal::base::shared_map::SyncMap;
 use bytes::Bytes;
 use quorate_common::{mosquitto_conf, text_file};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Maximum file size. A larger file is most likely the wrong file, and is not read into memory.
 const FILE_BYTES_MAX: u64 = 16 << 20;
@@ -26,14 +27,13 @@ const MODE: u32 = 0o600;
 /// The users of a password file and the hashes of their passwords.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Passwords {
-    hashes: BTreeMap<String, String>,
+    /// Clones share the map, so a copy with one changed user is cheap.
+    hashes: SyncMap<Arc<str>, Arc<str>>,
+    /// The entries of `hashes` that are SCRAM verifiers.
+    verifiers: SyncMap<Arc<str>, Arc<str>>,
     /// A dummy hash to verify against if the file has no users. Its random salt also serves as the
     /// secret that selects which real user's hash an unknown user's password is checked against.
     dummy_hash: String,
-    /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, the
-    /// fake ones must be stable across restarts, so the secret is the stored verifier of a real
-    /// SCRAM user if there is one.
-    scram_secret: String,
 }
 
 /// Why a password file cannot be used.
@@ -94,12 +94,12 @@ impl Passwords {
 
     /// Whether `user` is in the file.
     pub fn contains_user(&self, user: &str) -> bool {
-        self.hashes.contains_key(user)
+        self.hash_of(user).is_some()
     }
 
     /// The stored hash of the password of `user`.
     pub(crate) fn hash_of(&self, user: &str) -> Option<&str> {
-        self.hashes.get(user).map(String::as_str)
+        self.hashes.find(|name| (**name).cmp(user)).map(|hash| &**hash)
     }
 
     /// The user names and their hashes, sorted by name.
@@ -108,19 +108,41 @@ impl Passwords {
         self.hashes.iter().map(|(user, hash)| (&**user, &**hash))
     }
 
+    /// The sorted user names after `name`.
+    pub(crate) fn names_after<'p>(&'p self, name: &'p str) -> impl Iterator<Item = &'p str> {
+        let from = self.hashes.iter_from(|other| (**other).cmp(name));
+        from.map(|(user, _)| &**user).filter(move |user| *user != name)
+    }
+
     /// A copy in which each user of `changes` has the given hash, or is removed if there is none.
     pub(crate) fn overlaid<'a>(&self, changes: impl IntoIterator<Item = (&'a str, Option<String>)>) -> Self {
-        let mut hashes = self.hashes.clone();
-        for (user, hash) in changes {
-            match hash {
-                Some(hash) => hashes.insert(user.to_owned(), hash),
-                None => hashes.remove(user),
+        let mut passwords = self.clone();
+        changes.into_iter().for_each(|(user, hash)| passwords.store(user, hash.as_deref()));
+        passwords
+    }
+
+    fn store(&mut self, user: &str, hash: Option<&str>) {
+        let (user, hash) = (Arc::<str>::from(user), hash.map(Arc::<str>::from));
+        let verifier = hash.clone().filter(|hash| hash.starts_with(METHOD));
+        for (map, value) in [(&mut self.hashes, hash), (&mut self.verifiers, verifier)] {
+            match value {
+                Some(value) => map.insert(user.clone(), value),
+                None => map.remove(&user),
             };
         }
-        // Without a password file there is no dummy hash. A user's hash is equally unpredictable.
-        let dummy_hash = Some(&self.dummy_hash).filter(|hash| !hash.is_empty()).or(hashes.values().next());
-        let dummy_hash = dummy_hash.cloned().unwrap_or_default();
-        Self::from_hashes(hashes, dummy_hash)
+    }
+
+    /// Without a password file there is no dummy hash. A user's hash is equally unpredictable.
+    fn dummy_hash(&self) -> &str {
+        let first = self.hashes.first().filter(|_| self.dummy_hash.is_empty());
+        first.map_or(&self.dummy_hash, |(_, hash)| hash)
+    }
+
+    /// The secret from which fake SCRAM salts for unknown users are derived. Like real salts, the
+    /// fake ones must be stable across restarts, so the secret is the stored verifier of a real
+    /// SCRAM user if there is one.
+    fn scram_secret(&self) -> &str {
+        self.verifiers.first().map_or_else(|| self.dummy_hash(), |(_, verifier)| verifier)
     }
 
     /// Hashes `password` with Argon2id or, if `for_scram` is set, into a SCRAM-SHA-256 verifier.
@@ -137,8 +159,8 @@ impl Passwords {
     /// Whether `password` is the password of `user`. Takes tens of milliseconds, whether or not the
     /// user exists.
     pub fn verify(&self, user: &str, password: &[u8]) -> bool {
-        let hash = self.hashes.get(user);
-        let text = hash.map_or_else(|| self.substitute(user), String::as_str);
+        let hash = self.hash_of(user);
+        let text = hash.unwrap_or_else(|| self.substitute(user));
         let verified = StoredHash::parse(text).is_ok_and(|stored| stored.matches(password));
         hash.is_some() && verified
     }
@@ -151,12 +173,12 @@ impl Passwords {
     pub fn start_scram(&self, message: &[u8]) -> Result<(Exchange, Bytes), ScramError> {
         let mut nonce = [0; 18];
         getrandom::fill(&mut nonce).map_err(|error| ScramError::Random(error.to_string()))?;
-        let verifier = |hash: &String| match StoredHash::parse(hash) {
+        let verifier = |hash: &str| match StoredHash::parse(hash) {
             Ok(StoredHash::Scram(verifier)) => Some(verifier),
             _ => None,
         };
-        let find = |user: &str| self.hashes.get(user).and_then(verifier);
-        Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret.as_bytes(), find)
+        let find = |user: &str| self.hash_of(user).and_then(verifier);
+        Exchange::begin(message, &STANDARD.encode(nonce), self.scram_secret().as_bytes(), find)
     }
 
     /// The hash to verify against for an unknown user: that of a real user, chosen
@@ -164,10 +186,8 @@ impl Passwords {
     /// from revealing that the user does not exist.
     fn substitute(&self, user: &str) -> &str {
         let mut hasher = DefaultHasher::new();
-        (&self.dummy_hash, user).hash(&mut hasher);
-        let index = hasher.finish() % self.hashes.len().max(1) as u64;
-        let index = usize::try_from(index).expect("the index is less than the number of users");
-        self.hashes.values().nth(index).unwrap_or(&self.dummy_hash)
+        (self.dummy_hash(), user).hash(&mut hasher);
+        self.hashes.sample(hasher.finish()).map_or(&self.dummy_hash, |(_, hash)| hash)
     }
 
     /// Sets the password of `user` in the file at `path`, creating the file if necessary.
@@ -221,7 +241,7 @@ impl Passwords {
     /// unchanged.
     pub fn delete(path: &Path, user: &str) -> Result<(), PasswordFileError> {
         let old = read_bounded(path)?;
-        if !Self::parse(path, &old)?.hashes.contains_key(user) {
+        if !Self::parse(path, &old)?.contains_user(user) {
             return Err(PasswordFileError::NoSuchUser(path.to_owned(), user.to_owned()));
         }
         let lines: Vec<_> = text_file::lines(&old).filter(|line| !is_entry_of(line, user)).collect();
@@ -229,23 +249,17 @@ impl Passwords {
     }
 
     fn parse(path: &Path, text: &str) -> Result<Self, PasswordFileError> {
-        let mut hashes = BTreeMap::new();
+        let mut passwords = Passwords::default();
         for (index, line) in text_file::lines(text).enumerate() {
             let bad = |why| match mosquitto_conf::is_recognized(text) {
                 true => PasswordFileError::MosquittoConf(path.to_owned()),
                 false => PasswordFileError::BadLine { path: path.to_owned(), line: index + 1, why },
             };
             if let Some((user, hash)) = password_line::parse(line).map_err(bad)? {
-                hashes.insert(user.to_owned(), hash.to_owned());
+                passwords.store(user, Some(hash));
             }
         }
-        Ok(Self::from_hashes(hashes, hash(b"")?))
-    }
-
-    fn from_hashes(hashes: BTreeMap<String, String>, dummy_hash: String) -> Self {
-        let for_scram = hashes.values().find(|hash| hash.starts_with(METHOD));
-        let scram_secret = for_scram.unwrap_or(&dummy_hash).clone();
-        Passwords { hashes, dummy_hash, scram_secret }
+        Ok(Passwords { dummy_hash: hash(b"")?, ..passwords })
     }
 }
 

@@ -175,8 +175,10 @@ async fn handle_request<S: Stream>(
         }
         AdminRequest::Links => AdminResponse::Links(shared.borrow().lost_members()),
         AdminRequest::Look(path) if path == DIRECTORY_PATH => {
-            let encoded =
-                shared.borrow().directory().map(|directory| json!(directory.encode()[..]).to_string());
+            let encoded = shared
+                .borrow()
+                .directory()
+                .map(|directory| json!(directory.without_settings().encode()[..]).to_string());
             encoded.map_or(AdminResponse::NotUnderstood, |json| AdminResponse::Seen(Ok(json)))
         }
         AdminRequest::Look(path) => {

@@ -133,29 +133,43 @@ impl Authenticator {
         matches!(self.gate, Gate::Passwords(_))
     }
 
-    /// Puts users and rules into effect. Returns the users who were added, removed or given another
-    /// password, or `None` if neither users nor rules have changed.
-    pub(super) fn apply(
+    /// Puts the rules into effect, and returns whether they have changed.
+    pub(super) fn apply_acl(&mut self, acl: Arc<[AclRule]>) -> bool {
+        let has_changed = acl != *self.acl();
+        self.replace_acl(acl);
+        has_changed
+    }
+
+    /// Puts the users into effect. If `candidates` is given, no other user may have changed. Returns the
+    /// users whose earlier logins are no longer valid.
+    pub(super) fn apply_users(
         &mut self,
-        passwords: Option<Arc<Passwords>>,
-        acl: Arc<[AclRule]>,
-    ) -> Option<BTreeSet<String>> {
-        let mut has_changed = acl != *self.acl();
-        self.replace_acl(acl.clone());
-        let changed_users = match (&mut self.gate, passwords) {
-            (_, None) => BTreeSet::new(),
-            (Gate::Passwords(gate), Some(passwords)) => gate.update(passwords),
-            (Gate::Anonymous(_), Some(passwords)) => {
+        passwords: Arc<Passwords>,
+        candidates: Option<&[&str]>,
+    ) -> BTreeSet<String> {
+        let gate = match &mut self.gate {
+            Gate::Passwords(gate) => gate,
+            Gate::Anonymous(gate) => {
                 // A connected client may have claimed one of these names without a password.
                 let names = passwords.entries().map(|(name, _)| name.to_owned()).collect_btree();
-                self.gate = Gate::Passwords(PasswordGate::new(acl, passwords, self.allows_anonymous));
-                has_changed = true;
-                names
+                self.gate =
+                    Gate::Passwords(PasswordGate::new(gate.acl().clone(), passwords, self.allows_anonymous));
+                return names;
             }
         };
+        let earlier = gate.passwords().clone();
+        let mut changed_users = gate.update(passwords, candidates);
         self.exchanges.values_mut().for_each(|exchange| exchange.fail_if_user_in(&changed_users));
         self.scram_verified.retain(|_, user| !changed_users.contains(user));
-        (has_changed || !changed_users.is_empty()).then_some(changed_users)
+        // No client has logged in with the password of a new user.
+        changed_users.retain(|user| earlier.contains_user(user));
+        changed_users
+    }
+
+    /// The users of the password file and of the replicated settings. `None` if passwords are not checked.
+    pub(super) fn users(&self) -> Option<&Arc<Passwords>> {
+        let Gate::Passwords(gate) = &self.gate else { return None };
+        Some(gate.passwords())
     }
 
     pub(super) fn acl(&self) -> &Arc<[AclRule]> {
@@ -167,8 +181,7 @@ impl Authenticator {
 
     /// The current password hash of `user`.
     pub(super) fn hash_of(&self, user: Option<&str>) -> Option<&str> {
-        let Gate::Passwords(gate) = &self.gate else { return None };
-        gate.passwords().hash_of(user?)
+        self.users()?.hash_of(user?)
     }
 
     pub(super) fn has_rules(&self) -> bool {

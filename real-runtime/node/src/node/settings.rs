@@ -1,19 +1,22 @@
 //! Applies the replicated settings and the node's own files to its clients.
 
 use super::{Node, SharedNode};
-use crate::access::bans::BanIndex;
+use crate::access::bans::{self, BanIndex};
 use crate::access::{Entry, FileAccess, limits, revocations, rules, users};
 use crate::auth::{Passwords, SCRAM};
 use crate::transport::Stream;
 use crate::util::clock;
-use broker_core::Connected;
+use crate::util::tasks::spawn_blocking;
 use broker_core::ids::ConnId;
+use broker_core::internal::admin::SETTINGS_BYTES_MAX;
 use broker_core::internal::admin::{self, AdminError, Command, Settings, SettingsChange};
 use broker_core::internal::base::collect::CollectBTree as _;
+use broker_core::{Connected, FeatureLevel};
 use quorate_common::config::{AclRule, AdmissionLimits, Config, Listeners, ProtectionOptions};
 use serde_json::json;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -23,6 +26,11 @@ use tokio::time::sleep;
 const ATTEMPTS_MAX: u32 = 50;
 /// Delay after a conflict, which grows with each attempt. The newer settings reach this node meanwhile.
 const CONFLICT_BACKOFF: Duration = Duration::from_millis(4);
+
+/// The size of the batches in which entries are committed if they exceed the limit of one change.
+const BATCH_BYTES: usize = 512 << 10;
+/// The feature level from which the settings hold more than one change can.
+const LARGE_SETTINGS_LEVEL: FeatureLevel = FeatureLevel::new(4);
 
 /// Passes the admission limits and the fingerprints of revoked keys to the listeners. It is called
 /// while the node is borrowed.
@@ -47,6 +55,10 @@ pub enum RemovalEvidence {
 /// The state that the node derives from the settings.
 #[derive(Default)]
 pub(super) struct AccessState {
+    /// The settings that are in effect. `None` if everything must be derived anew.
+    applied: Option<Settings>,
+    /// The users of the password file whom a tombstone hides.
+    hidden_users: BTreeSet<String>,
     bans: BanIndex,
     /// The `[protection]` section. `None` if the embedding program sets the core's limits itself.
     protection: Option<ProtectionOptions>,
@@ -70,6 +82,7 @@ impl<S: Stream> Node<S> {
         self.access.protection = Some(config.protection.clone());
         self.access.transport = Some(transport);
         self.events.set_limits(config);
+        self.access.applied = None;
         self.on_settings_changed();
     }
 
@@ -105,6 +118,7 @@ impl<S: Stream> Node<S> {
             }
         }
         self.access.file_digests.take();
+        self.access.applied = None;
         self.apply_access(Origin::Files);
         self.request_cleanup();
     }
@@ -126,6 +140,24 @@ impl<S: Stream> Node<S> {
     #[doc(hidden)]
     pub fn file_access(&self) -> &FileAccess {
         &self.authenticator.files
+    }
+
+    /// The users who can log in with a password.
+    #[doc(hidden)]
+    pub fn password_users(&self) -> Arc<Passwords> {
+        self.authenticator.users().cloned().unwrap_or_default()
+    }
+
+    /// The first `count` names after `after` among the users with a password or an entry in the password
+    /// file, and the total number of these users.
+    #[doc(hidden)]
+    pub fn user_names(&self, after: &str, count: usize) -> (Vec<String>, usize) {
+        let (passwords, hidden) = (self.password_users(), &self.access.hidden_users);
+        let later_hidden = hidden.range::<str, _>((Bound::Excluded(after), Bound::Unbounded));
+        let names =
+            passwords.names_after(after).take(count).chain(later_hidden.take(count).map(String::as_str));
+        let names: BTreeSet<&str> = names.collect_btree();
+        (names.into_iter().take(count).map(str::to_owned).collect(), passwords.users() + hidden.len())
     }
 
     /// Whether any access rules are in effect.
@@ -165,6 +197,9 @@ impl<S: Stream> Node<S> {
     /// Commits the entries that `plan` derives from the current files and settings, and returns the
     /// second part of its result. After a concurrent change, `plan` runs again.
     ///
+    /// Entries that exceed the limit of one change are committed in several, so `plan` must accept a part
+    /// of its own entries.
+    ///
     /// # Errors
     /// If `plan` fails, or the change is not committed.
     #[doc(hidden)]
@@ -181,13 +216,47 @@ impl<S: Stream> Node<S> {
                 Err(error) => (Vec::new(), Err(error)),
             };
             let change = SettingsChange { expected_revision: Some(settings.revision()), entries };
-            match Self::execute_command(shared, Command::ChangeSettings(change)).await {
-                Ok(_) => return result,
+            match Self::commit_in_batches(shared, settings, change).await {
+                Ok(()) => return result,
                 Err(AdminError::Conflict) => sleep(CONFLICT_BACKOFF * attempt).await,
                 Err(error) => return Err(error.into()),
             }
         }
         Err(AdminError::Conflict.into())
+    }
+
+    /// Commits `change`, which was derived from `settings`.
+    async fn commit_in_batches(
+        shared: &SharedNode<S>,
+        mut settings: Settings,
+        change: SettingsChange,
+    ) -> Result<(), AdminError> {
+        let size = |(key, value): &Entry| key.len() + value.as_ref().map_or(0, |value| value.len());
+        let is_large = change.entries.iter().map(size).sum::<usize>() > SETTINGS_BYTES_MAX;
+        if is_large {
+            Self::await_level_raise(shared).await;
+        }
+        if !is_large
+            || shared.borrow().directory().is_some_and(|directory| directory.level() < LARGE_SETTINGS_LEVEL)
+        {
+            return Self::execute_command(shared, Command::ChangeSettings(change)).await.map(drop);
+        }
+        // Refuse entries that do not fit before any of them is committed.
+        let checked = spawn_blocking(move || settings.apply(&change).map(|_| change));
+        let change = checked.await.map_err(|_| AdminError::Unavailable)??;
+        let (mut expected_revision, mut rest) =
+            (change.expected_revision, change.entries.into_iter().peekable());
+        while let Some(first) = rest.next() {
+            let (mut bytes, mut entries) = (size(&first), vec![first]);
+            while let Some(entry) = rest.next_if(|entry| bytes + size(entry) <= BATCH_BYTES) {
+                bytes += size(&entry);
+                entries.push(entry);
+            }
+            let batch = SettingsChange { expected_revision, entries };
+            Self::execute_command(shared, Command::ChangeSettings(batch)).await?;
+            expected_revision = expected_revision.map(|revision| revision + 1);
+        }
+        Ok(())
     }
 
     /// Takes the users whose sessions may need to be deleted, once there are any.
@@ -215,10 +284,45 @@ impl<S: Stream> Node<S> {
         self.apply_access(Origin::Settings);
     }
 
+    /// Updates the state that depends on the changed keys.
     fn apply_access(&mut self, origin: Origin) {
         let settings = self.settings();
-        let passwords = users::effective(self.file_access(), &settings);
-        if passwords.is_some() && !self.authenticator.checks_passwords() {
+        let earlier = self.access.applied.replace(settings.clone());
+        let changed = earlier.as_ref().map(|earlier| settings.changed_keys(earlier));
+        let touches =
+            |prefix: &str| changed.as_ref().is_none_or(|keys| keys.iter().any(|key| key.starts_with(prefix)));
+        let checked_passwords = self.authenticator.checks_passwords();
+        let changed_users = self.apply_users(&settings, changed.as_deref());
+        let mut affects_all = checked_passwords != self.authenticator.checks_passwords();
+        if touches(rules::KEY) {
+            affects_all |= self.authenticator.apply_acl(rules::effective(self.file_access(), &settings));
+        }
+        if touches(bans::PREFIX) {
+            let bans = BanIndex::read(&settings);
+            affects_all |= bans != self.access.bans;
+            self.access.bans = bans;
+        }
+        if affects_all || !changed_users.is_empty() {
+            self.recheck_clients(&changed_users, origin, affects_all);
+        }
+        if touches(limits::PREFIX) || touches(revocations::PREFIX) {
+            self.apply_limits_and_revocations(&settings);
+        }
+    }
+
+    /// Updates the users of the `changed` keys, or all users. Returns the users whose earlier logins are no
+    /// longer valid.
+    fn apply_users(&mut self, settings: &Settings, changed: Option<&[&str]>) -> BTreeSet<String> {
+        let (files, earlier) = (self.file_access().clone(), self.authenticator.users());
+        let names: Option<Vec<&str>> = earlier
+            .and(changed)
+            .map(|keys| keys.iter().filter_map(|key| key.strip_prefix(users::PREFIX)).collect());
+        let passwords = match earlier.zip(names.as_deref()) {
+            Some((earlier, names)) => Some(users::updated(earlier, &files, settings, names)),
+            None => users::effective(&files, settings),
+        };
+        let Some(passwords) = passwords else { return BTreeSet::new() };
+        if earlier.is_none() {
             self.broker.set_auth_methods(&[SCRAM]);
             if let Some(admin) = admin::of_mut(&mut *self.broker) {
                 admin.allow_anonymous(self.authenticator.admits_anonymous());
@@ -228,14 +332,18 @@ impl<S: Stream> Node<S> {
                 "the replicated settings have users, so this node checks passwords"
             );
         }
-        let acl = rules::effective(self.file_access(), &settings);
-        let bans = BanIndex::read(&settings);
-        let changed_users = self.authenticator.apply(passwords, acl);
-        if changed_users.is_some() || bans != self.access.bans {
-            self.access.bans = bans;
-            self.recheck_clients(&changed_users.filter(|_| origin == Origin::Settings).unwrap_or_default());
+        let hidden = &mut self.access.hidden_users;
+        let candidates = names.clone().unwrap_or_else(|| {
+            hidden.clear();
+            files.passwords.iter().flat_map(|file| file.entries()).map(|(name, _)| name).collect()
+        });
+        for name in candidates {
+            match files.hash_of(name).is_some() && !passwords.contains_user(name) {
+                true => hidden.insert(name.to_owned()),
+                false => hidden.remove(name),
+            };
         }
-        self.apply_limits_and_revocations(&settings);
+        self.authenticator.apply_users(passwords, names.as_deref())
     }
 
     fn apply_limits_and_revocations(&mut self, settings: &Settings) {
@@ -252,15 +360,16 @@ impl<S: Stream> Node<S> {
         }
     }
 
-    /// Applies the current bans, users and rules to all authenticated clients, including those that
-    /// still wait for CONNACK. Disconnects those that logged in with a password of `changed_users`.
-    fn recheck_clients(&mut self, changed_users: &BTreeSet<String>) {
+    /// Applies the current bans, users and rules to the authenticated clients, including those that still
+    /// wait for CONNACK: to all, or only to those of `changed_users`. After a change of the settings, it
+    /// disconnects the clients that logged in with a password of `changed_users`.
+    fn recheck_clients(&mut self, changed_users: &BTreeSet<String>, origin: Origin, affects_all: bool) {
         for Connected { conn, client_id, user } in self.broker.connected() {
-            if self.refuse_if_banned(conn, &client_id, user.as_deref()) {
+            let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
+            if !(has_changed || affects_all) || self.refuse_if_banned(conn, &client_id, user.as_deref()) {
                 continue;
             }
-            let has_changed = user.as_deref().is_some_and(|user| changed_users.contains(user));
-            if has_changed && self.certified_user(conn).is_none() {
+            if has_changed && origin == Origin::Settings && self.certified_user(conn).is_none() {
                 self.broker.set_permissions(conn, None);
                 self.schedule_turn();
             } else {

@@ -50,6 +50,8 @@ pub struct PasswordTagSync {
 #[derive(Clone, Default)]
 struct Progress {
     cursor: TagCursor,
+    /// The start of the first page with a tag for another stored hash than this node has.
+    skipped: Option<TagCursor>,
     /// The local cache that has received the tags before `cursor`.
     cache: Weak<PasswordCache>,
     paused_until: Option<Instant>,
@@ -103,9 +105,12 @@ impl PasswordTagSync {
         if progress.paused_until.is_some_and(|until| Instant::now() < until) {
             return None;
         }
-        // A change of users replaces the cache. Tags that were skipped may match now, so start over.
+        // A change of users replaces the cache. Tags that were skipped may match now, so return to them.
         let current = Arc::downgrade(&cache);
-        let after = if progress.cache.ptr_eq(&current) { progress.cursor } else { TagCursor::default() };
+        let (after, skipped) = match progress.skipped {
+            Some(skipped) if !progress.cache.ptr_eq(&current) => (skipped, None),
+            skipped => (progress.cursor, skipped),
+        };
         let key = KeyPair::generate()?;
         let response = cluster.read_one(member, &GetPasswordTags { after, recipient: key.public }).await;
         if response.as_ref().is_err_and(|error| error == UNKNOWN_CALL) {
@@ -113,10 +118,10 @@ impl PasswordTagSync {
                 Some(Instant::now() + UNSUPPORTED_INTERVAL);
         }
         let page: TagPage = postcard::from_bytes(&response.ok()??.open(key, &self.secret)?).ok()?;
-        cache.import(&page);
+        let skipped = skipped.or((!cache.import(&page)).then_some(after));
         self.members
             .borrow_mut()
-            .insert(member, Progress { cursor: page.next, cache: current, paused_until: None });
+            .insert(member, Progress { cursor: page.next, skipped, cache: current, paused_until: None });
         Some(page)
     }
 }

@@ -8,9 +8,12 @@ use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
 use broker_core::internal::backup::SettingsEntries;
 use bytes::Bytes;
+use hyper::StatusCode;
 use quorate_common::admin_types::v1::access::SettingsChanged;
 use quorate_node::access::{revocations, transfer};
 use serde_json::json;
+use std::cell::Cell;
+use tokio::task::spawn_blocking;
 
 pub(in crate::admin_api::v1) async fn export(call: Call, (): (), (): ()) -> Result<Bytes, ApiError> {
     let node = call.node().borrow();
@@ -36,8 +39,22 @@ pub(in crate::admin_api::v1) async fn import(
             format!("node {node} uses a key that the backup revokes; that revocation was skipped, so replace the key")
         }));
     }
+    // Comparing many users takes too long for the event loop. Only a concurrent change repeats it there.
+    let (files, settings, own) = {
+        let node = call.node().borrow();
+        (node.file_access().clone(), node.settings(), node.password_users())
+    };
+    let revision = settings.revision();
+    let planned =
+        spawn_blocking(move || (transfer::import(&files, &settings, &own, entries.clone()), entries));
+    let (planned, entries) =
+        planned.await.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+    let planned = Cell::new(Some(planned));
     let changed = commit(&call, |files, settings, changed| {
-        let (change, notes) = transfer::import(files, settings, entries.clone());
+        let (change, notes) =
+            planned.take().filter(|_| settings.revision() == revision).unwrap_or_else(|| {
+                transfer::import(files, settings, &call.node().borrow().password_users(), entries.clone())
+            });
         changed.warnings = [notes, skipped.clone()].concat();
         Ok(change)
     });

@@ -6,7 +6,6 @@ use crate::admin_api::access::session_cleanup;
 use crate::admin_api::v1::body::Json;
 use crate::admin_api::v1::call::Call;
 use crate::admin_api::v1::error::ApiError;
-use broker_core::internal::base::collect::CollectBTree as _;
 use hyper::StatusCode;
 use quorate_common::admin_types::v1::PageQuery;
 use quorate_common::admin_types::v1::access::{
@@ -16,7 +15,6 @@ use quorate_node::access::users::{self, User as Stored};
 use quorate_node::auth::{PasswordFileError, Passwords, SCRAM, check_name};
 use quorate_node::queries::page::Pager;
 use serde_json::json;
-use std::collections::BTreeMap;
 use tokio::task::spawn_blocking;
 
 type Changed = Result<Json<SettingsChanged>, ApiError>;
@@ -26,7 +24,7 @@ pub(in crate::admin_api::v1) async fn list(
     query: PageQuery,
     (): (),
 ) -> Result<Json<UserPage>, ApiError> {
-    let pager = Pager::new(query.limit, query.cursor.as_deref())?;
+    let pager = Pager::<String>::new(query.limit, query.cursor.as_deref())?;
     let node = call.node().borrow();
     let (files, settings) = (node.file_access(), node.settings());
     let user = |name: &str, source, hash: Option<&str>| User {
@@ -36,15 +34,13 @@ pub(in crate::admin_api::v1) async fn list(
         overrides_file: source == SettingSource::Cluster && files.hash_of(name).is_some(),
         is_removed: hash.is_none(),
     };
-    let in_file = files.passwords.iter().flat_map(|file| file.entries());
-    let mut all: BTreeMap<&str, User> =
-        in_file.map(|(name, hash)| (name, user(name, SettingSource::File, Some(hash)))).collect_btree();
-    for (name, stored) in users::all(&settings) {
-        if stored.hash().is_some() || all.contains_key(name) {
-            all.insert(name, user(name, SettingSource::Cluster, stored.hash()));
-        }
-    }
-    let list = pager.page(all.into_values().collect(), |user| user.name.clone());
+    let (names, total) = node.user_names(pager.after.as_deref().unwrap_or_default(), pager.limit + 1);
+    let page = names.iter().map(|name| match users::get(&settings, name) {
+        Some(stored) => user(name, SettingSource::Cluster, stored.hash()),
+        None => user(name, SettingSource::File, files.hash_of(name)),
+    });
+    let mut list = pager.page(page.collect(), |user| user.name.clone());
+    list.total = total as u64;
     Ok(Json(UserPage { list, passwords_required: users::are_required(files, &settings) }))
 }
 
