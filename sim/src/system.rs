@@ -3,6 +3,7 @@
 mod backup;
 mod bridges;
 mod points;
+mod settings;
 mod streams;
 
 use crate::backup::Backup;
@@ -47,6 +48,7 @@ pub(crate) struct BrokerSystem<'a> {
     sites: Option<Sites<'a>>,
     sockets: bridges::BridgeSockets,
     operator: Operator,
+    settings: settings::SettingsOracle,
     pub(crate) backup: Backup,
     pub(crate) hooks: Rc<CoreHooks>,
     /// Present in a guided run.
@@ -134,6 +136,7 @@ impl<'a> System for BrokerSystem<'a> {
                 }
                 let is_settled = self.view.is_settled(self.scenario)
                     && self.backup.command.is_none()
+                    && self.have_settings_converged()
                     && self.are_bridges_settled();
                 if self.clients.check_quiescence(&mut world.context, self.scenario, is_settled) {
                     world.end_run();
@@ -264,6 +267,7 @@ impl<'a> BrokerSystem<'a> {
             sites: scenario.sites(),
             sockets: BTreeMap::new(),
             operator: Operator::default(),
+            settings: settings::SettingsOracle::default(),
             backup: Backup::default(),
             hooks: Rc::default(),
             nemesis: None,
@@ -366,6 +370,7 @@ impl<'a> BrokerSystem<'a> {
         outputs.drain(..).for_each(|output| self.send_output(world, node, output));
         self.outputs = outputs;
         self.collect_backup_response(world, node);
+        self.check_settings(world, node);
         self.execute_bridge_commands(world, node);
         result.expect("the engine delivers events only to running processes")
     }
@@ -438,6 +443,7 @@ impl<'a> BrokerSystem<'a> {
                 self.with_process(world, host, Process::schedule_turn);
             }
             FaultKind::Backup { .. } if has_started => self.start_backup(world, kind),
+            FaultKind::ChangeSettings { .. } if has_started => self.change_settings(world, kind),
             FaultKind::RestoreCopy { node } if has_started => {
                 let (host, _) = world.host_mut(engine_node(self.scenario, node));
                 self.copies.insert(id, DirectoryCopy::take(&host.disk));

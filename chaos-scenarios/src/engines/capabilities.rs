@@ -62,6 +62,7 @@ const fn engines(kind: &FaultKind) -> &'static [Engine] {
         | FaultKind::RestoreCopy { .. }
         | FaultKind::Backup { .. }
         | FaultKind::BridgedSites { .. }
+        | FaultKind::ChangeSettings { .. }
         | FaultKind::Upgrade { .. }
         | FaultKind::UpgradeFrom { .. } => &[],
     }

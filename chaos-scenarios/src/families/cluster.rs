@@ -23,7 +23,7 @@ use super::ScenarioFamily;
 use std::sync::LazyLock;
 
 /// Families that are made for several nodes, the swarm first.
-const OWN: [ScenarioFamily; 71] = [
+const OWN: [ScenarioFamily; 72] = [
     super::general::CLUSTER_SWARM,
     super::general::CLUSTER_GUIDED_SWARM,
     clients::queued::FAMILY,
@@ -95,6 +95,7 @@ const OWN: [ScenarioFamily; 71] = [
     failover::narrow_links::ONE_MEMBER,
     forgotten_session::FAMILY,
     failover::missing_link::FAMILY,
+    members::SETTINGS,
 ];
 
 /// Single-node families that are meaningless or too slow in a cluster.

@@ -90,6 +90,7 @@ pub(super) fn kinds() -> Vec<(&'static str, FaultKind)> {
         ("replace", FaultKind::Replace { old: node, new: node, lost: false }),
         ("set-replicas", FaultKind::SetReplicas { replicas: 1 }),
         ("backup", FaultKind::Backup { nodes: 1, shards: 1, replicas: 1 }),
+        ("change-settings", FaultKind::ChangeSettings { node, count: 1, bytes: 100 }),
         ("bridged-sites", FaultKind::BridgedSites { remote_nodes: 1, client, both_dial: false }),
         ("buggify", FaultKind::Buggify { point: BuggifyPoint::EarlySnapshot, node: None, one_in: 1 }),
         ("upgrade", FaultKind::Upgrade { node, orderly: true }),
@@ -145,6 +146,9 @@ pub(super) fn visit(fields: &mut Fields<'_>, scenario: &mut Scenario, targets: T
     timings
 }
 
+/// The largest value that a change of the settings may store.
+const SETTING_BYTES_MAX: i128 = 64 << 10;
+
 /// Whether the operator removes `node` from the cluster.
 pub(super) fn is_removed(scenario: &Scenario, node: NodeId) -> bool {
     scenario.faults.iter().any(|fault| {
@@ -178,6 +182,7 @@ fn is_instantaneous(kind: &FaultKind) -> bool {
             | FaultKind::PermanentFailure { .. }
             | FaultKind::Stranger { .. }
             | FaultKind::Backup { .. }
+            | FaultKind::ChangeSettings { .. }
             | FaultKind::BridgedSites { .. }
     )
 }
@@ -339,6 +344,11 @@ pub(super) fn visit_kind(fields: &mut Fields<'_>, kind: &mut FaultKind, targets:
             fields.optional("target_nodes", nodes, 3, &POSITIVE.at_most(NODES_MAX as i128));
             fields.optional("target_shards", shards, 4, &POSITIVE.at_most(SHARDS_MAX.into()));
             fields.optional("target_replicas", replicas, 3, &POSITIVE.at_most(NODES_MAX as i128));
+        }
+        FaultKind::ChangeSettings { node, count, bytes } => {
+            visit_node(fields, node, nodes);
+            fields.optional("count", count, 1, &POSITIVE.at_most(u8::MAX.into()));
+            fields.optional("bytes", bytes, 100, &POSITIVE.at_most(SETTING_BYTES_MAX));
         }
         FaultKind::BridgedSites { remote_nodes, client, both_dial } => {
             fields.optional("remote_nodes", remote_nodes, 1, &POSITIVE.at_most(NODES_MAX as i128));

@@ -20,6 +20,7 @@ use crate::time;
 use broker_core::auth::Credentials;
 use broker_core::event::Event;
 use broker_core::ids::{ConnId, NodeId, ShardId};
+use broker_core::internal::admin::{self, Settings, SettingsChange};
 use broker_core::internal::backup::BackupRequest;
 use broker_core::internal::bridge::BridgePort;
 use broker_core::time::{Duration, Instant};
@@ -164,6 +165,22 @@ impl Process {
     /// Takes the response to the operator's request of `step`.
     pub(crate) fn take_response(&mut self, step: u64) -> Option<Response> {
         self.admin.take_response(step)
+    }
+
+    /// Queues changes of the replicated settings.
+    pub(crate) fn change_settings(&mut self, cx: &mut NodeContext<'_>, changes: Vec<SettingsChange>) {
+        self.admin.queued_changes.extend(changes);
+        self.schedule_turn(cx);
+    }
+
+    /// Takes the first key and the revision of each change that the core has acknowledged.
+    pub(crate) fn take_changed_settings(&mut self) -> Vec<(String, u64)> {
+        std::mem::take(&mut self.admin.changed)
+    }
+
+    /// The replicated settings, if the core is a cluster member that can be administered.
+    pub(crate) fn cluster_settings(&self) -> Option<&Settings> {
+        self.broker.directory().and(admin::of(&*self.broker)).map(|admin| admin.settings())
     }
 
     pub(crate) fn schedule_turn(&mut self, cx: &mut NodeContext<'_>) {

@@ -435,4 +435,13 @@ pub enum FaultKind {
         /// bridge for both directions.
         both_dial: bool,
     },
+    /// The operator submits changes of the replicated settings at a member, if that member is running.
+    ChangeSettings {
+        /// The member.
+        node: NodeId,
+        /// The number of concurrent changes.
+        count: u8,
+        /// The size of the value that each change stores.
+        bytes: u32,
+    },
 }

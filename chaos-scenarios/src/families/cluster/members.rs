@@ -131,6 +131,41 @@ pub(super) const TWO_OF_FIVE: ScenarioFamily = ScenarioFamily::new(
 )
 .of_one_version();
 
+pub(super) const SETTINGS: ScenarioFamily = ScenarioFamily::new(
+    "settings-change",
+    "a member that was down, cut off or new misses a change of the settings, or applies it over a gap",
+    "ours",
+    |seed| {
+        let mut builder = ScenarioBuilder::in_cluster("settings-change", seed);
+        let client = builder.durable("one");
+        builder.subscribe(50, client, "t/#", Qos::AtLeastOnce);
+        builder.work(client, (200, END_MS), (200, 600), RELIABLE, &["t/a", "t/b"]);
+        for _ in 0..builder.rng.between(10, 25) {
+            let (node, at_ms, count) =
+                (builder.any_node(), builder.ms(1_000, END_MS), *builder.rng.pick(&[1, 2, 7]));
+            // Members send a large change only on request.
+            let (count, bytes) = if builder.rng.chance(1, 6) { (1, 9_000) } else { (count, 20) };
+            builder.fault(at_ms, at_ms, FaultKind::ChangeSettings { node, count, bytes });
+        }
+        for _ in 0..builder.rng.between(1, 4) {
+            let (node, from_ms, lasts_ms) =
+                (builder.any_node(), builder.ms(2_000, 10_000), builder.ms(500, 4_000));
+            let kind = match builder.rng.below(4) {
+                0 => FaultKind::Kill { node },
+                1 => FaultKind::PowerLoss { node },
+                2 => FaultKind::Isolate { node },
+                _ => cluster::split(&mut builder.rng, &builder.nodes.clone()),
+            };
+            builder.fault(from_ms, from_ms + lasts_ms, kind);
+        }
+        if builder.rng.chance(2, 3) {
+            let at_ms = builder.ms(2_000, 8_000);
+            members::join(&mut builder.scenario, at_ms);
+        }
+        builder.ends(END_MS + 1_000)
+    },
+);
+
 /// When the clients stop working.
 const END_MS: u64 = 14_000;
 

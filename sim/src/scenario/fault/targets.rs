@@ -54,6 +54,7 @@ impl FaultKind {
         "reset between nodes",
         "restored copy",
         "ring of majorities",
+        "settings change",
         "slow reader",
         "slow sync",
         "small disk",
@@ -119,6 +120,7 @@ impl FaultKind {
             FaultKind::RestoreCopy { .. } => "restored copy",
             FaultKind::Backup { .. } => "backup",
             FaultKind::BridgedSites { .. } => "bridged sites",
+            FaultKind::ChangeSettings { .. } => "settings change",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -169,6 +171,7 @@ impl FaultKind {
             FaultKind::Leave { .. } => "a member is to hold nothing, and then to be none",
             FaultKind::Drain { .. } => "a member is to hold nothing for a while",
             FaultKind::Replace { .. } => "a node is to take the place of a member",
+            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a member",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
             FaultKind::PermanentFailure { .. } => "a member has lost power, and never comes back",
             FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
@@ -319,6 +322,7 @@ impl FaultKind {
             | FaultKind::Clog { node }
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
+            | FaultKind::ChangeSettings { node, .. }
             | FaultKind::Buggify { node: Some(node), .. }
             | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),

@@ -222,6 +222,7 @@ impl Reader<'_, '_> {
             | FaultKind::Join { .. }
             | FaultKind::Drain { .. }
             | FaultKind::Backup { .. } | FaultKind::BridgedSites { .. }
+            | FaultKind::ChangeSettings { .. }
             | FaultKind::SetReplicas { .. } => {}
             FaultKind::ClockRate { ppm, .. } if ppm.unsigned_abs() <= TOLERATED_DRIFT_PPM => {}
             FaultKind::Pause { node } => self.add(Target::Node(node), Effect::Silent, from, until),

@@ -1,0 +1,131 @@
+//! Submits the operator's changes of the replicated settings, and checks their replication.
+//!
+//! Each change stores a key of its own, which proves later that the change was applied. It also overwrites or
+//! removes one of a few shared keys, so that keys often return to an earlier value.
+
+use super::BrokerSystem;
+use crate::history::{StateInvariant, StateViolation, What};
+use crate::node::Process;
+use crate::scenario::FaultKind;
+use crate::world_config::engine_node;
+use broker_core::ids::NodeId;
+use broker_core::internal::admin::{Settings, SettingsChange};
+use bytes::Bytes;
+use sans_io_sim::Node;
+use sans_io_sim::world::World;
+use std::collections::BTreeMap;
+
+const SHARED_KEYS: u64 = 3;
+
+/// The changes and the revisions that a run has seen.
+#[derive(Default)]
+pub(super) struct SettingsOracle {
+    submitted: u64,
+    /// The own key of each acknowledged change, with the revision in the acknowledgement.
+    acknowledged: Vec<(String, u64)>,
+    /// Each revision, with the first node that had it.
+    revisions: BTreeMap<u64, (NodeId, Settings)>,
+    /// The revision that was last checked at each node.
+    checked: BTreeMap<NodeId, u64>,
+    has_failed: bool,
+}
+
+impl SettingsOracle {
+    fn next_change(&mut self, value_bytes: u32) -> SettingsChange {
+        self.submitted += 1;
+        let number = self.submitted;
+        let own = (format!("change/{number}"), Some(Bytes::from(vec![b'v'; value_bytes as usize])));
+        let shared = number.is_multiple_of(2).then(|| Bytes::from_static(b"set"));
+        let entries = vec![own, (format!("shared/{}", number % SHARED_KEYS), shared)];
+        SettingsChange { expected_revision: None, entries }
+    }
+
+    /// Checks the `settings` of `node`, and the changes that the node has just acknowledged.
+    fn check(&mut self, node: NodeId, settings: &Settings, new: Vec<(String, u64)>) -> Result<(), String> {
+        let revision = settings.revision();
+        if self.checked.insert(node, revision) == Some(revision) && new.is_empty() {
+            return Ok(());
+        }
+        let (other, known) = self.revisions.entry(revision).or_insert_with(|| (node, settings.clone()));
+        if known != settings {
+            return Err(format!(
+                "node {other} and node {node} have different settings at revision {revision}"
+            ));
+        }
+        let earlier = self.acknowledged.len();
+        self.acknowledged.extend(new);
+        for (index, (key, since)) in self.acknowledged.iter().enumerate() {
+            let is_unchecked = |at: u64| index >= earlier || at == revision;
+            let mut later = self.revisions.range(since..).filter(|(at, _)| is_unchecked(**at));
+            if let Some((at, (holder, _))) = later.find(|(_, (_, settings))| settings.get(key).is_none()) {
+                return Err(format!(
+                    "node {holder} lacks the setting {key} at revision {at}; it was acknowledged at {since}"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl BrokerSystem<'_> {
+    /// Submits the changes of the fault `kind`, if its node is a running member of the first site.
+    pub(super) fn change_settings(&mut self, world: &mut World<Self>, kind: &FaultKind) {
+        let FaultKind::ChangeSettings { node, count, bytes } = *kind else { return };
+        let node = engine_node(self.scenario, node);
+        if self.member_settings(node).is_some() {
+            let changes = (0..count).map(|_| self.settings.next_change(bytes)).collect();
+            self.with_process(world, node, |process, cx| process.change_settings(cx, changes));
+        }
+    }
+
+    /// Checks the settings of `node` after one of its steps.
+    pub(super) fn check_settings(&mut self, world: &mut World<Self>, node: Node) {
+        if self.settings.submitted == 0 || self.settings.has_failed {
+            return;
+        }
+        let Some(settings) = self.member_settings(node).cloned() else { return };
+        let new =
+            self.processes[node.0].as_deref_mut().map(Process::take_changed_settings).unwrap_or_default();
+        let id = self.id(node);
+        if let Err(message) = self.settings.check(id, &settings, new) {
+            self.settings.has_failed = true;
+            let violation = StateViolation::new(StateInvariant::MembershipAgrees, message);
+            world.context.record(What::StateViolation(Box::new(violation)));
+        }
+    }
+
+    /// Whether all running members have one revision, which includes every acknowledged change. The run
+    /// continues until then, and the state monitor reports a member that stays behind.
+    pub(super) fn have_settings_converged(&self) -> bool {
+        let acknowledged = self.settings.acknowledged.iter().map(|(_, revision)| *revision).max();
+        let nodes = (0..self.processes.len()).map(Node);
+        let members = nodes.filter(|node| self.view.directories.contains_key(&self.id(*node)));
+        let revisions: Vec<u64> =
+            members.filter_map(|node| Some(self.member_settings(node)?.revision())).collect();
+        revisions.iter().all(|revision| *revision == revisions[0] && Some(*revision) >= acknowledged)
+    }
+
+    fn member_settings(&self, node: Node) -> Option<&Settings> {
+        self.processes[node.0].as_deref().filter(|_| self.site(node) == 0)?.cluster_settings()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeId, Settings, SettingsOracle};
+
+    #[test]
+    fn lost_change_and_divergent_revision_are_reported() {
+        let mut oracle = SettingsOracle::default();
+        let [first, second] = [(); 2].map(|()| {
+            let mut settings = Settings::default();
+            settings.apply(&oracle.next_change(1)).expect("within the limit");
+            settings
+        });
+        assert_eq!(oracle.check(NodeId(1), &first, vec![("change/1".to_owned(), 1)]), Ok(()));
+        let divergent = oracle.check(NodeId(2), &second, Vec::new());
+        assert!(divergent.is_err_and(|message| message.contains("different settings at revision 1")));
+        let lost = oracle.check(NodeId(1), &first, vec![("change/2".to_owned(), 1)]);
+        assert!(lost.is_err_and(|message| message.contains("lacks the setting change/2")));
+    }
+}
