@@ -44,6 +44,8 @@ impl FeatureLevel {
     /// Members run the bridges and use the alert destinations in the replicated settings.
     #[doc(hidden)]
     pub const REPLICATED_BRIDGES: FeatureLevel = FeatureLevel::FOURTH;
+    /// Members send and store only the changes of the settings, which may exceed 4 MiB.
+    pub(crate) const SETTINGS_DELTAS: FeatureLevel = FeatureLevel::FOURTH;
     /// The highest feature level that this build supports.
     pub const NEWEST: FeatureLevel = FeatureLevel::FOURTH;
 

@@ -54,6 +54,7 @@ impl FaultKind {
         "reset between nodes",
         "restored copy",
         "ring of majorities",
+        "settings change",
         "slow reader",
         "slow sync",
         "small disk",
@@ -119,6 +120,7 @@ impl FaultKind {
             FaultKind::RestoreCopy { .. } => "restored copy",
             FaultKind::Backup { .. } => "backup",
             FaultKind::BridgedSites { .. } => "bridged sites",
+            FaultKind::ChangeSettings { .. } => "settings change",
             FaultKind::SetReplicas { .. } => "replica count change",
             FaultKind::PermanentFailure { .. } => "permanent failure",
             FaultKind::SmallDisk { .. } => "small disk",
@@ -166,6 +168,7 @@ impl FaultKind {
             FaultKind::Leave { .. } => "the operator drains a member and removes it",
             FaultKind::Drain { .. } => "the operator drains a member temporarily",
             FaultKind::Replace { .. } => "the operator replaces a member with a new node",
+            FaultKind::ChangeSettings { .. } => "the operator changes the replicated settings at a member",
             FaultKind::SetReplicas { .. } => "the operator changes the number of replicas of every group",
             FaultKind::PermanentFailure { .. } => "a member loses power and never restarts",
             FaultKind::MemoryPressure { .. } => "a node is low on memory, and sheds load",
@@ -320,6 +323,7 @@ impl FaultKind {
             | FaultKind::Clog { node }
             | FaultKind::Join { node }
             | FaultKind::Leave { node }
+            | FaultKind::ChangeSettings { node, .. }
             | FaultKind::Buggify { node: Some(node), .. }
             | FaultKind::PermanentFailure { node }
             | FaultKind::Drain { node } => here(node),
