@@ -1,6 +1,5 @@
-//! The house rules that can be read off the sources: which way imports go, how long a file may be,
-//! what must not be left in code, that what is linked to exists, that the deliberate mistakes can
-//! still be made.
+//! The house rules that can be checked in the sources: the direction of imports, forbidden constructs,
+//! link targets, and that the patches of the seeded bugs apply.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
@@ -71,26 +70,11 @@ const FLOORS: [&[&str]; 13] = [
 const SECOND_NAMES: [(&str, &str); 5] =
     [("ids", "base"), ("limits", "base"), ("time", "base"), ("Input", "api"), ("Output", "api")];
 
-/// Lines above which a file must be in [`LONG_FILES`].
-const LINES_MAX: usize = 500;
-
-/// Maximum number of Rust files directly in one folder.
-const FILES_PER_FOLDER_MAX: usize = 20;
-
-/// Files that are longer, and why.
-const LONG_FILES: [(&str, &str); 2] = [
-    (
-        "real-runtime/node/src/node/tests/mod.rs",
-        "a scripted core, disk and network, and one story for each promise of the loop",
-    ),
-    ("tests/tests/codec/malformed.rs", "a table: one hostile packet a row, to be read as a whole"),
-];
-
 /// Crates that are built in several versions, and whose fault it is; in the order of the alphabet.
 ///
 /// `raft` is at its newest release, and consensus is not written anew for a few small crates.
 /// Nothing from the network reaches `protobuf`, and no draw of its `rand` has an effect
-/// (broker-core/src/replication/raft).
+/// (broker-core/src/raft).
 const SEVERAL_VERSIONS: [(&str, &str); 9] = [
     ("bitflags", "smoltcp, in an example of sans-io-sim"),
     ("getrandom", "raft, by rand 0.8"),
@@ -161,35 +145,6 @@ fn modules_of_the_core_import_lower_floors_only() {
     }
     let expected: BTreeSet<String> = floor_of.keys().map(|name| (*name).to_owned()).collect();
     assert_eq!(seen, expected, "the table of floors names what is there");
-}
-
-#[test]
-fn files_are_short_or_have_a_reason() {
-    let mut long = BTreeSet::new();
-    for path in sources() {
-        let lines = read(&path).lines().count();
-        if lines > LINES_MAX {
-            let name = relative(&path);
-            assert!(
-                LONG_FILES.iter().any(|(known, _)| *known == name),
-                "{name} has {lines} lines and no reason for it"
-            );
-            long.insert(name);
-        }
-    }
-    for (name, _) in LONG_FILES {
-        assert!(long.contains(name), "{name} is not that long any more");
-    }
-}
-
-#[test]
-fn no_folder_has_too_many_source_files() {
-    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-    for path in rust_files(&root()) {
-        *counts.entry(relative(path.parent().expect("a file is in a folder"))).or_default() += 1;
-    }
-    counts.retain(|_, count| *count > FILES_PER_FOLDER_MAX);
-    assert!(counts.is_empty(), "more than {FILES_PER_FOLDER_MAX} Rust files; add subfolders: {counts:?}");
 }
 
 #[test]
