@@ -24,7 +24,7 @@ const WINDOW_FILES: usize = 16;
 const WINDOW_BYTES: u64 = 1 << 20;
 
 #[derive(Default)]
-pub(in crate::architecture::ownership) struct SegmentTransfers {
+pub(crate) struct SegmentTransfers {
     downloads: BTreeMap<ShardId, Download>,
     /// The peers that wait for a file to be read.
     uploads: BTreeMap<SegmentId, BTreeSet<NodeId>>,
@@ -54,7 +54,7 @@ impl SegmentTransfers {
     }
 
     /// Keeps waiting for `from`, because a part of a file has arrived. Its responses share one lane.
-    pub(in crate::architecture::ownership) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
+    pub(crate) fn extend_deadlines(&mut self, from: NodeId, now: Instant) {
         let sources = self.downloads.values_mut().filter_map(|download| download.source.as_mut());
         sources.filter(|(peer, _)| *peer == from).for_each(|(_, until)| *until = now + FETCH_TIMEOUT);
     }

@@ -21,7 +21,7 @@ const RESEND_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The administrative work in progress on a member.
 #[derive(Default)]
-pub(in crate::architecture::ownership) struct AdminRequests {
+pub(crate) struct AdminRequests {
     /// The unanswered changes of the settings, by request number.
     changes: BTreeMap<u64, PendingChange>,
     /// The unanswered requests for chunks, by request number, each with the time that it was sent.

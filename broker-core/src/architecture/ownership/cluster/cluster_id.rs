@@ -20,24 +20,23 @@ const FOUNDING_GRACE: Duration = Duration::from_secs(2);
 pub(super) const INITIAL_INDEX: Index = Index(1);
 
 /// The reason string in the CONNACK with which a node that has lost its data refuses clients.
-pub(in crate::architecture::ownership) const FENCED: &str =
-    "this node has lost its data and must be replaced";
+pub(crate) const FENCED: &str = "this node has lost its data and must be replaced";
 
 /// The grace period after startup in which a member without data starts no elections, while it
 /// waits for the other members to connect. See [`FOUNDING_GRACE`].
 #[derive(Debug)]
-pub(in crate::architecture::ownership) struct FoundingGrace {
+pub(crate) struct FoundingGrace {
     until: Instant,
     /// The peers that have sent their handshake introduction since this process started.
     introduced: BTreeSet<NodeId>,
 }
 
 impl FoundingGrace {
-    pub(in crate::architecture::ownership) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         FoundingGrace { until: now + FOUNDING_GRACE, introduced: BTreeSet::new() }
     }
 
-    pub(in crate::architecture::ownership) fn on_introduction(&mut self, peer: NodeId) {
+    pub(crate) fn on_introduction(&mut self, peer: NodeId) {
         self.introduced.insert(peer);
     }
 }
@@ -48,21 +47,21 @@ impl FoundingGrace {
 /// raises the feature level to 3. The leader stores a random ID in such an entry, in the field that
 /// otherwise identifies an operator's request. Every replica that applies the entry adopts that ID.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct IdentityLog {
+pub(crate) struct IdentityLog {
     /// The random cluster ID that this node proposes as leader. `None` for binaries below feature
     /// level 3.
-    pub(in crate::architecture::ownership) candidate: Option<u64>,
+    pub(crate) candidate: Option<u64>,
     is_past_first_entry: bool,
     /// The cluster ID that an applied entry has just determined, until the node stores it in its
     /// WAL.
-    pub(in crate::architecture::ownership) decided: Option<ClusterId>,
+    pub(crate) decided: Option<ClusterId>,
 }
 
 impl IdentityLog {
     /// The proposed cluster ID to store in the log entry for `op`, or `None` if that entry cannot
     /// determine the cluster ID. The reserved node ID `IDENTITY_SLOT` marks the value as a cluster
     /// ID.
-    pub(in crate::architecture::ownership) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
+    pub(crate) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
         let may_decide = match op {
             MetaOp::Lead => !self.is_past_first_entry,
             op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::THIRD),
@@ -71,18 +70,14 @@ impl IdentityLog {
     }
 
     /// Records that the replica has restored a snapshot at `index`.
-    pub(in crate::architecture::ownership) fn on_snapshot(&mut self, index: Index) {
+    pub(crate) fn on_snapshot(&mut self, index: Index) {
         self.is_past_first_entry |= index > INITIAL_INDEX;
     }
 
     /// Sets `decided` if an applied entry determines the cluster ID. `tag` may carry the ID that
     /// the entry's leader proposed. `levels` holds the cluster's feature level before and after the
     /// entry.
-    pub(in crate::architecture::ownership) fn on_entry(
-        &mut self,
-        tag: Option<(NodeId, u64)>,
-        levels: (FeatureLevel, FeatureLevel),
-    ) {
+    pub(crate) fn on_entry(&mut self, tag: Option<(NodeId, u64)>, levels: (FeatureLevel, FeatureLevel)) {
         let is_first = !std::mem::replace(&mut self.is_past_first_entry, true);
         let Some((IDENTITY_SLOT, number)) = tag else { return };
         if is_first {

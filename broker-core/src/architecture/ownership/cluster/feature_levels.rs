@@ -105,12 +105,12 @@ impl Ownership {
 }
 
 /// The validator for a group's entries and snapshots, for a binary of feature level `max_level`.
-pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel, group: ShardId) -> Reader {
+pub(crate) fn reader(max_level: FeatureLevel, group: ShardId) -> Reader {
     if group == META { meta_group::reader(max_level) } else { replica::reader(max_level) }
 }
 
 /// Checks that a binary of feature level `max_level` can use the data on disk.
-pub(in crate::architecture::ownership) fn check(
+pub(crate) fn check(
     max_level: FeatureLevel,
     directory: Option<&Directory>,
     replicas: &BTreeMap<ShardId, StoredReplica>,

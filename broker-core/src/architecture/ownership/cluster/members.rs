@@ -202,7 +202,7 @@ impl Ownership {
 /// The cluster directory that a node starts with. The configured replica count applies only when
 /// the node founds the cluster. A restarted node uses its stored directory, because an operator may
 /// have changed the count since.
-pub(in crate::architecture::ownership) fn first_directory(
+pub(crate) fn first_directory(
     node: NodeId,
     cluster: &ClusterSetup,
     recorded: Option<Directory>,

@@ -20,15 +20,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// A replica of the meta group.
-pub(in crate::architecture::ownership) struct MetaReplica {
-    pub(in crate::architecture::ownership) group: RaftGroup,
+pub(crate) struct MetaReplica {
+    pub(crate) group: RaftGroup,
     /// The directory as of the last applied entry.
     directory: Directory,
     leader: Option<MetaLeader>,
     /// The target of the leadership transfer when the replica was last advanced. Used to detect
     /// that a transfer has started or failed.
     transfer_target: Option<NodeId>,
-    pub(in crate::architecture::ownership) identity: IdentityLog,
+    pub(crate) identity: IdentityLog,
 }
 
 /// The state of the meta group's leader.
@@ -74,7 +74,7 @@ impl MetaEntry {
 
 /// The validator for the meta group's entries and snapshots, for a binary of feature level
 /// `max_level`.
-pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Reader {
+pub(crate) fn reader(max_level: FeatureLevel) -> Reader {
     Reader {
         program: max_level,
         entry: |max_level, bytes| MetaEntry::decode(max_level, bytes).map(drop),
@@ -83,7 +83,7 @@ pub(in crate::architecture::ownership) fn reader(max_level: FeatureLevel) -> Rea
 }
 
 /// Decodes the operation in an entry of the meta group.
-pub(in crate::architecture::ownership) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
+pub(crate) fn decode_op(data: &[u8]) -> Result<MetaOp, FormatError> {
     MetaEntry::decode(FeatureLevel::NEWEST, data).map(|entry| entry.op)
 }
 
@@ -97,7 +97,7 @@ fn check_directory(max_level: FeatureLevel, directory: &Directory) -> Result<(),
 
 impl MetaReplica {
     /// Creates the replica. `unknown` is the empty directory, used until a snapshot is restored.
-    pub(in crate::architecture::ownership) fn new(group: RaftGroup, unknown: Directory) -> Self {
+    pub(crate) fn new(group: RaftGroup, unknown: Directory) -> Self {
         MetaReplica {
             group,
             directory: unknown,
@@ -108,33 +108,28 @@ impl MetaReplica {
     }
 
     /// Encodes `directory` as the chunks of a Raft snapshot.
-    pub(in crate::architecture::ownership) fn chunks(directory: &Directory) -> Vec<Bytes> {
+    pub(crate) fn chunks(directory: &Directory) -> Vec<Bytes> {
         vec![directory.encode()]
     }
 
     /// The directory as of the last applied entry.
-    pub(in crate::architecture::ownership) fn directory(&self) -> &Directory {
+    pub(crate) fn directory(&self) -> &Directory {
         &self.directory
     }
 
     /// This replica's applied state, as the chunks of a Raft snapshot.
-    pub(in crate::architecture::ownership) fn snapshot(&self) -> Vec<Bytes> {
+    pub(crate) fn snapshot(&self) -> Vec<Bytes> {
         MetaReplica::chunks(&self.directory)
     }
 
     /// The current term, if this replica is the leader and has applied the first entry of its term.
-    pub(in crate::architecture::ownership) fn serving_since(&self) -> Option<Term> {
+    pub(crate) fn serving_since(&self) -> Option<Term> {
         self.leader.as_ref().filter(|leader| leader.serves).map(|leader| leader.term)
     }
 
     /// Proposes an operator's membership change, if this replica is the leader and has applied the
     /// first entry of its term.
-    pub(in crate::architecture::ownership) fn on_change(
-        &mut self,
-        from: NodeId,
-        request: u64,
-        change: Change,
-    ) {
+    pub(crate) fn on_change(&mut self, from: NodeId, request: u64, change: Change) {
         // The requesting node already refuses changes above the cluster's feature level. Check
         // again, because no member may store such an entry.
         if self.serving_since().is_some() && self.directory.check_level(&change).is_ok() {
@@ -143,11 +138,7 @@ impl MetaReplica {
     }
 
     /// Proposes a change of the settings, if this replica serves as the leader.
-    pub(in crate::architecture::ownership) fn on_settings_change(
-        &mut self,
-        id: ChangeId,
-        change: SettingsChange,
-    ) {
+    pub(crate) fn on_settings_change(&mut self, id: ChangeId, change: SettingsChange) {
         if self.serving_since().is_some() && self.directory.level() >= FeatureLevel::THIRD {
             self.propose(MetaOp::Settings { id, change }, None);
         }
@@ -155,7 +146,7 @@ impl MetaReplica {
 
     /// Proposes to record that the reconfiguration of `group` is complete. Called when the group's
     /// leader reports that its Raft configuration matches the replica assignment of `epoch`.
-    pub(in crate::architecture::ownership) fn on_settled(&mut self, group: ShardId, epoch: u64) {
+    pub(crate) fn on_settled(&mut self, group: ShardId, epoch: u64) {
         let assignment = self.directory.assignments().get(&group);
         let open = assignment.is_some_and(|assignment| assignment.epoch == epoch && !assignment.settled);
         if open && self.serving_since().is_some() {
@@ -166,7 +157,7 @@ impl MetaReplica {
     /// Applies committed entries, and returns the directory if it has changed. `common_level`
     /// returns the highest feature level that every member supports, if known. The disks of the
     /// members in `full` are full.
-    pub(in crate::architecture::ownership) fn advance(
+    pub(crate) fn advance(
         &mut self,
         common_level: impl FnOnce(&Directory) -> Option<FeatureLevel>,
         linked: &[NodeId],

@@ -29,7 +29,7 @@ impl FoundingKey {
     pub const WHOLE_TOPIC: FoundingKey = FoundingKey { levels: 0, is_explicit: false };
 
     /// Applies the key to a founder's directory. The caller records the directory of a first start.
-    pub(in crate::architecture::ownership) fn apply(
+    pub(crate) fn apply(
         self,
         directory: Directory,
         is_first_start: bool,

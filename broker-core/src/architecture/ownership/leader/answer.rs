@@ -18,7 +18,7 @@ impl ShardLeader {
     /// Handles an applied entry: answers the gateway or shard that requested it, and sends its
     /// effects.
     #[expect(clippy::too_many_arguments, reason = "the entry, its results, and the context for sending them")]
-    pub(in crate::architecture::ownership) fn on_applied(
+    pub(crate) fn on_applied(
         &mut self,
         term: Term,
         entry: &Entry,

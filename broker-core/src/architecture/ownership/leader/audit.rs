@@ -12,11 +12,7 @@ use crate::shard::ShardState;
 
 impl ShardLeader {
     /// Checks that the leader has not lost track of any work.
-    pub(in crate::architecture::ownership) fn audit(
-        &self,
-        state: &ShardState,
-        group: &RaftGroup,
-    ) -> Result<(), String> {
+    pub(crate) fn audit(&self, state: &ShardState, group: &RaftGroup) -> Result<(), String> {
         let (shard, term) = (self.shard, self.term);
         if group.has_applied_all_proposals(term)
             && let Some(proposal) = self.awaited_proposal(state)
@@ -32,12 +28,7 @@ impl ShardLeader {
     }
 
     /// The state that this leader keeps for the gateway of `node`.
-    pub(in crate::architecture::ownership) fn view<'a>(
-        &self,
-        node: NodeId,
-        state: &'a ShardState,
-        group: &RaftGroup,
-    ) -> LeaderView<'a> {
+    pub(crate) fn view<'a>(&self, node: NodeId, state: &'a ShardState, group: &RaftGroup) -> LeaderView<'a> {
         let feeds = self.feeds.values().filter(|feed| feed.to == node);
         let hub_feeds = self.hub_feeds.iter().filter(|(_, feed)| feed.to == node);
         let throttled = self.throttled.values().flatten().map(|answer| (answer.to, answer.sequence));

@@ -137,11 +137,7 @@ impl ShardLeader {
     /// Resumes accepting requests after a failed leadership transfer or backpressure. Makes each
     /// gateway resend from its first refused request, and other shards resend their unconfirmed
     /// outbox entries.
-    pub(in crate::architecture::ownership) fn resume_requests(
-        &mut self,
-        context: &LeaderContext<'_>,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn resume_requests(&mut self, context: &LeaderContext<'_>, out: &mut Vec<OutgoingFrame>) {
         for (gateway, expected) in self.refused.resume() {
             marker!(RequestsResumed);
             let verdict = Verdict::OutOfTurn { expected };

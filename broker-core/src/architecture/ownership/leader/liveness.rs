@@ -14,7 +14,7 @@ const LEASE_KEPT: Duration = Duration::from_millis(6_500);
 impl ShardLeader {
     /// Proposes the latest time at which each gateway was alive, if a connection has a retained will. A
     /// refused proposal is safe: the shard keeps the earlier times.
-    pub(in crate::architecture::ownership) fn log_liveness(
+    pub(crate) fn log_liveness(
         &mut self,
         state: &ShardState,
         group: &mut RaftGroup,

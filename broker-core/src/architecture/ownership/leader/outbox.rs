@@ -42,7 +42,7 @@ impl ShardLeader {
 
     /// Handles an entry of another shard's outbox.
     #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
-    pub(in crate::architecture::ownership) fn on_forward(
+    pub(crate) fn on_forward(
         &mut self,
         group: &mut RaftGroup,
         state: &ShardState,
@@ -80,7 +80,7 @@ impl ShardLeader {
 
     /// Handles the confirmation that shard `by` has applied the outbox up to `upto`, and sends the
     /// answers that were waiting for it.
-    pub(in crate::architecture::ownership) fn on_confirmed(
+    pub(crate) fn on_confirmed(
         &mut self,
         by: ShardId,
         upto: u64,

@@ -37,12 +37,7 @@ pub(super) struct HubFeed {
 impl ShardLeader {
     /// Handles a gateway's request to stream a session's queue. Streaming starts once this shard
     /// has applied the attach of the connection `session`.
-    pub(in crate::architecture::ownership) fn on_feed(
-        &mut self,
-        from: NodeId,
-        session: Attachment,
-        next: Option<Position>,
-    ) {
+    pub(crate) fn on_feed(&mut self, from: NodeId, session: Attachment, next: Option<Position>) {
         // Ignore a delayed request from an earlier connection.
         if self.feeds.get(&session.incarnation).is_some_and(|feed| feed.session > session) {
             return;
@@ -53,7 +48,7 @@ impl ShardLeader {
     }
 
     /// Handles a gateway's request to confirm that the session's queue has been pushed.
-    pub(in crate::architecture::ownership) fn on_flush_feed(&mut self, session: Attachment) {
+    pub(crate) fn on_flush_feed(&mut self, session: Attachment) {
         if let Some(feed) = self.feeds.get_mut(&session.incarnation).filter(|feed| feed.session == session) {
             feed.owes_flush = true;
             self.ready.insert(session.incarnation);
@@ -62,18 +57,13 @@ impl ShardLeader {
 
     /// Handles a gateway's request to stream its hub queue (the messages for its clean sessions),
     /// starting at position `next`.
-    pub(in crate::architecture::ownership) fn on_hub_feed(
-        &mut self,
-        from: NodeId,
-        gateway: GatewayId,
-        next: Position,
-    ) {
+    pub(crate) fn on_hub_feed(&mut self, from: NodeId, gateway: GatewayId, next: Position) {
         self.hub_feeds.insert(gateway, HubFeed { to: from, next });
         self.hubs_ready.insert(gateway);
     }
 
     /// Pushes new items of queues and outboxes, and sends the answers that have become ready.
-    pub(in crate::architecture::ownership) fn push_all(
+    pub(crate) fn push_all(
         &mut self,
         state: &ShardState,
         (time, now): (WallTime, Instant),
@@ -203,7 +193,7 @@ impl ShardLeader {
     }
 
     /// Resumes the pushes that waited for messages from disk.
-    pub(in crate::architecture::ownership) fn on_loaded(&mut self, sessions: Vec<Incarnation>) {
+    pub(crate) fn on_loaded(&mut self, sessions: Vec<Incarnation>) {
         self.ready.extend(sessions);
     }
 }

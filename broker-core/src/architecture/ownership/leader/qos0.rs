@@ -93,7 +93,7 @@ impl ShardLeader {
     }
 
     /// Delivers a QoS 0 publish without RETAIN to all connected subscribers, bypassing the log.
-    pub(in crate::architecture::ownership) fn on_volatile(
+    pub(crate) fn on_volatile(
         &mut self,
         session: Attachment,
         message: Rc<Message>,

@@ -165,7 +165,7 @@ impl ReconnectBuffer {
 
     /// Stops waiting for the unreachable `peer` to return undelivered messages. Returns the
     /// sessions that this unblocks.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) -> Vec<Incarnation> {
         self.left.retain(|_, earlier| earlier.node != peer);
         self.cancel_recalls(|earlier| earlier.node == peer)
     }
@@ -228,7 +228,7 @@ impl ShardLeader {
     }
 
     /// Buffers a message that a gateway has returned because the target connections are closed.
-    pub(in crate::architecture::ownership) fn on_returned(
+    pub(crate) fn on_returned(
         &mut self,
         place: Qos0Sequence,
         message: &Rc<Message>,
@@ -251,7 +251,7 @@ impl ShardLeader {
 
     /// Handles `Recalled`: the gateway has returned all messages that this connection did not
     /// receive.
-    pub(in crate::architecture::ownership) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_recalled(&mut self, from: NodeId, session: Attachment) {
         if self.reconnect_buffer.on_recalled(from, session) {
             self.ready.insert(session.incarnation);
         }

@@ -13,7 +13,7 @@ use crate::shard::{Entry, GatewayId, Op, Producer, ShardState, Stamp};
 impl ShardLeader {
     /// Handles a gateway's request.
     #[expect(clippy::too_many_arguments, reason = "the fields of one frame, and the group")]
-    pub(in crate::architecture::ownership) fn on_request(
+    pub(crate) fn on_request(
         &mut self,
         group: &mut RaftGroup,
         state: &ShardState,
@@ -67,7 +67,7 @@ impl ShardLeader {
     }
 
     /// Returns whether the proposal was accepted.
-    pub(in crate::architecture::ownership) fn propose_backlog_op(
+    pub(crate) fn propose_backlog_op(
         &mut self,
         group: &mut RaftGroup,
         op: BacklogOp,
@@ -79,6 +79,6 @@ impl ShardLeader {
 }
 
 /// Proposes an entry. Returns false if the Raft group refuses it.
-pub(in crate::architecture::ownership) fn propose(group: &mut RaftGroup, entry: &Entry) -> bool {
+pub(crate) fn propose(group: &mut RaftGroup, entry: &Entry) -> bool {
     group.propose(local::encode_entry(entry)).is_ok()
 }

@@ -16,9 +16,9 @@ const YIELD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A query for a client's session, with the connecting user if the gateway sent one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::architecture::ownership) struct SessionQuery {
-    pub(in crate::architecture::ownership) client_id: ByteString,
-    pub(in crate::architecture::ownership) claim: Option<Claim>,
+pub(crate) struct SessionQuery {
+    pub(crate) client_id: ByteString,
+    pub(crate) claim: Option<Claim>,
 }
 
 /// One gateway's session queries, whose answers are delayed until the session's old connection has
@@ -68,7 +68,7 @@ impl Takeovers {
     /// Handles the loss of the link to `peer`: drops its session queries, and unblocks the
     /// takeovers that wait for it to close a connection. The peer closes such a connection when its
     /// lease expires, or is told to close it when the link is restored.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.waiting.retain(|(_, requester), _| *requester != peer);
         self.end(.., |blocked| blocked.node == peer);
     }
@@ -83,7 +83,7 @@ impl ShardLeader {
     /// Handles a query for the most recent attachment of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
-    pub(in crate::architecture::ownership) fn on_ask_session(
+    pub(crate) fn on_ask_session(
         &mut self,
         requester: NodeId,
         query: SessionQuery,
@@ -118,7 +118,7 @@ impl ShardLeader {
 
     /// Handles a `Yielded` frame, in which node `from` confirms that the old connection `session`
     /// is closed and its last requests are committed. Unblocks the takeovers that waited for it.
-    pub(in crate::architecture::ownership) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
+    pub(crate) fn on_yielded(&mut self, from: NodeId, session: Attachment) {
         let of_session = (session, NodeId(0))..=(session, NodeId(u32::MAX));
         self.takeovers.end(of_session, |blocked| blocked.node == from);
     }

@@ -32,7 +32,7 @@ const _: () = assert!(ALIVE_PERIOD.as_nanos() < ALIVE_INTERVAL.as_nanos());
 
 impl ShardLeader {
     /// Handles a gateway's lease renewal.
-    pub(in crate::architecture::ownership) fn on_renew(
+    pub(crate) fn on_renew(
         &mut self,
         gateway: GatewayId,
         at: Instant,
@@ -56,7 +56,7 @@ impl ShardLeader {
 
     /// Checks the connections that node `from` reports as open. Tells the node to close each
     /// connection whose session has ended or was taken over.
-    pub(in crate::architecture::ownership) fn on_holds(
+    pub(crate) fn on_holds(
         &self,
         from: NodeId,
         sessions: Vec<Attachment>,
@@ -74,13 +74,13 @@ impl ShardLeader {
     /// Schedules an entry with the current shard time. A follower sets its shard clock from the
     /// last entry that it receives. After catching up on old entries, its clock would lag without a
     /// fresh one.
-    pub(in crate::architecture::ownership) fn on_follower_reconnected(&mut self) {
+    pub(crate) fn on_follower_reconnected(&mut self) {
         self.follower_needs_time = true;
     }
 
     /// Called each tick. Handles timeouts, retransmits outboxes, and proposes entries for expiry,
     /// expired leases, outbox trimming, and a rise to the cluster's feature level `level`.
-    pub(in crate::architecture::ownership) fn on_timer(
+    pub(crate) fn on_timer(
         &mut self,
         state: &ShardState,
         group: &mut RaftGroup,

@@ -14,7 +14,7 @@ use crate::shard::{Attachment, GatewayId, ShardState, UnloggedPublishId};
 impl ShardLeader {
     /// Handles a gateway's unlogged publishes: queues each for its subscriber gateways, or refuses
     /// it.
-    pub(in crate::architecture::ownership) fn on_unlogged_publishes(
+    pub(crate) fn on_unlogged_publishes(
         &mut self,
         group: &RaftGroup,
         state: &ShardState,
@@ -45,7 +45,7 @@ impl ShardLeader {
     /// Prepares a leadership transfer by refusing unlogged publishes until the next tick. Returns
     /// whether all earlier unlogged publishes are answered. A transfer would make the gateways
     /// retry the unanswered ones through the log.
-    pub(in crate::architecture::ownership) fn quiesce(&mut self) -> bool {
+    pub(crate) fn quiesce(&mut self) -> bool {
         self.unlogged.close()
     }
 
@@ -74,7 +74,7 @@ impl ShardLeader {
 
     /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to
     /// sequence number `upto`. Replies from other terms are ignored.
-    pub(in crate::architecture::ownership) fn on_following(
+    pub(crate) fn on_following(
         &mut self,
         from: NodeId,
         (term, upto): (u64, u64),
@@ -88,12 +88,7 @@ impl ShardLeader {
     /// Handles a subscriber gateway's refusal to acknowledge the publishes `numbers` on the
     /// leader's behalf. The leader then asks all voters to confirm its leadership, and answers the
     /// publisher's gateway `from` itself.
-    pub(in crate::architecture::ownership) fn on_not_vouched(
-        &mut self,
-        term: u64,
-        from: GatewayId,
-        numbers: &[u64],
-    ) {
+    pub(crate) fn on_not_vouched(&mut self, term: u64, from: GatewayId, numbers: &[u64]) {
         if term == self.term.0 {
             self.unlogged.on_not_vouched(from, numbers);
         }
@@ -101,7 +96,7 @@ impl ShardLeader {
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
-    pub(in crate::architecture::ownership) fn flush_unlogged_publishes(
+    pub(crate) fn flush_unlogged_publishes(
         &mut self,
         group: &RaftGroup,
         time: WallTime,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The content of `Frame::Admin`. The variant order is part of the peer protocol.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum AdminFrame {
+pub(crate) enum AdminFrame {
     /// Asks the meta group's leader to change the settings.
     ChangeSettings { id: ChangeId, change: SettingsChange },
     /// The revision that includes the change, or the reason for refusing it.

@@ -12,7 +12,7 @@ const SILENCE: Duration = Duration::from_secs(1);
 const LOSSES_MAX: usize = 8;
 
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct Contacts(BTreeMap<NodeId, Contact>);
+pub(crate) struct Contacts(BTreeMap<NodeId, Contact>);
 
 #[derive(Debug)]
 struct Contact {
@@ -22,7 +22,7 @@ struct Contact {
 }
 
 impl Contacts {
-    pub(in crate::architecture::ownership) fn on_frame(&mut self, peer: NodeId, now: Instant) {
+    pub(crate) fn on_frame(&mut self, peer: NodeId, now: Instant) {
         let contact = self.0.entry(peer).or_insert(Contact { last_frame_at: now, losses: VecDeque::new() });
         if contact.is_silent(now) {
             contact.record_loss();
@@ -30,17 +30,12 @@ impl Contacts {
         contact.last_frame_at = now;
     }
 
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.0.get_mut(&peer).into_iter().for_each(Contact::record_loss);
     }
 
     /// The first time from `since` on at which contact with `peer` was lost.
-    pub(in crate::architecture::ownership) fn first_loss(
-        &self,
-        peer: NodeId,
-        since: Instant,
-        now: Instant,
-    ) -> Option<Instant> {
+    pub(crate) fn first_loss(&self, peer: NodeId, since: Instant, now: Instant) -> Option<Instant> {
         let contact = self.0.get(&peer)?;
         let current = contact.is_silent(now).then_some(contact.last_frame_at);
         contact.losses.iter().copied().chain(current).find(|at| *at >= since)

@@ -35,12 +35,12 @@ const VERSIONS: Versions = Versions(&[
 ]);
 
 /// The leader stops adding messages to a frame for a gateway once they total this many bytes.
-pub(in crate::architecture::ownership) const PUSH_BYTES: u64 = 256 << 10;
+pub(crate) const PUSH_BYTES: u64 = 256 << 10;
 
 /// A message between members. The order of variants is part of the wire format: append new
 /// variants, and assign each a feature level in [`Frame::level`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum Frame {
+pub(crate) enum Frame {
     /// A Raft message between the replicas of a group.
     Raft { shard: ShardId, message: Bytes },
     /// Announces that the sender leads the group in `term` and is ready to serve requests.
@@ -266,71 +266,71 @@ pub(in crate::architecture::ownership) enum Frame {
 
 /// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct UnloggedMessage {
+pub(crate) struct UnloggedMessage {
     /// The index of the publisher's gateway in the frame's `from` list.
-    pub(in crate::architecture::ownership) from: u16,
+    pub(crate) from: u16,
     /// The sequence number that the publisher's gateway assigned to this message.
-    pub(in crate::architecture::ownership) number: u64,
+    pub(crate) number: u64,
     #[serde(deserialize_with = "Message::read_shared")]
-    pub(in crate::architecture::ownership) message: Rc<Message>,
+    pub(crate) message: Rc<Message>,
 }
 
 /// A condition on the publish results in a `Passed` frame: they are valid only if the receiver
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct AnswerCondition {
-    pub(in crate::architecture::ownership) term: u64,
+pub(crate) struct AnswerCondition {
+    pub(crate) term: u64,
     /// Whether the publish results are valid only if the receiver also has a replica of the shard
     /// that has not seen a term later than `term`.
-    pub(in crate::architecture::ownership) votes: bool,
+    pub(crate) votes: bool,
 }
 
 /// A publish in a `Pass` frame, which the shard leader may deliver without writing it to the Raft
 /// log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct UnloggedCandidate {
-    pub(in crate::architecture::ownership) session: Attachment,
+pub(crate) struct UnloggedCandidate {
+    pub(crate) session: Attachment,
     #[serde(deserialize_with = "Message::read_shared")]
-    pub(in crate::architecture::ownership) message: Rc<Message>,
+    pub(crate) message: Rc<Message>,
 }
 
 /// The sequence number of a QoS 0 message in a shard, ordered first by the leader's term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct Qos0Sequence {
-    pub(in crate::architecture::ownership) term: u64,
-    pub(in crate::architecture::ownership) number: u64,
+pub(crate) struct Qos0Sequence {
+    pub(crate) term: u64,
+    pub(crate) number: u64,
 }
 
 /// One item of a hub queue, the queue that a shard keeps for all clean sessions of one gateway.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct HubItem {
+pub(crate) struct HubItem {
     /// `None` if the message was dropped.
-    pub(in crate::architecture::ownership) message: Option<Rc<Message>>,
+    pub(crate) message: Option<Rc<Message>>,
     /// For a retained message, the gateway-assigned ID of the subscription that requested it.
     /// `None` for a message to all matching subscribers.
-    pub(in crate::architecture::ownership) tag: Option<u64>,
+    pub(crate) tag: Option<u64>,
 }
 
 /// A session that receives a QoS 0 message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct VolatileTarget {
+pub(crate) struct VolatileTarget {
     /// The only connection that may receive the message. On a later connection it could arrive out
     /// of order.
-    pub(in crate::architecture::ownership) session: Attachment,
-    pub(in crate::architecture::ownership) retain: bool,
-    pub(in crate::architecture::ownership) subscription_ids: Vec<u32>,
+    pub(crate) session: Attachment,
+    pub(crate) retain: bool,
+    pub(crate) subscription_ids: Vec<u32>,
 }
 
 /// An outgoing frame and its destination.
 #[derive(Debug)]
-pub(in crate::architecture::ownership) struct OutgoingFrame {
-    pub(in crate::architecture::ownership) to: NodeId,
-    pub(in crate::architecture::ownership) frame: Frame,
+pub(crate) struct OutgoingFrame {
+    pub(crate) to: NodeId,
+    pub(crate) frame: Frame,
 }
 
 /// The error for bytes from a peer that do not decode to a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::architecture::ownership) struct BadFrame;
+pub(crate) struct BadFrame;
 
 /// Returns a short description of the encoded frame in `bytes`. Returns `None` for routine frames
 /// such as heartbeats, and for undecodable bytes.
@@ -367,7 +367,7 @@ pub(super) fn variant(value: &impl fmt::Debug) -> String {
 
 impl Frame {
     /// The frame that carries `directory`, in the format of the cluster's feature level.
-    pub(in crate::architecture::ownership) fn for_directory(directory: &Directory) -> Frame {
+    pub(crate) fn for_directory(directory: &Directory) -> Frame {
         match directory.level() {
             FeatureLevel::FIRST => Frame::Directory(Box::new(directory.clone())),
             _ => Frame::Cluster(directory.encode()),
@@ -424,7 +424,7 @@ impl Frame {
 
     /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader, and
     /// for `AskSessionInTerm`, which the receiver first converts to `AskSessionAs`.
-    pub(in crate::architecture::ownership) fn shard(&self) -> Option<ShardId> {
+    pub(crate) fn shard(&self) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }
             | Frame::Feed { shard, .. }
@@ -448,7 +448,7 @@ impl Frame {
         }
     }
 
-    pub(in crate::architecture::ownership) fn encode(&self) -> Bytes {
+    pub(crate) fn encode(&self) -> Bytes {
         let version = VERSIONS.of(self.level());
         match self {
             Frame::Introduction(_, levels) if *levels != FeatureLevels::default() => {
@@ -459,10 +459,7 @@ impl Frame {
     }
 
     /// Decodes `bytes` as a binary would whose highest feature level is `max_level`.
-    pub(in crate::architecture::ownership) fn decode(
-        max_level: FeatureLevel,
-        bytes: &[u8],
-    ) -> Result<Frame, BadFrame> {
+    pub(crate) fn decode(max_level: FeatureLevel, bytes: &[u8]) -> Result<Frame, BadFrame> {
         let (version, body) = bytes.split_first().ok_or(BadFrame)?;
         if !VERSIONS.is_readable_by(max_level, *version) {
             return Err(BadFrame);

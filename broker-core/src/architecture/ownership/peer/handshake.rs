@@ -17,7 +17,7 @@ use crate::membership::{FeatureLevels, IdentityMismatch, Introduction};
 
 /// The state of a handshake in progress.
 #[derive(Clone, Copy, Debug, Default)]
-pub(in crate::architecture::ownership) struct PeerHandshake {
+pub(crate) struct PeerHandshake {
     /// Whether this node has sent its introduction.
     is_sent: bool,
     /// When the introduction was sent. The peer responds with its identity.

@@ -10,7 +10,7 @@ use crate::shard::ShardSet;
 use std::collections::BTreeMap;
 
 /// Collects the coalesced heartbeats during one tick.
-pub(in crate::architecture::ownership) struct Heartbeats<'a> {
+pub(crate) struct Heartbeats<'a> {
     /// This node and its connected peers. `None` disables coalescing: in a tick without heartbeats,
     /// or because the cluster's feature level does not support it.
     linked: Option<&'a [NodeId]>,
@@ -20,17 +20,13 @@ pub(in crate::architecture::ownership) struct Heartbeats<'a> {
 }
 
 impl<'a> Heartbeats<'a> {
-    pub(in crate::architecture::ownership) fn new(linked: Option<&'a [NodeId]>) -> Self {
+    pub(crate) fn new(linked: Option<&'a [NodeId]>) -> Self {
         Heartbeats { linked, led: BTreeMap::new() }
     }
 
     /// Adds a group to the coalesced heartbeats if it is an idle leader. Returns false if the group
     /// must be ticked individually.
-    pub(in crate::architecture::ownership) fn coalesce(
-        &mut self,
-        shard: ShardId,
-        group: &mut RaftGroup,
-    ) -> bool {
+    pub(crate) fn coalesce(&mut self, shard: ShardId, group: &mut RaftGroup) -> bool {
         if !self.linked.is_some_and(|linked| group.try_coalesce_heartbeat(linked)) {
             return false;
         }
@@ -45,7 +41,7 @@ impl<'a> Heartbeats<'a> {
         true
     }
 
-    pub(in crate::architecture::ownership) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
+    pub(crate) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
         self.led
             .into_iter()
             .map(|(to, (shards, meta))| OutgoingFrame { to, frame: Frame::StillLeads { shards, meta } })

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The content of `Frame::Link`. The variant order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum LinkFrame {
+pub(crate) enum LinkFrame {
     /// The next part of an encoded frame.
     Chunk { lane: Lane, is_last: bool, bytes: Bytes },
     /// Asks for an `Ack` with this offset of the sender's window.
@@ -25,7 +25,7 @@ pub(in crate::architecture::ownership) enum LinkFrame {
 /// The protocol relies on no order between lanes, because their frames can take different links: two shards
 /// may have different leaders, and a gateway need not be on the node of the leader or of a replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum Lane {
+pub(crate) enum Lane {
     /// The appends and snapshots of a Raft group.
     Log(ShardId),
     /// The requests of gateways and other shards.
@@ -37,7 +37,7 @@ pub(in crate::architecture::ownership) enum Lane {
 }
 
 impl Lane {
-    pub(in crate::architecture::ownership) fn is_valid(self, placement: Placement) -> bool {
+    pub(crate) fn is_valid(self, placement: Placement) -> bool {
         match self {
             Lane::Log(group) | Lane::ToLeader(group) | Lane::FromLeader(group) => {
                 group.0 < placement.shards() || group == META

@@ -23,7 +23,7 @@ const ROUND_TRIP_MIN: Duration = Duration::from_millis(4);
 const INTERVAL_MAX: Duration = Duration::from_millis(10);
 
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct Pacer {
+pub(crate) struct Pacer {
     links: BTreeMap<NodeId, Link>,
     /// The frames that wait for each peer, and their total size.
     held: BTreeMap<NodeId, (Vec<Bytes>, u64)>,
@@ -88,7 +88,7 @@ impl Pacer {
     }
 
     /// Sends the batches that are due at the end of a turn, and returns when the next one is.
-    pub(in crate::architecture::ownership) fn flush(&mut self, gateway: &mut Gateway) -> Option<Instant> {
+    pub(crate) fn flush(&mut self, gateway: &mut Gateway) -> Option<Instant> {
         loop {
             let (at, peer) = self.held.keys().map(|peer| (self.links[peer].next_at, *peer)).min()?;
             if at > gateway.now() {
@@ -98,7 +98,7 @@ impl Pacer {
         }
     }
 
-    pub(in crate::architecture::ownership) fn holds_frames(&self) -> bool {
+    pub(crate) fn holds_frames(&self) -> bool {
         !self.held.is_empty()
     }
 

@@ -11,21 +11,16 @@ use std::collections::BTreeMap;
 
 /// The deferred frames for each peer, already encoded.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct PiggybackQueue {
+pub(crate) struct PiggybackQueue {
     deferred: BTreeMap<NodeId, Vec<Bytes>>,
     /// The last stage before the links.
-    pub(in crate::architecture::ownership) pacer: Pacer,
+    pub(crate) pacer: Pacer,
 }
 
 impl PiggybackQueue {
     /// Defers `frame` if it has low priority. Otherwise sends the peer's deferred frames, then
     /// `frame`.
-    pub(in crate::architecture::ownership) fn send(
-        &mut self,
-        to: NodeId,
-        frame: &Frame,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn send(&mut self, to: NodeId, frame: &Frame, gateway: &mut Gateway) {
         let bytes = frame.encode();
         if matches!(frame, Frame::Raft { message, .. } if raft::is_heartbeat_response(message)) {
             self.deferred.entry(to).or_default().push(bytes);
@@ -43,7 +38,7 @@ impl PiggybackQueue {
     }
 
     /// Sends all deferred frames.
-    pub(in crate::architecture::ownership) fn send_all(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn send_all(&mut self, gateway: &mut Gateway) {
         while let Some((&to, _)) = self.deferred.first_key_value() {
             self.send_to(to, gateway);
         }
@@ -56,7 +51,7 @@ impl PiggybackQueue {
     }
 
     /// Discards the deferred frames for a peer whose link is lost.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.deferred.remove(&peer);
         self.pacer.on_peer_down(peer);
     }

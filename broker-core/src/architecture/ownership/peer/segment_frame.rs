@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// A request for a segment, or its response. The variant order is part of the wire format.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) enum SegmentFrame {
+pub(crate) enum SegmentFrame {
     /// Requests a segment to which the shard's state at the given index refers.
     Fetch(SegmentId, Index),
     /// The content of the file.

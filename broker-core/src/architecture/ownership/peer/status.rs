@@ -7,32 +7,32 @@ use std::collections::BTreeMap;
 
 /// A member's report to its peers, for health monitoring: its links and the groups that it leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct Status {
+pub(crate) struct Status {
     /// The sender and its connected peers.
-    pub(in crate::architecture::ownership) linked: Vec<NodeId>,
+    pub(crate) linked: Vec<NodeId>,
     /// The Raft groups in which the sender is the leader and ready for requests, with their
     /// configurations.
-    pub(in crate::architecture::ownership) led: BTreeMap<ShardId, Configuration>,
+    pub(crate) led: BTreeMap<ShardId, Configuration>,
 }
 
 /// The disk space status that a member reports to its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct DiskStatus {
+pub(crate) struct DiskStatus {
     /// Whether the member is too low on disk space to accept new messages.
-    pub(in crate::architecture::ownership) is_full: bool,
+    pub(crate) is_full: bool,
     /// The maximum bytes of unanswered publishes that a gateway may have in flight. This limit
     /// keeps a burst from exhausting the member's disk reserve before its next status arrives.
-    pub(in crate::architecture::ownership) credit_bytes: u64,
+    pub(crate) credit_bytes: u64,
     /// The shards whose appends the member drops for lack of space, each with the size of its local
     /// state in bytes.
-    pub(in crate::architecture::ownership) stalled: BTreeMap<ShardId, u64>,
+    pub(crate) stalled: BTreeMap<ShardId, u64>,
 }
 
 /// The latency of a member's WAL writes. The default stands for a fast disk, and is never sent first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct DiskLatency {
+pub(crate) struct DiskLatency {
     /// The latency in milliseconds, rounded up to a power of two. 0 if the disk is fast.
-    pub(in crate::architecture::ownership) millis: u32,
+    pub(crate) millis: u32,
     /// Whether the member has given up leading because of its disk.
-    pub(in crate::architecture::ownership) is_stalled: bool,
+    pub(crate) is_stalled: bool,
 }

@@ -10,7 +10,7 @@ use crate::shard::{Attachment, GatewayId, Op, ShardSet, Verdict};
 impl Frame {
     /// Whether all shard IDs and counters in the frame are in range, and a gateway's request names
     /// the sender's own gateway.
-    pub(in crate::architecture::ownership) fn is_valid(&self, sender: NodeId, placement: Placement) -> bool {
+    pub(crate) fn is_valid(&self, sender: NodeId, placement: Placement) -> bool {
         let is_shard = |shard: ShardId| shard.0 < placement.shards();
         let is_group = |group: ShardId| is_shard(group) || group == META;
         let is_session = |session: &Attachment| is_shard(session.incarnation.shard());

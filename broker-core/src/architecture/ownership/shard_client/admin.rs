@@ -9,7 +9,7 @@ use crate::shard::Op;
 
 impl ShardClient {
     /// Queues `op` for `shard`. The answer is added to `admin_responses` under `number`.
-    pub(in crate::architecture::ownership) fn submit_admin(
+    pub(crate) fn submit_admin(
         &mut self,
         number: u64,
         shard: ShardId,

@@ -12,13 +12,13 @@ use std::collections::BTreeMap;
 
 /// The disk space limits of the shards, and the sizes of in-flight publishes.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct Admission {
+pub(crate) struct Admission {
     /// The nodes whose disks are full. From the given time on, the gateway refuses publishes to the
     /// shards that the node leads.
-    pub(in crate::architecture::ownership) full_leaders: BTreeMap<NodeId, Instant>,
+    pub(crate) full_leaders: BTreeMap<NodeId, Instant>,
     /// For each shard with limited space: whether it is full, and the maximum bytes of unanswered
     /// publishes.
-    pub(in crate::architecture::ownership) limits: BTreeMap<ShardId, (bool, u64)>,
+    pub(crate) limits: BTreeMap<ShardId, (bool, u64)>,
     /// The sizes of unanswered publishes. They are tracked only while there are limits.
     in_flight: BTreeMap<ConnId, BTreeMap<PacketId, u64>>,
     in_flight_bytes: u64,

@@ -19,7 +19,7 @@ use crate::shard::{GatewayId, Verdict};
 
 impl ShardClient {
     /// Handles a shard's answer to a request.
-    pub(in crate::architecture::ownership) fn on_answer(
+    pub(crate) fn on_answer(
         &mut self,
         shard: ShardId,
         from: GatewayId,

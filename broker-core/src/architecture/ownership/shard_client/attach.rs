@@ -126,7 +126,7 @@ impl ShardClient {
 
     /// Handles the answer to a session query: requests the attach for each waiting connection of
     /// `client_id`. If `user` is given, only that user's connections proceed.
-    pub(in crate::architecture::ownership) fn on_session_is(
+    pub(crate) fn on_session_is(
         &mut self,
         client_id: &ByteString,
         user: Option<&Owner>,
@@ -169,12 +169,7 @@ impl ShardClient {
 
     /// Records `user` as the owner of a session that was attached before the cluster's feature
     /// level supported session owners.
-    pub(in crate::architecture::ownership) fn record_owner(
-        &mut self,
-        session: Attachment,
-        user: Owner,
-        now: Instant,
-    ) {
+    pub(crate) fn record_owner(&mut self, session: Attachment, user: Owner, now: Instant) {
         self.request(session.incarnation.shard(), Op::Own { session, user }, OnAnswer::Silent, now);
     }
 

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 
 impl ShardClient {
     /// Checks the shard client of a drained gateway.
-    pub(in crate::architecture::ownership) fn audit(&self, gateway: &Gateway) -> Result<(), String> {
+    pub(crate) fn audit(&self, gateway: &Gateway) -> Result<(), String> {
         for (id, connected) in gateway.open_clients() {
             let problem = match self.clients.get(&id).filter(|client| client.session == connected.session) {
                 Some(client) => self.audit_client(id, client, connected).err(),

@@ -201,7 +201,7 @@ impl ShardClient {
     }
 
     /// Delivers hub queue items to clean sessions.
-    pub(in crate::architecture::ownership) fn on_hub_push(
+    pub(crate) fn on_hub_push(
         &mut self,
         shard: ShardId,
         from: GatewayId,

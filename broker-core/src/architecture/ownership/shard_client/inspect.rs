@@ -47,7 +47,7 @@ impl RequestStream {
 
 impl ShardClient {
     /// See [`Inspect::outstanding_work`](crate::architecture::inspect::Inspect::outstanding_work).
-    pub(in crate::architecture::ownership) fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
+    pub(crate) fn outstanding_work(&self, gateway: &Gateway) -> Vec<String> {
         let mut work = Vec::new();
         for (shard, stream) in self.streams.iter().enumerate() {
             if stream.requests.tickets().next().is_some() {
@@ -78,24 +78,21 @@ impl ShardClient {
     }
 
     /// See [`Inspect::gateway_at`](crate::architecture::inspect::Inspect::gateway_at).
-    pub(in crate::architecture::ownership) fn gateway_at(
-        &self,
-        shard: ShardId,
-    ) -> Option<(GatewayId, Vec<&TopicFilter>)> {
+    pub(crate) fn gateway_at(&self, shard: ShardId) -> Option<(GatewayId, Vec<&TopicFilter>)> {
         let filters = self.clients.values().flat_map(|client| &client.hub_filters);
         let local = filters.filter(|filter| self.placement.filter_shards(filter).contains(shard));
         Some((self.streams.get(usize::from(shard.0))?.gateway, local.collect()))
     }
 
     /// See [`Inspect::answered_requests`](crate::architecture::inspect::Inspect::answered_requests).
-    pub(in crate::architecture::ownership) fn answered_requests(&self, shard: ShardId) -> Option<u64> {
+    pub(crate) fn answered_requests(&self, shard: ShardId) -> Option<u64> {
         let requests = &self.streams.get(usize::from(shard.0))?.requests;
         requests.tickets().next().is_none().then(|| requests.answered() - 1)
     }
 
     /// See [`Inspect::stream_view`](crate::architecture::inspect::Inspect::stream_view). `announced_term`
     /// is the highest term that a leader has announced to this node.
-    pub(in crate::architecture::ownership) fn stream_view(
+    pub(crate) fn stream_view(
         &self,
         shard: ShardId,
         announced_term: u64,
@@ -117,7 +114,7 @@ impl ShardClient {
     }
 
     /// See [`Inspect::attachments_at`](crate::architecture::inspect::Inspect::attachments_at).
-    pub(in crate::architecture::ownership) fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
+    pub(crate) fn attachments_at(&self, shard: ShardId) -> Vec<Attachment> {
         let sessions = self.clients.values().map(|client| client.session);
         sessions.filter(|session| session.incarnation.shard() == shard).collect()
     }

@@ -20,7 +20,7 @@ const GATEWAY_LEASE: Duration = Duration::from_secs(8);
 impl ShardClient {
     /// Handles a leader's confirmation of the lease renewal that was sent at `at`. `has_overtaken` says
     /// whether the renewal may have reached the leader before earlier requests.
-    pub(in crate::architecture::ownership) fn on_renewed(
+    pub(crate) fn on_renewed(
         &mut self,
         shard: ShardId,
         from: GatewayId,
@@ -42,7 +42,7 @@ impl ShardClient {
     }
 
     /// Checks all leases, and closes the clients that depend on a shard whose lease has expired.
-    pub(in crate::architecture::ownership) fn expire_leases(&mut self, gateway: &mut Gateway) {
+    pub(crate) fn expire_leases(&mut self, gateway: &mut Gateway) {
         for shard in self.placement.clone().all() {
             let stream = self.stream(shard);
             let Some(used_since) = stream.used_since else { continue };
@@ -55,11 +55,7 @@ impl ShardClient {
 
     /// Renews the lease with each shard in use. Also reports the delivery progress of clean
     /// sessions, and resends the session queries of pending CONNECTs.
-    pub(in crate::architecture::ownership) fn renew(
-        &mut self,
-        gateway: &mut Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn renew(&mut self, gateway: &mut Gateway, out: &mut Vec<OutgoingFrame>) {
         let at = gateway.now();
         self.retry_pending_attaches(gateway, out);
         for shard in self.placement.clone().all() {

@@ -222,7 +222,7 @@ impl ShardClient {
     }
 
     /// Publishes the node's `$SYS` statistics.
-    pub(in crate::architecture::ownership) fn report(&mut self, messages: Vec<Message>, now: Instant) {
+    pub(crate) fn report(&mut self, messages: Vec<Message>, now: Instant) {
         for message in messages {
             let shard = self.placement.topic_shard(&message.topic);
             if !self.is_refused(shard, &message, now) {
@@ -232,7 +232,7 @@ impl ShardClient {
     }
 
     /// Whether part of an earlier `$SYS` report is still unanswered.
-    pub(in crate::architecture::ownership) fn is_reporting(&self) -> bool {
+    pub(crate) fn is_reporting(&self) -> bool {
         let mut tickets = self.streams.iter().flat_map(|stream| stream.requests.tickets());
         tickets.any(|ticket| matches!(ticket, OnAnswer::Report))
     }

@@ -12,7 +12,7 @@ use crate::shard::Attachment;
 impl ShardClient {
     /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
     /// asks the new leader to resume streaming the session queues and the hub queue.
-    pub(in crate::architecture::ownership) fn on_leads(
+    pub(crate) fn on_leads(
         &mut self,
         node: NodeId,
         shard: ShardId,
@@ -48,23 +48,19 @@ impl ShardClient {
     }
 
     /// Handles the loss of the link to `node`.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, node: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, node: NodeId) {
         for stream in &mut self.streams {
             stream.requests.on_link_down(node);
         }
     }
 
     /// Whether [`ShardClient::send_all_requests`] may have something to send.
-    pub(in crate::architecture::ownership) fn has_requests(&self) -> bool {
+    pub(crate) fn has_requests(&self) -> bool {
         self.is_boot_epoch_durable && !self.requesting.is_empty()
     }
 
     /// Sends all new requests to shards whose leader is known.
-    pub(in crate::architecture::ownership) fn send_all_requests(
-        &mut self,
-        wall: WallTime,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn send_all_requests(&mut self, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
         if self.is_boot_epoch_durable {
             for shard in std::mem::take(&mut self.requesting).iter() {
                 self.send_requests(shard, wall, out);

@@ -114,12 +114,7 @@ impl Yields {
 
 impl ShardClient {
     /// Handles `Yield`: closes the local connection of a client that is reconnecting.
-    pub(in crate::architecture::ownership) fn on_yield(
-        &mut self,
-        session: Attachment,
-        to: NodeId,
-        gateway: &mut Gateway,
-    ) {
+    pub(crate) fn on_yield(&mut self, session: Attachment, to: NodeId, gateway: &mut Gateway) {
         if self.has(session) {
             gateway.close_for_reconnect(session.incarnation);
         }
@@ -129,11 +124,7 @@ impl ShardClient {
 
     /// Tells the waiting leaders, with a `Yielded` frame, which connections have finished closing
     /// for a session takeover. Call this after the pending shard requests have been sent.
-    pub(in crate::architecture::ownership) fn send_yielded(
-        &mut self,
-        gateway: &Gateway,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn send_yielded(&mut self, gateway: &Gateway, out: &mut Vec<OutgoingFrame>) {
         if !self.yields.has_changed() || gateway.has_intents() {
             return;
         }

@@ -66,11 +66,7 @@ impl ShardClient {
     }
 
     /// Sends the queued unlogged publishes to their leaders, batched per event-loop turn.
-    pub(in crate::architecture::ownership) fn send_unlogged_publishes(
-        &mut self,
-        wall: WallTime,
-        out: &mut Vec<OutgoingFrame>,
-    ) {
+    pub(crate) fn send_unlogged_publishes(&mut self, wall: WallTime, out: &mut Vec<OutgoingFrame>) {
         for shard in std::mem::take(&mut self.unlogged_pending).iter() {
             let stream = &mut self.streams[usize::from(shard.0)];
             let Some(to) = stream.requests.leader().filter(|_| stream.unlogged.has_unsent()) else {
@@ -96,7 +92,7 @@ impl ShardClient {
     }
 
     /// Handles the answers to unlogged publishes: acknowledges each, or retries it through the log.
-    pub(in crate::architecture::ownership) fn on_unlogged_answers(
+    pub(crate) fn on_unlogged_answers(
         &mut self,
         shard: ShardId,
         from: GatewayId,
@@ -128,7 +124,7 @@ impl ShardClient {
     }
 
     /// Retries timed-out unlogged publishes through the Raft log.
-    pub(in crate::architecture::ownership) fn retry_timed_out_unlogged(&mut self, now: Instant) {
+    pub(crate) fn retry_timed_out_unlogged(&mut self, now: Instant) {
         for shard in self.placement.all() {
             let stream = &self.streams[usize::from(shard.0)];
             let waits_since =

@@ -3,10 +3,7 @@
 use crate::architecture::ownership::peer::frame::PUSH_BYTES;
 
 /// Splits `items` into batches, so that no frame is much larger than [`PUSH_BYTES`].
-pub(in crate::architecture::ownership) fn batches<T>(
-    items: Vec<T>,
-    size: impl Fn(&T) -> u64,
-) -> impl Iterator<Item = Vec<T>> {
+pub(crate) fn batches<T>(items: Vec<T>, size: impl Fn(&T) -> u64) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.into_iter();
     std::iter::from_fn(move || {
         let mut bytes = 0;

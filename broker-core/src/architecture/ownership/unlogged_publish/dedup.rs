@@ -16,15 +16,11 @@ struct Delivered {
 
 /// The locally delivered unlogged publishes, by shard and publisher's node.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct UnloggedDedup(BTreeMap<(ShardId, NodeId), Delivered>);
+pub(crate) struct UnloggedDedup(BTreeMap<(ShardId, NodeId), Delivered>);
 
 impl UnloggedDedup {
     /// Records the delivery of a message. Returns false if it is a duplicate.
-    pub(in crate::architecture::ownership) fn note(
-        &mut self,
-        shard: ShardId,
-        unlogged_id: UnloggedPublishId,
-    ) -> bool {
+    pub(crate) fn note(&mut self, shard: ShardId, unlogged_id: UnloggedPublishId) -> bool {
         let UnloggedPublishId { gateway: from, number } = unlogged_id;
         let new = || Delivered { from, numbers: VecDeque::new() };
         let delivered = self.0.entry((shard, from.node)).or_insert_with(new);
@@ -42,11 +38,7 @@ impl UnloggedDedup {
         place.is_err()
     }
 
-    pub(in crate::architecture::ownership) fn has(
-        &self,
-        shard: ShardId,
-        unlogged_id: UnloggedPublishId,
-    ) -> bool {
+    pub(crate) fn has(&self, shard: ShardId, unlogged_id: UnloggedPublishId) -> bool {
         let delivered = self.0.get(&(shard, unlogged_id.gateway.node));
         delivered.is_some_and(|delivered| {
             delivered.from == unlogged_id.gateway
@@ -56,12 +48,7 @@ impl UnloggedDedup {
 
     /// Discards the publish numbers of gateway `from` below `answered`. Those publishes were
     /// answered, so they cannot be retried.
-    pub(in crate::architecture::ownership) fn forget(
-        &mut self,
-        shard: ShardId,
-        from: GatewayId,
-        answered: u64,
-    ) {
+    pub(crate) fn forget(&mut self, shard: ShardId, from: GatewayId, answered: u64) {
         if let Some(delivered) =
             self.0.get_mut(&(shard, from.node)).filter(|delivered| delivered.from == from)
         {

@@ -8,11 +8,11 @@ use std::collections::{BTreeSet, VecDeque};
 /// Selects the logged or the unlogged path for one connection's publishes to one shard. To preserve
 /// order, no publish is sent on one path while another is unanswered on the other path.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct PublishPath {
+pub(crate) struct PublishPath {
     /// The number of unanswered logged publishes.
-    pub(in crate::architecture::ownership) logged: u32,
+    pub(crate) logged: u32,
     /// The number of unanswered unlogged publishes.
-    pub(in crate::architecture::ownership) unlogged: u32,
+    pub(crate) unlogged: u32,
     /// The leader's term when a logged publish was last answered. The first publish to each new
     /// leader must be logged.
     admitted_term: u64,
@@ -22,11 +22,7 @@ pub(in crate::architecture::ownership) struct PublishPath {
 
 impl PublishPath {
     /// Whether the next publish may take the unlogged path, provided that the message qualifies.
-    pub(in crate::architecture::ownership) fn may_skip_log(
-        &self,
-        leadership: (Option<NodeId>, u64),
-        now: Instant,
-    ) -> bool {
+    pub(crate) fn may_skip_log(&self, leadership: (Option<NodeId>, u64), now: Instant) -> bool {
         leadership.0.is_some()
             && leadership.1 == self.admitted_term
             && self.from.is_none_or(|from| from <= now)
@@ -34,7 +30,7 @@ impl PublishPath {
 
     /// Records that an unlogged publish falls back to the log, and disables the unlogged path until
     /// `from`.
-    pub(in crate::architecture::ownership) fn on_fallback_to_log(&mut self, from: Option<Instant>) {
+    pub(crate) fn on_fallback_to_log(&mut self, from: Option<Instant>) {
         self.unlogged -= 1;
         self.admitted_term = 0;
         self.from = from.or(self.from);
@@ -42,12 +38,12 @@ impl PublishPath {
 
     /// Clears the backoff on a leader change. The previous leader may have refused an unlogged
     /// publish only because it was transferring leadership.
-    pub(in crate::architecture::ownership) fn on_leader(&mut self) {
+    pub(crate) fn on_leader(&mut self) {
         self.from = None;
     }
 
     /// Records that a logged publish was answered in `term`.
-    pub(in crate::architecture::ownership) fn on_logged_answer(&mut self, term: u64) {
+    pub(crate) fn on_logged_answer(&mut self, term: u64) {
         self.logged =
             self.logged.checked_sub(1).expect("every answered request was counted when it was sent");
         self.admitted_term = term;
@@ -56,17 +52,17 @@ impl PublishPath {
 
 /// An unlogged publish that was sent to the leader, or is about to be.
 #[derive(Debug)]
-pub(in crate::architecture::ownership) struct PendingUnlogged<Ack> {
-    pub(in crate::architecture::ownership) conn: ConnId,
+pub(crate) struct PendingUnlogged<Ack> {
+    pub(crate) conn: ConnId,
     /// The publish's position in its connection's queue of pending acknowledgements.
-    pub(in crate::architecture::ownership) ack_slot: Ack,
-    pub(in crate::architecture::ownership) publish: Publish,
-    pub(in crate::architecture::ownership) since: Instant,
+    pub(crate) ack_slot: Ack,
+    pub(crate) publish: Publish,
+    pub(crate) since: Instant,
 }
 
 /// The unlogged publishes from this gateway to one shard, numbered from 0.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct UnloggedPublishes<Ack> {
+pub(crate) struct UnloggedPublishes<Ack> {
     /// The publishes in order, starting at the oldest unanswered one. Answered slots are `None`.
     open: VecDeque<Option<PendingUnlogged<Ack>>>,
     /// The number of the first publish in `open`.
@@ -79,12 +75,12 @@ pub(in crate::architecture::ownership) struct UnloggedPublishes<Ack> {
 }
 
 impl<Ack> UnloggedPublishes<Ack> {
-    pub(in crate::architecture::ownership) fn push(&mut self, pending: PendingUnlogged<Ack>) {
+    pub(crate) fn push(&mut self, pending: PendingUnlogged<Ack>) {
         self.open.push_back(Some(pending));
         self.unsent += 1;
     }
 
-    pub(in crate::architecture::ownership) fn take(&mut self, number: u64) -> Option<PendingUnlogged<Ack>> {
+    pub(crate) fn take(&mut self, number: u64) -> Option<PendingUnlogged<Ack>> {
         let index = usize::try_from(number.checked_sub(self.first)?).ok()?;
         let pending = self.open.get_mut(index)?.take();
         while self.open.pop_front_if(|pending| pending.is_none()).is_some() {
@@ -94,9 +90,7 @@ impl<Ack> UnloggedPublishes<Ack> {
     }
 
     /// Removes and returns all unanswered publishes, each with its number if it was already sent.
-    pub(in crate::architecture::ownership) fn take_all(
-        &mut self,
-    ) -> Vec<(Option<u64>, PendingUnlogged<Ack>)> {
+    pub(crate) fn take_all(&mut self) -> Vec<(Option<u64>, PendingUnlogged<Ack>)> {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let first = self.first;
         self.first += self.open.len() as u64;
@@ -105,33 +99,33 @@ impl<Ack> UnloggedPublishes<Ack> {
     }
 
     /// The time at which the oldest unanswered publish was queued.
-    pub(in crate::architecture::ownership) fn oldest_pending_since(&self) -> Option<Instant> {
+    pub(crate) fn oldest_pending_since(&self) -> Option<Instant> {
         self.open.front()?.as_ref().map(|pending| pending.since)
     }
 
     /// Records that an already sent publish is being retried through the log.
-    pub(in crate::architecture::ownership) fn repeat(&mut self, number: u64) {
+    pub(crate) fn repeat(&mut self, number: u64) {
         self.repeated.insert(number);
     }
 
     /// Records that the logged retry of a publish was answered or abandoned.
-    pub(in crate::architecture::ownership) fn settled(&mut self, number: u64) {
+    pub(crate) fn settled(&mut self, number: u64) {
         self.repeated.remove(&number);
     }
 
     /// The lowest publish number that is still outstanding. Every publish with a lower number is
     /// finished, including any retry through the Raft log.
-    pub(in crate::architecture::ownership) fn answered(&self) -> u64 {
+    pub(crate) fn answered(&self) -> u64 {
         self.repeated.first().map_or(self.first, |repeated| self.first.min(*repeated))
     }
 
     /// The number of unanswered publishes of one connection.
-    pub(in crate::architecture::ownership) fn count_of(&self, conn: ConnId) -> usize {
+    pub(crate) fn count_of(&self, conn: ConnId) -> usize {
         self.open.iter().flatten().filter(|pending| pending.conn == conn).count()
     }
 
     /// Checks the bookkeeping against the numbers of the publishes whose logged `retries` are outstanding.
-    pub(in crate::architecture::ownership) fn audit(&self, retries: &BTreeSet<u64>) -> Result<(), String> {
+    pub(crate) fn audit(&self, retries: &BTreeSet<u64>) -> Result<(), String> {
         let (answered, counted) = (self.answered(), &self.repeated);
         if retries == counted && retries.first().is_none_or(|oldest| answered <= *oldest) {
             return Ok(());
@@ -143,14 +137,12 @@ impl<Ack> UnloggedPublishes<Ack> {
     }
 
     /// Whether any publish has not been sent to the leader yet.
-    pub(in crate::architecture::ownership) fn has_unsent(&self) -> bool {
+    pub(crate) fn has_unsent(&self) -> bool {
         self.unsent > 0
     }
 
     /// Marks the unsent publishes as sent. Returns the number of the first one, and the publishes.
-    pub(in crate::architecture::ownership) fn take_unsent(
-        &mut self,
-    ) -> (u64, impl Iterator<Item = &Publish>) {
+    pub(crate) fn take_unsent(&mut self) -> (u64, impl Iterator<Item = &Publish>) {
         let sent = self.open.len() - std::mem::take(&mut self.unsent);
         let unsent = self.open.range(sent..).flatten();
         (self.first + sent as u64, unsent.map(|pending| &pending.publish))

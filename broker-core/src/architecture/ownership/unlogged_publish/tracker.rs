@@ -66,7 +66,7 @@ impl InFlight {
 
 /// The leader's state for unlogged publishes.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct UnloggedTracker {
+pub(crate) struct UnloggedTracker {
     /// The connections that may publish unlogged: one of their logged publishes was applied in this
     /// term, and no unlogged one has been refused since.
     known: BTreeSet<Attachment>,
@@ -131,12 +131,12 @@ struct Answers {
 impl UnloggedTracker {
     /// Allows unlogged publishes from this connection, after one of its logged publishes was
     /// applied.
-    pub(in crate::architecture::ownership) fn admit_publisher(&mut self, session: Attachment) {
+    pub(crate) fn admit_publisher(&mut self, session: Attachment) {
         self.known.insert(session);
     }
 
     /// Counts a new clean-session subscription.
-    pub(in crate::architecture::ownership) fn note_subscription(&mut self) {
+    pub(crate) fn note_subscription(&mut self) {
         self.subscriptions += 1;
     }
 
@@ -151,7 +151,7 @@ impl UnloggedTracker {
 
     /// Stops tracking the publishes of gateway `from` with numbers below `answered`. The gateway
     /// has reported that it has their answers.
-    pub(in crate::architecture::ownership) fn forget_answered(&mut self, from: GatewayId, answered: u64) {
+    pub(crate) fn forget_answered(&mut self, from: GatewayId, answered: u64) {
         self.barrier.on_answered(from, answered);
         self.answered_below.insert(from, answered);
         if let Some(in_flight) = self.in_flight.get_mut(&from) {
@@ -165,12 +165,7 @@ impl UnloggedTracker {
 
     /// Makes the gateway retry a publish through the log. The connection's next publishes are
     /// refused too until a logged one is applied. Otherwise they could overtake the retry.
-    pub(in crate::architecture::ownership) fn refuse(
-        &mut self,
-        from: GatewayId,
-        number: u64,
-        session: Attachment,
-    ) {
+    pub(crate) fn refuse(&mut self, from: GatewayId, number: u64, session: Attachment) {
         marker!(UnloggedPublishRefused);
         self.barrier.on_refused(session, UnloggedPublishId { gateway: from, number });
         self.known.remove(&session);
@@ -196,7 +191,7 @@ impl UnloggedTracker {
 
     /// Handles the loss of the link to `peer`. It may have missed messages, so unanswered publishes
     /// with subscribers there fall back to the log.
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.barrier.on_peer_down(peer);
         self.received.remove(&peer);
         self.voted.remove(&peer);
@@ -208,24 +203,24 @@ impl UnloggedTracker {
     }
 
     /// Whether there are messages, confirmation requests or answers to send.
-    pub(in crate::architecture::ownership) fn has_work(&self) -> bool {
+    pub(crate) fn has_work(&self) -> bool {
         let pushes = || self.pushes.values().any(|push| !push.messages.is_empty());
         self.asks_all || !self.answers.is_empty() || pushes()
     }
 
     /// Whether unlogged publishes are refused until the next tick.
-    pub(in crate::architecture::ownership) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
     /// Refuses unlogged publishes until the next tick. Returns whether all earlier ones are
     /// answered.
-    pub(in crate::architecture::ownership) fn close(&mut self) -> bool {
+    pub(crate) fn close(&mut self) -> bool {
         self.is_closed = true;
         self.in_flight.values().flatten().all(|in_flight| in_flight.is_answered)
     }
 
-    pub(in crate::architecture::ownership) fn on_timer(&mut self, now: Instant) {
+    pub(crate) fn on_timer(&mut self, now: Instant) {
         self.is_closed = false;
         let timeout = if buggify!(EarlyConfirmationTimeout) { Duration::ZERO } else { CONFIRMATION_TIMEOUT };
         self.refuse_in_flight(|in_flight| now.saturating_since(in_flight.since) >= timeout);
@@ -241,11 +236,7 @@ impl UnloggedTracker {
     }
 
     /// Whether the next publish of a connection may bypass the log without being reordered.
-    pub(in crate::architecture::ownership) fn admits(
-        &mut self,
-        from: GatewayId,
-        session: Attachment,
-    ) -> bool {
+    pub(crate) fn admits(&mut self, from: GatewayId, session: Attachment) -> bool {
         !self.is_closed
             && !self.barrier.blocks(from, session)
             && self.is_publisher_admitted(session)
@@ -253,7 +244,7 @@ impl UnloggedTracker {
     }
 
     /// Queues a message for its subscriber gateways, and tracks it until it is answered.
-    pub(in crate::architecture::ownership) fn accept(
+    pub(crate) fn accept(
         &mut self,
         unlogged_id: UnloggedPublishId,
         session: Attachment,
@@ -281,12 +272,7 @@ impl UnloggedTracker {
     /// Records a node's reply to a leadership check, which covers the unlogged messages up to
     /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
     /// set, and toward the quorum if `votes` is set.
-    pub(in crate::architecture::ownership) fn on_following(
-        &mut self,
-        from: NodeId,
-        upto: u64,
-        (accepts_leader, votes): (bool, bool),
-    ) {
+    pub(crate) fn on_following(&mut self, from: NodeId, upto: u64, (accepts_leader, votes): (bool, bool)) {
         if upto > self.last {
             return;
         }
@@ -301,7 +287,7 @@ impl UnloggedTracker {
     /// Handles a subscriber gateway's refusal to answer the publishes `numbers` on the leader's
     /// behalf. The leader will answer them itself, after asking all voters to confirm its
     /// leadership.
-    pub(in crate::architecture::ownership) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
+    pub(crate) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
         let in_flight = self.in_flight.get_mut(&from);
         for in_flight in
             in_flight.into_iter().flatten().filter(|in_flight| numbers.contains(&in_flight.number))
@@ -314,7 +300,7 @@ impl UnloggedTracker {
 
     /// Sends the queued unlogged messages to subscriber gateways, leadership checks to other nodes,
     /// and the completed answers to the publishers' gateways.
-    pub(in crate::architecture::ownership) fn flush(
+    pub(crate) fn flush(
         &mut self,
         (shard, term): (ShardId, u64),
         group: &RaftGroup,

@@ -16,7 +16,7 @@ const ITEM_BYTES: u64 = 16;
 
 /// The content of consecutive `Push` frames of one shard.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::architecture::ownership) struct PushBatch {
+pub(crate) struct PushBatch {
     shard: ShardId,
     wall: WallTime,
     messages: BTreeMap<Offset, Rc<Message>>,
@@ -33,7 +33,7 @@ struct QueueRange {
 
 impl PushBatch {
     /// Merges a prefix of `frames`, and returns its length. `None` unless that covers several frames.
-    pub(in crate::architecture::ownership) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
+    pub(crate) fn merge(frames: &[&Frame]) -> Option<(usize, Frame)> {
         let [&Frame::Push { shard, wall, .. }, Frame::Push { .. }, ..] = *frames else { return None };
         let (mut batch, mut bytes) =
             (PushBatch { shard, wall, messages: BTreeMap::new(), queues: Vec::new() }, 0);
@@ -62,7 +62,7 @@ impl PushBatch {
         (batch.queues.len() > 1).then(|| (batch.queues.len(), Frame::PushBatch(Box::new(batch))))
     }
 
-    pub(in crate::architecture::ownership) fn shard(&self) -> ShardId {
+    pub(crate) fn shard(&self) -> ShardId {
         self.shard
     }
 
@@ -73,7 +73,7 @@ impl PushBatch {
     }
 
     /// The original frames. `None` if a slot's message is missing.
-    pub(in crate::architecture::ownership) fn split(self) -> Option<Vec<Frame>> {
+    pub(crate) fn split(self) -> Option<Vec<Frame>> {
         let PushBatch { shard, wall, messages, queues } = self;
         let item = |slot| match slot {
             Slot::Waiting(queued) => {

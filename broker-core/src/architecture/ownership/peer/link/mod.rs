@@ -16,7 +16,7 @@ mod slow_member;
 mod tests;
 mod window;
 
-pub(in crate::architecture::ownership) use slow_member::SlowMembers;
+pub(crate) use slow_member::SlowMembers;
 
 use super::frame::{BadFrame, Frame};
 use super::link_frame::{Lane, LinkFrame};
@@ -42,7 +42,7 @@ impl LinkFrame {
 
 /// The state of each link that has completed its handshake.
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct Links(BTreeMap<NodeId, Link>);
+pub(crate) struct Links(BTreeMap<NodeId, Link>);
 
 #[derive(Debug, Default)]
 struct Link {
@@ -51,12 +51,12 @@ struct Link {
 }
 
 impl Links {
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.0.remove(&peer);
     }
 
     /// Whether frames for `peer` wait for the window.
-    pub(in crate::architecture::ownership) fn has_backlog(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_backlog(&self, peer: NodeId) -> bool {
         self.0.get(&peer).is_some_and(|link| link.sender.has_backlog())
     }
 

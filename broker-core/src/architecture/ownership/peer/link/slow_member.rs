@@ -27,7 +27,7 @@ const HOLD: Duration = Duration::from_secs(10);
 const STEP_DOWN_AFTER: Duration = Duration::from_millis(1_500);
 
 #[derive(Debug, Default)]
-pub(in crate::architecture::ownership) struct SlowMembers {
+pub(crate) struct SlowMembers {
     lags: BTreeMap<NodeId, Lag>,
     /// Until when a leader's `Lagging` counts against this node.
     blamed_until: Instant,
@@ -49,25 +49,25 @@ struct Lag {
 }
 
 impl SlowMembers {
-    pub(in crate::architecture::ownership) fn is_slow(&self) -> bool {
+    pub(crate) fn is_slow(&self) -> bool {
         self.slow_since.is_some()
     }
 
     /// Whether a leader's verdict against this node is in force. It ends by itself after [`HOLD`].
-    pub(in crate::architecture::ownership) fn is_blamed(&self, now: Instant) -> bool {
+    pub(crate) fn is_blamed(&self, now: Instant) -> bool {
         now < self.blamed_until
     }
 
-    pub(in crate::architecture::ownership) fn is_peer_slow(&self, peer: NodeId) -> bool {
+    pub(crate) fn is_peer_slow(&self, peer: NodeId) -> bool {
         self.received.contains(&peer)
     }
 
     /// A problem for each slow member. `own` is this node.
-    pub(in crate::architecture::ownership) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
+    pub(crate) fn problems(&self, own: NodeId) -> impl Iterator<Item = Problem> {
         self.received.iter().copied().chain(self.is_slow().then_some(own)).map(Problem::slow_links)
     }
 
-    pub(in crate::architecture::ownership) fn on_peer_down(&mut self, peer: NodeId) {
+    pub(crate) fn on_peer_down(&mut self, peer: NodeId) {
         self.lags.remove(&peer);
         self.received.remove(&peer);
         self.sent.remove(&peer);
