@@ -8,7 +8,7 @@ use crate::base::feature_level::FeatureLevel;
 use crate::base::ids::Incarnation;
 use crate::base::time::{Duration, Instant};
 use crate::shard::backlog::{BacklogOp, weight};
-use crate::shard::{Attachment, QueueLimits, ShardState, is_lane};
+use crate::shard::{Attachment, QueueLimits, ShardState, is_subqueue};
 use crate::view::health::{BacklogUsage, QueueSize};
 use bytestring::ByteString;
 use std::cell::OnceCell;
@@ -67,8 +67,8 @@ impl<'a> NodeBacklog<'a> {
         }
     }
 
-    /// The entry that updates the full sessions of `state`, if they have changed. Its replicas have `free_bytes`
-    /// for new messages.
+    /// The entry that updates the full sessions of `state`, if they have changed. Its replicas have
+    /// `free_bytes` for new messages.
     pub(super) fn update(&self, state: &ShardState, free_bytes: u64) -> Option<BacklogOp> {
         let applies = is_limited(state) && state.level() >= FeatureLevel::DISK_BUDGET;
         let margin_bytes = self.margin_bytes.filter(|_| applies);
@@ -109,10 +109,11 @@ impl<'a> NodeBacklog<'a> {
             }
         }
         sessions.dedup();
-        // Lanes sort after all sessions.
-        let lanes =
-            state.participants().filter(|(id, lane)| is_lane(*id) && groups.contains(&lane.client_id));
-        sessions.extend(lanes.map(|(id, _)| id));
+        // Subqueues sort after all sessions.
+        let subqueues = state
+            .participants()
+            .filter(|(id, subqueue)| is_subqueue(*id) && groups.contains(&subqueue.client_id));
+        sessions.extend(subqueues.map(|(id, _)| id));
         sessions
     }
 
@@ -145,8 +146,8 @@ impl<'a> NodeBacklog<'a> {
             let parts = self.states.iter().copied().flat_map(ShardState::participants);
             let parts = parts.filter_map(|(incarnation, participant)| {
                 let (messages, bytes) = participant.queue.backlog();
-                let session =
-                    (!is_lane(incarnation)).then_some(Attachment { incarnation, epoch: participant.epoch });
+                let session = (!is_subqueue(incarnation))
+                    .then_some(Attachment { incarnation, epoch: participant.epoch });
                 let client = &participant.client_id;
                 (messages > 0).then_some(QueueTotal { session, client, messages: messages.into(), bytes })
             });

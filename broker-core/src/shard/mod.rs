@@ -49,7 +49,7 @@ pub use session::read_rules::ReadRules;
 pub use shard_set::ShardSet;
 pub(crate) use shared_subscriptions::Reassignment;
 pub(crate) use shared_subscriptions::peers::Presence;
-pub(crate) use shared_subscriptions::queues::is_lane;
+pub(crate) use shared_subscriptions::queues::is_subqueue;
 pub use snapshot::SnapshotError;
 pub use snapshot::encoder::ShardSnapshotEncoder;
 pub use state::ShardState;

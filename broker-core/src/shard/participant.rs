@@ -208,10 +208,11 @@ impl Participants {
         self.by_session.get_mut(&session)
     }
 
-    /// The queue of a [lane](super::shared_subscriptions::queues) of `group`, which is created if necessary.
-    pub(super) fn lane_mut(&mut self, lane: Incarnation, group: &TopicFilter) -> &mut Queue {
+    /// The queue of a [subqueue](super::shared_subscriptions::queues) of `group`, which is created if
+    /// necessary.
+    pub(super) fn subqueue_mut(&mut self, subqueue: Incarnation, group: &TopicFilter) -> &mut Queue {
         let new = || Participant::new(group.to_string().into(), Epoch(0));
-        &mut self.by_session.get_or_insert_with(lane, new).queue
+        &mut self.by_session.get_or_insert_with(subqueue, new).queue
     }
 
     pub(super) fn is_connected(&self, session: Incarnation) -> bool {

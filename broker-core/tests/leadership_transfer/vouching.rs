@@ -5,7 +5,7 @@ use broker_core::Input;
 use broker_core::ids::{NodeId, ShardId};
 use bytes::Bytes;
 
-/// The type bytes of the `Passed` and `NotVouched` frames.
+/// The type bytes of the `UnloggedAnswer` and `DelegationDeclined` frames.
 const PASSED: u8 = 0x23;
 const NOT_VOUCHED: u8 = 0x29;
 

@@ -1,9 +1,9 @@
 //! Observes the health of the Raft groups, including those without a replica on this node.
 //!
-//! `Frame::Leads` announces a new leader, but no frame of the Raft protocol tells other nodes that
-//! a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes.
-//! A status never affects routing. Below feature level 3 there is no such frame, and a node infers
-//! the same facts from its own links and replicas.
+//! `Frame::LeaderAnnouncement` announces a new leader, but no frame of the Raft protocol tells other nodes
+//! that a leader has stepped down. So each member sends its [`Status`] to all peers whenever it changes. A
+//! status never affects routing. Below feature level 3 there is no such frame, and a node infers the same
+//! facts from its own links and replicas.
 
 use super::Ownership;
 use super::peer::frame::{Frame, OutgoingFrame};

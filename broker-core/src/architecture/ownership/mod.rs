@@ -107,7 +107,7 @@ pub struct Ownership {
     /// The health status (links and led groups) that this node last sent, and those received from
     /// peers.
     statuses: Statuses,
-    /// Pending replies to [`Frame::Vouch`], which confirm that this node still follows a shard's
+    /// Pending replies to [`Frame::DelegateAnswer`], which confirm that this node still follows a shard's
     /// leader. They are sent with the next heartbeats. Key: (leader, shard). Value: (term, sequence
     /// number of the last unlogged publish received from that leader).
     vouched: BTreeMap<(NodeId, ShardId), (u64, u64)>,
@@ -211,7 +211,9 @@ impl Ownership {
         let meta = self.meta.as_ref().and_then(|meta| Some((META, meta.serving_since()?)));
         let leading =
             self.replicas.iter().filter_map(|(shard, replica)| Some((shard, replica.serving_since()?)));
-        frames.extend(leading.chain(meta).map(|(shard, term)| Frame::Leads { shard, term: term.0 }));
+        frames.extend(
+            leading.chain(meta).map(|(shard, term)| Frame::LeaderAnnouncement { shard, term: term.0 }),
+        );
         let frames = frames.into_iter().map(|frame| OutgoingFrame { to: peer, frame }).collect();
         self.send(frames, gateway);
     }

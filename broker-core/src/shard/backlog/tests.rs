@@ -153,7 +153,7 @@ fn encodings_of_group_queues_are_stable() {
     }
     let restored = ShardState::restore_standalone(&state.snapshot()).expect("a fresh snapshot decodes");
     assert!(state.first_difference(&restored).is_none());
-    assert_eq!(restored.participants().filter(|(id, _)| crate::shard::is_lane(*id)).count(), 1);
+    assert_eq!(restored.participants().filter(|(id, _)| crate::shard::is_subqueue(*id)).count(), 1);
     check_golden_nested(
         "GroupQueues",
         &[("op_and_snapshot", (BacklogOp::ForgoGroupQueues, state.snapshot()))],

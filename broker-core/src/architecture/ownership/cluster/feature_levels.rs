@@ -26,7 +26,7 @@ impl Ownership {
     }
 
     /// Checks that this node and `peer` have compatible feature levels. If not, emits an event that
-    /// names the outdated side. An outdated peer is also sent `OutOfLevel`.
+    /// names the outdated side. An outdated peer is also sent `UnsupportedLevel`.
     pub(in crate::architecture::ownership) fn check_peer_levels(
         &mut self,
         peer: NodeId,
@@ -44,7 +44,7 @@ impl Ownership {
         }
         if !theirs.include(used) {
             gateway.event(Event::PeerProgramTooOld { peer, level: used, newest: theirs.newest });
-            gateway.output(Output::SendPeer { peer, frame: Frame::OutOfLevel(used).encode() });
+            gateway.output(Output::SendPeer { peer, frame: Frame::UnsupportedLevel(used).encode() });
             return false;
         }
         self.peer_levels.insert(peer, theirs.newest);

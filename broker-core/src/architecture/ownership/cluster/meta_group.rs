@@ -299,7 +299,7 @@ impl MetaReplica {
 
 /// Announces this node as the meta group's leader.
 fn announce(term: Term, linked: &[NodeId], out: &mut Vec<OutgoingFrame>) {
-    let frame = Frame::Leads { shard: META, term: term.0 };
+    let frame = Frame::LeaderAnnouncement { shard: META, term: term.0 };
     out.extend(linked.iter().map(|to| OutgoingFrame { to: *to, frame: frame.clone() }));
 }
 

@@ -127,7 +127,7 @@ impl ShardLeader {
         for member in context.linked {
             out.push(OutgoingFrame {
                 to: *member,
-                frame: Frame::Leads { shard: self.shard, term: self.term.0 },
+                frame: Frame::LeaderAnnouncement { shard: self.shard, term: self.term.0 },
             });
         }
     }

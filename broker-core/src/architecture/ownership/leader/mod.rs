@@ -177,7 +177,7 @@ impl ShardLeader {
 
     /// Handles a leader change in another shard: schedules the unconfirmed outbox entries for
     /// `shard` to be resent to its new leader.
-    pub(super) fn on_leads(&mut self, shard: ShardId) {
+    pub(super) fn on_leader_announced(&mut self, shard: ShardId) {
         self.outbox_next.remove(&shard);
         self.outbox_ready.insert(shard);
     }

@@ -169,7 +169,7 @@ impl ShardLeader {
             if let Some((unlogged_id, entry)) = unlogged_id.zip(hub.get(feed.next)) {
                 let (position, message) = (feed.next, state.message(entry.offset).clone());
                 let frame =
-                    Frame::HubPushAgain { shard, gateway, wall: time, position, message, unlogged_id };
+                    Frame::HubPushRetry { shard, gateway, wall: time, position, message, unlogged_id };
                 out.push(OutgoingFrame { to, frame });
                 feed.next = feed.next.next();
                 continue;

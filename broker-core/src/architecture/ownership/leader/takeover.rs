@@ -83,7 +83,7 @@ impl ShardLeader {
     /// Handles a query for the most recent attachment of a client's session. If the session is
     /// connected through a reachable gateway, that gateway is asked to close the connection, and
     /// the answer waits. No connection is closed if the session belongs to another user.
-    pub(crate) fn on_ask_session(
+    pub(crate) fn on_session_query(
         &mut self,
         requester: NodeId,
         query: SessionQuery,
@@ -136,8 +136,8 @@ impl ShardLeader {
             let is_connected = state.session_of(&client_id).is_some_and(|record| record.gateway.is_some());
             let last = if is_connected { observed } else { state.last_attachment(&client_id) };
             let frame = match claim {
-                None => Frame::SessionIs { shard, client_id, last },
-                Some(Claim { user, .. }) => Frame::SessionIsTo { shard, client_id, user, last },
+                None => Frame::SessionResponse { shard, client_id, last },
+                Some(Claim { user, .. }) => Frame::UserSessionResponse { shard, client_id, user, last },
             };
             out.push(OutgoingFrame { to, frame });
         }
@@ -170,14 +170,14 @@ mod tests {
 
     fn ask(leader: &mut ShardLeader, state: &ShardState) -> Vec<Frame> {
         let (query, mut out) = (SessionQuery { client_id: CLIENT_ID.into(), claim: None }, Vec::new());
-        leader.on_ask_session(REQUESTER, query, state, &[HOLDER, REQUESTER], Instant::ZERO, &mut out);
+        leader.on_session_query(REQUESTER, query, state, &[HOLDER, REQUESTER], Instant::ZERO, &mut out);
         out.into_iter().map(|sent| sent.frame).collect()
     }
 
     fn answer(leader: &mut ShardLeader, state: &ShardState) -> Option<Attachment> {
         let mut out = Vec::new();
         leader.answer_session_queries(state, &mut out);
-        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionIs { last, .. } }] = out[..] else {
+        let [OutgoingFrame { to: REQUESTER, frame: Frame::SessionResponse { last, .. } }] = out[..] else {
             panic!("expected one answer, got {out:?}");
         };
         last

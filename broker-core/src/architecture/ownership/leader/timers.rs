@@ -56,7 +56,7 @@ impl ShardLeader {
 
     /// Checks the connections that node `from` reports as open. Tells the node to close each
     /// connection whose session has ended or was taken over.
-    pub(crate) fn on_holds(
+    pub(crate) fn on_open_connections(
         &self,
         from: NodeId,
         sessions: Vec<Attachment>,

@@ -74,23 +74,23 @@ impl ShardLeader {
 
     /// Handles a node's reply to a leadership check. The reply covers the unlogged messages up to
     /// sequence number `upto`. Replies from other terms are ignored.
-    pub(crate) fn on_following(
+    pub(crate) fn on_leader_check_response(
         &mut self,
         from: NodeId,
         (term, upto): (u64, u64),
         (accepts_leader, votes): (bool, bool),
     ) {
         if term == self.term.0 {
-            self.unlogged.on_following(from, upto, (accepts_leader, votes));
+            self.unlogged.on_leader_check_response(from, upto, (accepts_leader, votes));
         }
     }
 
     /// Handles a subscriber gateway's refusal to acknowledge the publishes `numbers` on the
     /// leader's behalf. The leader then asks all voters to confirm its leadership, and answers the
     /// publisher's gateway `from` itself.
-    pub(crate) fn on_not_vouched(&mut self, term: u64, from: GatewayId, numbers: &[u64]) {
+    pub(crate) fn on_delegation_declined(&mut self, term: u64, from: GatewayId, numbers: &[u64]) {
         if term == self.term.0 {
-            self.unlogged.on_not_vouched(from, numbers);
+            self.unlogged.on_delegation_declined(from, numbers);
         }
     }
 

@@ -118,11 +118,11 @@ impl Ownership {
                     }
                 }
             }
-            Frame::Leads { shard, term } => {
+            Frame::LeaderAnnouncement { shard, term } => {
                 let known =
                     |node: &Self| if shard == META { node.meta_leader } else { node.leader_of(shard) };
                 let before = known(self);
-                self.on_leads(from, shard, term, gateway, &mut out);
+                self.on_leader_announced(from, shard, term, gateway, &mut out);
                 probe!(Probe::LeaderAnnounced { group: shard, from, term, before, after: known(self) });
             }
             Frame::Answer { shard, gateway: addressee, sequence, verdict } => {
@@ -162,7 +162,7 @@ impl Ownership {
                     self.on_frame(from, frame, gateway);
                 }
             }
-            Frame::Passed { shard, gateway: addressee, mut answers, provided } => {
+            Frame::UnloggedAnswer { shard, gateway: addressee, mut answers, provided } => {
                 let (accepts_leader, votes) = match provided {
                     None => (true, true),
                     Some(AnswerCondition { term, votes: must_vote }) => {
@@ -178,7 +178,7 @@ impl Ownership {
                     self.shard_client.on_unlogged_answers(shard, addressee, answers, gateway);
                 }
             }
-            Frame::HubPushAgain {
+            Frame::HubPushRetry {
                 shard,
                 gateway: addressee,
                 wall: theirs,
@@ -199,7 +199,7 @@ impl Ownership {
             }
             // Drop frames from a previous leader, which could arrive after those of the current
             // one.
-            Frame::PassPush { shard, term, wall: theirs, from: gateways, messages } => {
+            Frame::UnloggedPush { shard, term, wall: theirs, from: gateways, messages } => {
                 if self.leader_of(shard) == (Some(from), term) {
                     for (publisher, answered) in &gateways {
                         self.shard_client.unlogged_dedup.forget(shard, *publisher, *answered);
@@ -218,23 +218,26 @@ impl Ownership {
                     }
                 }
             }
-            Frame::Follows { shard, term, upto } => {
+            Frame::LeaderCheck { shard, term, upto } => {
                 let (accepts_leader, votes) = self.follows(shard, from, term);
                 if accepts_leader || votes {
-                    let frame = Frame::Following { shard, term, upto, accepts_leader, votes };
+                    let frame = Frame::LeaderCheckResponse { shard, term, upto, accepts_leader, votes };
                     out.push(OutgoingFrame { to: from, frame });
                 }
             }
-            Frame::Vouch { shard, term, upto, gateway: addressee, numbers } => {
+            Frame::DelegateAnswer { shard, term, upto, gateway: addressee, numbers } => {
                 let (to, frame) = if self.follows(shard, from, term) == (true, true)
                     && self.up.contains(&addressee.node)
                     && !buggify!(DeclineDelegation)
                 {
                     self.vouched.insert((from, shard), (term, upto));
                     let answers = numbers.into_iter().map(|number| (number, Some(true))).collect();
-                    (addressee.node, Frame::Passed { shard, gateway: addressee, answers, provided: None })
+                    (
+                        addressee.node,
+                        Frame::UnloggedAnswer { shard, gateway: addressee, answers, provided: None },
+                    )
                 } else {
-                    (from, Frame::NotVouched { shard, term, gateway: addressee, numbers })
+                    (from, Frame::DelegationDeclined { shard, term, gateway: addressee, numbers })
                 };
                 out.push(OutgoingFrame { to, frame });
             }
@@ -243,11 +246,11 @@ impl Ownership {
             Frame::Recall { shard, session } => {
                 out.push(OutgoingFrame { to: from, frame: Frame::Recalled { shard, session } });
             }
-            Frame::SessionIs { client_id, last, .. } => {
-                self.shard_client.on_session_is(&client_id, None, last, gateway);
+            Frame::SessionResponse { client_id, last, .. } => {
+                self.shard_client.on_session_response(&client_id, None, last, gateway);
             }
-            Frame::SessionIsTo { client_id, user, last, .. } => {
-                self.shard_client.on_session_is(&client_id, Some(&user), last, gateway);
+            Frame::UserSessionResponse { client_id, user, last, .. } => {
+                self.shard_client.on_session_response(&client_id, Some(&user), last, gateway);
             }
             Frame::Evicted { session } => self.shard_client.evict(session, gateway),
             Frame::Yield { session } => self.shard_client.on_yield(session, from, gateway),
@@ -259,7 +262,7 @@ impl Ownership {
                 }
             }
             Frame::Directory(directory) => self.on_directory(*directory, gateway, &mut out),
-            Frame::Cluster(directory) => match Directory::decode(&directory) {
+            Frame::EncodedDirectory(directory) => match Directory::decode(&directory) {
                 Ok(directory) if self.is_founded_differently(&directory, gateway) => self.exclude(from),
                 Ok(directory) if is_valid_directory(&directory) => {
                     self.on_directory(directory, gateway, &mut out);
@@ -278,14 +281,16 @@ impl Ownership {
             Frame::DiskLatency(report) => self.disk_stalls.on_report(from, report),
             Frame::FeedFlushed { shard, session } => gateway.on_feed_flushed(session, shard),
             Frame::Status(status) => self.on_status(from, status),
-            Frame::StillLeads { shards, meta } => self.on_coalesced_heartbeat_frame(from, shards, meta),
-            Frame::AskSessionInTerm { term, client_id, claim } => {
+            Frame::CoalescedHeartbeat { shards, meta } => {
+                self.on_coalesced_heartbeat_frame(from, shards, meta)
+            }
+            Frame::SessionQueryInTerm { term, client_id, claim } => {
                 let shard = self.placement.session_shard(&client_id);
                 let serving = self.replicas.get(shard).and_then(ShardReplica::serving_since);
                 // The gateway repeats a pending query when it learns of the new term.
                 let is_stale = serving.is_some_and(|serving| serving != Term(term));
                 if !is_stale {
-                    let query = Frame::AskSessionAs { shard, client_id, claim };
+                    let query = Frame::UserSessionQuery { shard, client_id, claim };
                     self.on_leader_frame(from, query, (now, wall), &mut out);
                 }
             }
@@ -308,7 +313,7 @@ impl Ownership {
     }
 
     /// Sends each shard leader the deferred confirmation that this node still follows it. The
-    /// leader requested the confirmation with a `Vouch` frame.
+    /// leader requested the confirmation with a `DelegateAnswer` frame.
     pub(in crate::architecture::ownership) fn flush_vouch_confirmations(
         &mut self,
         out: &mut Vec<OutgoingFrame>,
@@ -316,12 +321,12 @@ impl Ownership {
         for ((to, shard), (term, upto)) in std::mem::take(&mut self.vouched) {
             out.push(OutgoingFrame {
                 to,
-                frame: Frame::Following { shard, term, upto, accepts_leader: true, votes: true },
+                frame: Frame::LeaderCheckResponse { shard, term, upto, accepts_leader: true, votes: true },
             });
         }
     }
 
-    fn on_leads(
+    fn on_leader_announced(
         &mut self,
         from: NodeId,
         shard: ShardId,
@@ -341,10 +346,10 @@ impl Ownership {
             return;
         };
         *known = (Some(from), term);
-        self.shard_client.on_leads(from, shard, term, gateway, out);
+        self.shard_client.on_leader_announced(from, shard, term, gateway, out);
         for (_, replica) in self.replicas.iter_mut() {
             if let Some((leader, ..)) = replica.leading() {
-                leader.on_leads(shard);
+                leader.on_leader_announced(shard);
             }
         }
     }
@@ -360,7 +365,7 @@ impl Ownership {
         let has_space = match &frame {
             Frame::Request { op, .. } => self.take_disk_space(disk_space::bytes_of(op)),
             // Drop the session query for lack of disk space. The gateway retries it.
-            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. }
+            Frame::SessionQuery { shard, client_id } | Frame::UserSessionQuery { shard, client_id, .. }
                 if !self.may_connect(*shard, client_id) =>
             {
                 return;
@@ -398,7 +403,7 @@ impl Ownership {
             {
                 leader.on_volatile(session, message, theirs, (time, now), state, out);
             }
-            Frame::Pass { gateway, wall: theirs, answered, first, publishes, .. } => {
+            Frame::UnloggedPublish { gateway, wall: theirs, answered, first, publishes, .. } => {
                 leader.on_unlogged_publishes(
                     group,
                     state,
@@ -408,21 +413,21 @@ impl Ownership {
                     (time, now),
                 );
             }
-            Frame::Following { term, upto, accepts_leader, votes, .. } => {
-                leader.on_following(from, (term, upto), (accepts_leader, votes));
+            Frame::LeaderCheckResponse { term, upto, accepts_leader, votes, .. } => {
+                leader.on_leader_check_response(from, (term, upto), (accepts_leader, votes));
             }
-            Frame::NotVouched { term, gateway, numbers, .. } => {
-                leader.on_not_vouched(term, gateway, &numbers);
+            Frame::DelegationDeclined { term, gateway, numbers, .. } => {
+                leader.on_delegation_declined(term, gateway, &numbers);
             }
-            Frame::Holds { sessions, .. } => leader.on_holds(from, sessions, state, out),
+            Frame::OpenConnections { sessions, .. } => leader.on_open_connections(from, sessions, state, out),
             Frame::Renew { gateway, at, .. } => leader.on_renew(gateway, at, state, group, now, out),
-            Frame::AskSession { client_id, .. } => {
+            Frame::SessionQuery { client_id, .. } => {
                 let query = SessionQuery { client_id, claim: None };
-                leader.on_ask_session(from, query, state, &self.linked, now, out);
+                leader.on_session_query(from, query, state, &self.linked, now, out);
             }
-            Frame::AskSessionAs { client_id, claim, .. } => {
+            Frame::UserSessionQuery { client_id, claim, .. } => {
                 let query = SessionQuery { client_id, claim: Some(claim) };
-                leader.on_ask_session(from, query, state, &self.linked, now, out);
+                leader.on_session_query(from, query, state, &self.linked, now, out);
             }
             Frame::Confirmed { to, upto, .. } => leader.on_confirmed(to, upto, state, now, out),
             Frame::Returned { place, wall: theirs, message, targets, .. } => {

@@ -44,7 +44,7 @@ pub(crate) enum Frame {
     /// A Raft message between the replicas of a group.
     Raft { shard: ShardId, message: Bytes },
     /// Announces that the sender leads the group in `term` and is ready to serve requests.
-    Leads { shard: ShardId, term: u64 },
+    LeaderAnnouncement { shard: ShardId, term: u64 },
     /// A request from a gateway to the leader of a shard.
     Request {
         shard: ShardId,
@@ -99,7 +99,7 @@ pub(crate) enum Frame {
     Evicted { session: Attachment },
     /// A gateway lists its connections whose sessions belong to the shard. The leader replies with
     /// `Evicted` for each stale connection.
-    Holds { shard: ShardId, sessions: Vec<Attachment> },
+    OpenConnections { shard: ShardId, sessions: Vec<Attachment> },
     /// A gateway renews its lease. `at` is the send time on the gateway's monotonic clock.
     Renew { shard: ShardId, gateway: GatewayId, at: Instant },
     /// The leader confirms a lease renewal. It has applied or proposed the requests up to `last`.
@@ -109,11 +109,11 @@ pub(crate) enum Frame {
     /// Acknowledges `Forward`: shard `to` has applied the outbox of shard `from` up to `upto`.
     Confirmed { from: ShardId, to: ShardId, upto: u64 },
     /// A gateway asks for the most recent attachment (connection) of a client's session.
-    AskSession { shard: ShardId, client_id: ByteString },
-    /// The answer to `AskSession`: the session's most recent connection. Sent once that connection
+    SessionQuery { shard: ShardId, client_id: ByteString },
+    /// The answer to `SessionQuery`: the session's most recent connection. Sent once that connection
     /// has ended or cannot be reached. The answer may be stale, so the shard checks it again when
     /// it attaches the new connection to the session.
-    SessionIs { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
+    SessionResponse { shard: ShardId, client_id: ByteString, last: Option<Attachment> },
     /// The sender's copy of the directory, in the format used at feature level 1.
     Directory(Box<Directory>),
     /// A membership change requested by an operator, for the leader of the meta group.
@@ -148,19 +148,19 @@ pub(crate) enum Frame {
     Introduction(Introduction, #[serde(skip)] FeatureLevels),
     /// Rejects the receiver's handshake: the data directory or boot epoch in its `Introduction`
     /// contradicts what the sender has stored about that member.
-    Stranger(IdentityMismatch),
+    HandshakeRejected(IdentityMismatch),
     /// The sender's copy of the directory, in the form of [`Directory::encode`].
-    Cluster(Bytes),
+    EncodedDirectory(Bytes),
     /// Rejects a receiver whose binary does not support this feature level, which the cluster uses.
-    OutOfLevel(FeatureLevel),
-    /// Like `AskSession`, but names the connecting user. If the session belongs to another user,
+    UnsupportedLevel(FeatureLevel),
+    /// Like `SessionQuery`, but names the connecting user. If the session belongs to another user,
     /// the leader answers immediately and closes no connection.
-    AskSessionAs { shard: ShardId, client_id: ByteString, claim: Claim },
-    /// The answer to `AskSessionAs`. Like `SessionIs`, but applies only to connections of `user`.
-    SessionIsTo { shard: ShardId, client_id: ByteString, user: Owner, last: Option<Attachment> },
+    UserSessionQuery { shard: ShardId, client_id: ByteString, claim: Claim },
+    /// The answer to `UserSessionQuery`. Like `SessionResponse`, but applies only to connections of `user`.
+    UserSessionResponse { shard: ShardId, client_id: ByteString, user: Owner, last: Option<Attachment> },
     /// QoS 1 and 2 publishes that the gateway offers to the shard's leader for unlogged delivery,
     /// which bypasses the Raft log. They are numbered consecutively from `first`.
-    Pass {
+    UnloggedPublish {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
@@ -170,9 +170,9 @@ pub(crate) enum Frame {
         first: u64,
         publishes: Vec<UnloggedCandidate>,
     },
-    /// The results of the publishes in a `Pass` frame, by sequence number: whether any subscriber
+    /// The results of the publishes in a `UnloggedPublish` frame, by sequence number: whether any subscriber
     /// matched, or `None` if the gateway must resend the publish through the Raft log.
-    Passed {
+    UnloggedAnswer {
         shard: ShardId,
         gateway: GatewayId,
         answers: Vec<(u64, Option<bool>)>,
@@ -180,7 +180,7 @@ pub(crate) enum Frame {
     },
     /// QoS 1 and 2 messages from the leader of `term` for the clean sessions of a gateway. They
     /// bypass both the Raft log and the shard's queue for that gateway.
-    PassPush {
+    UnloggedPush {
         shard: ShardId,
         term: u64,
         wall: WallTime,
@@ -190,17 +190,17 @@ pub(crate) enum Frame {
         messages: Vec<UnloggedMessage>,
     },
     /// Asks the receiver to confirm that the sender leads the shard in `term`. Lanes are ordered,
-    /// so a confirmation also acknowledges the messages sent earlier in `PassPush` frames, up to
+    /// so a confirmation also acknowledges the messages sent earlier in `UnloggedPush` frames, up to
     /// sequence number `upto`.
-    Follows { shard: ShardId, term: u64, upto: u64 },
-    /// The answer to the leadership check `Follows`. `accepts_leader`: the sender's gateway regards
+    LeaderCheck { shard: ShardId, term: u64, upto: u64 },
+    /// The answer to the leadership check `LeaderCheck`. `accepts_leader`: the sender's gateway regards
     /// the receiver as the shard's leader in `term`. `votes`: the sender has a replica of the shard
     /// that has not seen a later term.
-    Following { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
+    LeaderCheckResponse { shard: ShardId, term: u64, upto: u64, accepts_leader: bool, votes: bool },
     /// One item of the queue for a gateway's clean sessions, whose message the gateway may already
-    /// have received outside the Raft log, in a `PassPush`. `unlogged_id` identifies the message
+    /// have received outside the Raft log, in a `UnloggedPush`. `unlogged_id` identifies the message
     /// for deduplication.
-    HubPushAgain {
+    HubPushRetry {
         shard: ShardId,
         gateway: GatewayId,
         wall: WallTime,
@@ -208,17 +208,18 @@ pub(crate) enum Frame {
         message: Rc<Message>,
         unlogged_id: UnloggedPublishId,
     },
-    /// Like `Follows`, but also asks the receiver to acknowledge publishes on the leader's behalf.
+    /// Like `LeaderCheck`, but also asks the receiver to acknowledge publishes on the leader's behalf.
     /// `numbers` identifies publishes from `gateway` that bypassed the Raft log and have
     /// subscribers only on the receiver. If the receiver still follows the leader, it sends
-    /// `Passed` directly to `gateway`, and `Following` to the leader with its next heartbeats.
-    Vouch { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
-    /// Declines a `Vouch` request to acknowledge the publishes `numbers` on the leader's behalf.
+    /// `UnloggedAnswer` directly to `gateway`, and `LeaderCheckResponse` to the leader with its next
+    /// heartbeats.
+    DelegateAnswer { shard: ShardId, term: u64, upto: u64, gateway: GatewayId, numbers: Vec<u64> },
+    /// Declines a `DelegateAnswer` request to acknowledge the publishes `numbers` on the leader's behalf.
     /// The leader must then acknowledge them itself.
-    NotVouched { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
+    DelegationDeclined { shard: ShardId, term: u64, gateway: GatewayId, numbers: Vec<u64> },
     /// A coalesced heartbeat for idle groups whose followers are up to date. The sender still leads
     /// `shards` and, if `meta` is set, the meta group.
-    StillLeads { shards: ShardSet, meta: bool },
+    CoalescedHeartbeat { shards: ShardSet, meta: bool },
     /// The identity of the sender's cluster, if known. Sent to every peer that supports feature
     /// level 3, even if the cluster uses a lower level.
     Identity(Option<ClusterId>),
@@ -240,10 +241,10 @@ pub(crate) enum Frame {
     /// A `Volatile` for the leader of `term` only. A node may lead again when a delayed frame arrives,
     /// and another leader may have delivered later messages meanwhile.
     VolatileInTerm { shard: ShardId, term: u64, session: Attachment, wall: WallTime, message: Rc<Message> },
-    /// An `AskSessionAs` for the leader of `term` only, in the shard of `client_id`. A node may lead
+    /// An `UserSessionQuery` for the leader of `term` only, in the shard of `client_id`. A node may lead
     /// again when a delayed query arrives, and another leader may have attached the querying
     /// connection meanwhile. The query would then close that connection.
-    AskSessionInTerm { term: u64, client_id: ByteString, claim: Claim },
+    SessionQueryInTerm { term: u64, client_id: ByteString, claim: Claim },
     /// A step of an administrative command.
     Admin(Box<AdminFrame>),
     /// The transfer of a message segment between replicas.
@@ -264,7 +265,7 @@ pub(crate) enum Frame {
     Link(LinkFrame),
 }
 
-/// A message in a `PassPush` frame, which is delivered without being written to the Raft log.
+/// A message in a `UnloggedPush` frame, which is delivered without being written to the Raft log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UnloggedMessage {
     /// The index of the publisher's gateway in the frame's `from` list.
@@ -275,7 +276,7 @@ pub(crate) struct UnloggedMessage {
     pub(crate) message: Rc<Message>,
 }
 
-/// A condition on the publish results in a `Passed` frame: they are valid only if the receiver
+/// A condition on the publish results in a `UnloggedAnswer` frame: they are valid only if the receiver
 /// regards the sender as the shard's leader in `term`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AnswerCondition {
@@ -285,7 +286,7 @@ pub(crate) struct AnswerCondition {
     pub(crate) votes: bool,
 }
 
-/// A publish in a `Pass` frame, which the shard leader may deliver without writing it to the Raft
+/// A publish in a `UnloggedPublish` frame, which the shard leader may deliver without writing it to the Raft
 /// log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UnloggedCandidate {
@@ -348,11 +349,11 @@ pub fn describe_frame(bytes: &[u8]) -> Option<String> {
         Frame::HubPush { items, .. } => format!("HubPush of {}", items.len()),
         Frame::Batch(frames) => format!("Batch of {}", frames.len()),
         Frame::PushBatch(_) => "PushBatch".to_owned(),
-        Frame::HubPushAgain { .. } => "HubPushAgain".to_owned(),
-        Frame::Pass { publishes, .. } => format!("Pass of {}", publishes.len()),
-        Frame::PassPush { messages, .. } => format!("PassPush of {}", messages.len()),
-        Frame::Passed { answers, .. } => format!("Passed: {}", answers.len()),
-        Frame::Vouch { numbers, .. } => format!("Vouch for {}", numbers.len()),
+        Frame::HubPushRetry { .. } => "HubPushAgain".to_owned(),
+        Frame::UnloggedPublish { publishes, .. } => format!("Pass of {}", publishes.len()),
+        Frame::UnloggedPush { messages, .. } => format!("PassPush of {}", messages.len()),
+        Frame::UnloggedAnswer { answers, .. } => format!("Passed: {}", answers.len()),
+        Frame::DelegateAnswer { numbers, .. } => format!("Vouch for {}", numbers.len()),
         Frame::Forward { op, .. } => format!("Forward: {}", variant(&op)),
         Frame::Confirmed { .. } => "Confirmed".to_owned(),
         _ => return None,
@@ -370,7 +371,7 @@ impl Frame {
     pub(crate) fn for_directory(directory: &Directory) -> Frame {
         match directory.level() {
             FeatureLevel::FIRST => Frame::Directory(Box::new(directory.clone())),
-            _ => Frame::Cluster(directory.encode()),
+            _ => Frame::EncodedDirectory(directory.encode()),
         }
     }
 
@@ -385,19 +386,19 @@ impl Frame {
             } => FeatureLevel::THIRD,
             Frame::Forward { op, .. } => op.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
-            | Frame::Cluster(_)
-            | Frame::OutOfLevel(_)
-            | Frame::AskSessionAs { .. }
-            | Frame::SessionIsTo { .. }
-            | Frame::Pass { .. }
-            | Frame::Passed { .. }
-            | Frame::PassPush { .. }
-            | Frame::Follows { .. }
-            | Frame::Following { .. }
-            | Frame::HubPushAgain { .. }
-            | Frame::Vouch { .. }
-            | Frame::NotVouched { .. }
-            | Frame::StillLeads { .. } => FeatureLevel::OWNED_SESSIONS,
+            | Frame::EncodedDirectory(_)
+            | Frame::UnsupportedLevel(_)
+            | Frame::UserSessionQuery { .. }
+            | Frame::UserSessionResponse { .. }
+            | Frame::UnloggedPublish { .. }
+            | Frame::UnloggedAnswer { .. }
+            | Frame::UnloggedPush { .. }
+            | Frame::LeaderCheck { .. }
+            | Frame::LeaderCheckResponse { .. }
+            | Frame::HubPushRetry { .. }
+            | Frame::DelegateAnswer { .. }
+            | Frame::DelegationDeclined { .. }
+            | Frame::CoalescedHeartbeat { .. } => FeatureLevel::OWNED_SESSIONS,
             Frame::Identity(_)
             | Frame::Answer {
                 verdict: Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_),
@@ -412,7 +413,7 @@ impl Frame {
             | Frame::Status(_)
             | Frame::VolatilePushFrom { .. }
             | Frame::VolatileInTerm { .. }
-            | Frame::AskSessionInTerm { .. } => FeatureLevel::THIRD,
+            | Frame::SessionQueryInTerm { .. } => FeatureLevel::THIRD,
             Frame::DiskLatency(_) | Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => {
                 FeatureLevel::FOURTH
             }
@@ -423,7 +424,7 @@ impl Frame {
     }
 
     /// The shard whose leader handles this frame. `None` if the frame is not for a shard leader, and
-    /// for `AskSessionInTerm`, which the receiver first converts to `AskSessionAs`.
+    /// for `SessionQueryInTerm`, which the receiver first converts to `UserSessionQuery`.
     pub(crate) fn shard(&self) -> Option<ShardId> {
         match self {
             Frame::Request { shard, .. }
@@ -432,15 +433,15 @@ impl Frame {
             | Frame::HubFeed { shard, .. }
             | Frame::Volatile { shard, .. }
             | Frame::VolatileInTerm { shard, .. }
-            | Frame::Holds { shard, .. }
-            | Frame::AskSession { shard, .. }
-            | Frame::AskSessionAs { shard, .. }
+            | Frame::OpenConnections { shard, .. }
+            | Frame::SessionQuery { shard, .. }
+            | Frame::UserSessionQuery { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Recalled { shard, .. }
             | Frame::Renew { shard, .. }
-            | Frame::Pass { shard, .. }
-            | Frame::Following { shard, .. }
-            | Frame::NotVouched { shard, .. } => Some(*shard),
+            | Frame::UnloggedPublish { shard, .. }
+            | Frame::LeaderCheckResponse { shard, .. }
+            | Frame::DelegationDeclined { shard, .. } => Some(*shard),
             Frame::Forward { to, .. } => Some(*to),
             Frame::Confirmed { from, .. } => Some(*from),
             Frame::Yielded { session } => Some(session.incarnation.shard()),

@@ -108,7 +108,7 @@ impl Frame {
                 });
                 FrameView { items: items.collect(), ..of("HubPush", shard) }
             }
-            Frame::HubPushAgain { shard, position, message, unlogged_id, .. } => FrameView {
+            Frame::HubPushRetry { shard, position, message, unlogged_id, .. } => FrameView {
                 items: vec![item(message, Some(*position), Some(*unlogged_id))],
                 ..of("HubPushAgain", shard)
             },
@@ -124,16 +124,16 @@ impl Frame {
             Frame::Returned { shard, message, .. } => {
                 FrameView { items: vec![item(message, None, None)], ..of("Returned", shard) }
             }
-            Frame::Pass { shard, gateway, first, publishes, .. } => {
+            Frame::UnloggedPublish { shard, gateway, first, publishes, .. } => {
                 let items = publishes.iter().zip(*first..).map(|(publish, number)| {
                     item(&publish.message, None, Some(UnloggedPublishId { gateway: *gateway, number }))
                 });
                 FrameView { items: items.collect(), ..of("Pass", shard) }
             }
-            Frame::Passed { shard, answers, .. } => {
+            Frame::UnloggedAnswer { shard, answers, .. } => {
                 FrameView { results: answers.clone(), ..of("Passed", shard) }
             }
-            Frame::PassPush { shard, from, messages, .. } => {
+            Frame::UnloggedPush { shard, from, messages, .. } => {
                 let items = messages.iter().map(|pushed| {
                     let publisher = from.get(usize::from(pushed.from));
                     let id = publisher
@@ -142,18 +142,21 @@ impl Frame {
                 });
                 FrameView { items: items.collect(), watermarks: from.clone(), ..of("PassPush", shard) }
             }
-            Frame::AskSession { shard, client_id } | Frame::AskSessionAs { shard, client_id, .. } => {
+            Frame::SessionQuery { shard, client_id } | Frame::UserSessionQuery { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("AskSession", shard) }
             }
-            Frame::AskSessionInTerm { client_id, .. } => {
+            Frame::SessionQueryInTerm { client_id, .. } => {
                 let shard = placement.session_shard(client_id);
                 FrameView { client_id: Some(client_id.clone()), ..of("AskSession", &shard) }
             }
-            Frame::SessionIs { shard, client_id, .. } | Frame::SessionIsTo { shard, client_id, .. } => {
+            Frame::SessionResponse { shard, client_id, .. }
+            | Frame::UserSessionResponse { shard, client_id, .. } => {
                 FrameView { client_id: Some(client_id.clone()), ..of("SessionIs", shard) }
             }
-            Frame::Leads { shard, term } => FrameView { number: Some(*term), ..of("Leads", shard) },
-            Frame::Holds { shard, sessions } => {
+            Frame::LeaderAnnouncement { shard, term } => {
+                FrameView { number: Some(*term), ..of("Leads", shard) }
+            }
+            Frame::OpenConnections { shard, sessions } => {
                 FrameView { open_connections: sessions.clone(), ..of("Holds", shard) }
             }
             Frame::Forward { from, to, sequence, .. } => {
@@ -178,9 +181,9 @@ impl Frame {
         | Frame::Answer { gateway, .. }
         | Frame::HubFeed { gateway, .. }
         | Frame::HubPush { gateway, .. }
-        | Frame::HubPushAgain { gateway, .. }
-        | Frame::Pass { gateway, .. }
-        | Frame::Passed { gateway, .. }
+        | Frame::HubPushRetry { gateway, .. }
+        | Frame::UnloggedPublish { gateway, .. }
+        | Frame::UnloggedAnswer { gateway, .. }
         | Frame::Renew { gateway, .. }
         | Frame::Renewed { gateway, .. } = self
         {
@@ -200,14 +203,14 @@ impl Frame {
         if let Frame::Request { wall, .. }
         | Frame::Push { wall, .. }
         | Frame::HubPush { wall, .. }
-        | Frame::HubPushAgain { wall, .. }
+        | Frame::HubPushRetry { wall, .. }
         | Frame::Volatile { wall, .. }
         | Frame::VolatileInTerm { wall, .. }
         | Frame::VolatilePush { wall, .. }
         | Frame::VolatilePushFrom { wall, .. }
         | Frame::Returned { wall, .. }
-        | Frame::Pass { wall, .. }
-        | Frame::PassPush { wall, .. } = self
+        | Frame::UnloggedPublish { wall, .. }
+        | Frame::UnloggedPush { wall, .. } = self
         {
             view.wall = Some(*wall);
         }
@@ -222,7 +225,7 @@ mod tests {
     const THIRD: FeatureLevel = FeatureLevel::THIRD;
 
     fn query() -> Frame {
-        Frame::Follows { shard: ShardId(0), term: 1, upto: 1 }
+        Frame::LeaderCheck { shard: ShardId(0), term: 1, upto: 1 }
     }
 
     #[test]

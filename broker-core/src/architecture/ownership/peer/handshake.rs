@@ -77,7 +77,7 @@ impl Ownership {
             Ok(()) => self.handshakes.entry(peer).or_default().is_accepted = true,
             Err(why) => {
                 gateway.event(Event::StrangerRefused { peer, why });
-                gateway.output(Output::SendPeer { peer, frame: Frame::Stranger(why).encode() });
+                gateway.output(Output::SendPeer { peer, frame: Frame::HandshakeRejected(why).encode() });
             }
         }
         if has_restarted {

@@ -42,9 +42,10 @@ impl<'a> Heartbeats<'a> {
     }
 
     pub(crate) fn into_frames(self) -> impl Iterator<Item = OutgoingFrame> {
-        self.led
-            .into_iter()
-            .map(|(to, (shards, meta))| OutgoingFrame { to, frame: Frame::StillLeads { shards, meta } })
+        self.led.into_iter().map(|(to, (shards, meta))| OutgoingFrame {
+            to,
+            frame: Frame::CoalescedHeartbeat { shards, meta },
+        })
     }
 }
 

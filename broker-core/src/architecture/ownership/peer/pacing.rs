@@ -55,8 +55,8 @@ impl Pacer {
     pub(super) fn observe(&mut self, frame: &Frame, now: Instant) {
         if !matches!(
             frame,
-            Frame::AskSessionInTerm { .. }
-                | Frame::SessionIsTo { .. }
+            Frame::SessionQueryInTerm { .. }
+                | Frame::UserSessionResponse { .. }
                 | Frame::Forward { .. }
                 | Frame::Confirmed { .. }
                 | Frame::Feed { .. }

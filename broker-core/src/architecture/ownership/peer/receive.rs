@@ -46,10 +46,10 @@ impl Ownership {
             Ok(Frame::Introduction(introduction, levels)) => {
                 self.on_introduction(peer, (introduction, levels), gateway);
             }
-            Ok(Frame::OutOfLevel(level)) => {
+            Ok(Frame::UnsupportedLevel(level)) => {
                 gateway.event(Event::ProgramTooOld { level, newest: self.max_level });
             }
-            Ok(Frame::Stranger(why)) => self.on_refused(peer, why, gateway),
+            Ok(Frame::HandshakeRejected(why)) => self.on_refused(peer, why, gateway),
             Ok(Frame::ShardKey(theirs)) => self.on_shard_key(peer, theirs, gateway),
             Ok(Frame::Identity(theirs)) => self.on_identity(peer, theirs, gateway),
             Ok(_) if !self.up.contains(&peer) => {}

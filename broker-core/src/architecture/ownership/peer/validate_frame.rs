@@ -20,7 +20,7 @@ impl Frame {
             |targets: &[VolatileTarget]| targets.iter().all(|target| is_session(&target.session));
         match self {
             Frame::Raft { shard: group, .. }
-            | Frame::Leads { shard: group, .. }
+            | Frame::LeaderAnnouncement { shard: group, .. }
             | Frame::Settled { group, .. } => is_group(*group),
             Frame::Status(status) => status.led.keys().copied().all(is_group),
             Frame::Request { shard, gateway, op, .. } => {
@@ -60,48 +60,48 @@ impl Frame {
             Frame::VolatilePushFrom { publisher, shard, targets, .. } => {
                 is_session(publisher) && is_shard(*shard) && are_targets(targets)
             }
-            Frame::Holds { shard, sessions } => is_shard(*shard) && sessions.iter().all(is_session),
+            Frame::OpenConnections { shard, sessions } => is_shard(*shard) && sessions.iter().all(is_session),
             Frame::Renewed { shard, last, .. } => is_shard(*shard) && *last < u64::MAX,
             Frame::Forward { from, to, sequence, .. } => {
                 is_shard(*from) && is_shard(*to) && *sequence < u64::MAX
             }
             Frame::Confirmed { from, to, upto } => is_shard(*from) && is_shard(*to) && *upto < u64::MAX,
-            Frame::Pass { shard, gateway, first, publishes, .. } => {
+            Frame::UnloggedPublish { shard, gateway, first, publishes, .. } => {
                 is_shard(*shard)
                     && is_own(gateway)
                     && publishes.iter().all(|publish| is_session(&publish.session))
                     && first.checked_add(publishes.len() as u64).is_some()
             }
-            Frame::HubPushAgain { shard, position, .. } => is_shard(*shard) && fits_range(*position, 1),
-            Frame::PassPush { shard, from, messages, .. } => {
+            Frame::HubPushRetry { shard, position, .. } => is_shard(*shard) && fits_range(*position, 1),
+            Frame::UnloggedPush { shard, from, messages, .. } => {
                 is_shard(*shard) && messages.iter().all(|item| usize::from(item.from) < from.len())
             }
-            Frame::AskSession { shard, .. }
-            | Frame::Passed { shard, .. }
-            | Frame::Follows { shard, .. }
-            | Frame::Following { shard, .. }
-            | Frame::Vouch { shard, .. }
-            | Frame::NotVouched { shard, .. }
-            | Frame::AskSessionAs { shard, .. }
-            | Frame::SessionIs { shard, .. }
-            | Frame::SessionIsTo { shard, .. } => is_shard(*shard),
-            Frame::StillLeads { shards, .. } => are_shards(*shards),
+            Frame::SessionQuery { shard, .. }
+            | Frame::UnloggedAnswer { shard, .. }
+            | Frame::LeaderCheck { shard, .. }
+            | Frame::LeaderCheckResponse { shard, .. }
+            | Frame::DelegateAnswer { shard, .. }
+            | Frame::DelegationDeclined { shard, .. }
+            | Frame::UserSessionQuery { shard, .. }
+            | Frame::SessionResponse { shard, .. }
+            | Frame::UserSessionResponse { shard, .. } => is_shard(*shard),
+            Frame::CoalescedHeartbeat { shards, .. } => are_shards(*shards),
             Frame::Disk(status) => status.stalled.keys().copied().all(is_shard),
             Frame::Directory(directory) => is_valid_directory(directory),
             Frame::Link(LinkFrame::Chunk { lane, .. }) => lane.is_valid(placement),
-            Frame::Cluster(_)
+            Frame::EncodedDirectory(_)
             | Frame::Link(_)
-            | Frame::AskSessionInTerm { .. }
+            | Frame::SessionQueryInTerm { .. }
             | Frame::Admin(_)
             | Frame::Segment(_)
             | Frame::ShardKey(_)
             | Frame::DiskLatency(_)
             | Frame::Identity(_)
-            | Frame::OutOfLevel(_)
+            | Frame::UnsupportedLevel(_)
             | Frame::Change { .. }
             | Frame::Changed { .. }
             | Frame::Introduction(..)
-            | Frame::Stranger(_) => true,
+            | Frame::HandshakeRejected(_) => true,
             // The parts are validated instead.
             Frame::PushBatch(_) | Frame::Batch(_) => false,
         }

@@ -73,11 +73,11 @@ impl ShardClient {
         if let (Some(to), term) = self.stream(shard).requests.leadership() {
             let client_id = client_id.clone();
             let frame = if self.level < FeatureLevel::OWNED_SESSIONS {
-                Frame::AskSession { shard, client_id }
+                Frame::SessionQuery { shard, client_id }
             } else if self.level < FeatureLevel::THIRD {
-                Frame::AskSessionAs { shard, client_id, claim: claim.clone() }
+                Frame::UserSessionQuery { shard, client_id, claim: claim.clone() }
             } else {
-                Frame::AskSessionInTerm { term, client_id, claim: claim.clone() }
+                Frame::SessionQueryInTerm { term, client_id, claim: claim.clone() }
             };
             out.push(OutgoingFrame { to, frame });
         }
@@ -126,7 +126,7 @@ impl ShardClient {
 
     /// Handles the answer to a session query: requests the attach for each waiting connection of
     /// `client_id`. If `user` is given, only that user's connections proceed.
-    pub(crate) fn on_session_is(
+    pub(crate) fn on_session_response(
         &mut self,
         client_id: &ByteString,
         user: Option<&Owner>,

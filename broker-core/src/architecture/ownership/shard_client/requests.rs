@@ -12,7 +12,7 @@ use crate::shard::Attachment;
 impl ShardClient {
     /// Handles the announcement that `node` leads `shard`. Resends the unanswered requests, then
     /// asks the new leader to resume streaming the session queues and the hub queue.
-    pub(crate) fn on_leads(
+    pub(crate) fn on_leader_announced(
         &mut self,
         node: NodeId,
         shard: ShardId,
@@ -30,7 +30,7 @@ impl ShardClient {
         paths.filter(|(to, _)| *to == shard).for_each(|(_, path)| path.on_leader());
         let own = self.clients.values().map(|client| client.session);
         let sessions: Vec<Attachment> = own.filter(|session| session.incarnation.shard() == shard).collect();
-        out.push(OutgoingFrame { to: node, frame: Frame::Holds { shard, sessions } });
+        out.push(OutgoingFrame { to: node, frame: Frame::OpenConnections { shard, sessions } });
         self.send_requests(shard, gateway.wall(), out);
         self.resend_queries_to(shard, gateway, out);
         for PushRequest { session, next } in gateway.push_requests(shard) {

@@ -84,7 +84,7 @@ impl ShardClient {
                 let count = publishes.len() as u64;
                 out.push(OutgoingFrame {
                     to,
-                    frame: Frame::Pass { shard, gateway, wall, answered, first, publishes },
+                    frame: Frame::UnloggedPublish { shard, gateway, wall, answered, first, publishes },
                 });
                 first += count;
             }

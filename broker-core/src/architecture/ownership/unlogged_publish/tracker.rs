@@ -272,7 +272,12 @@ impl UnloggedTracker {
     /// Records a node's reply to a leadership check, which covers the unlogged messages up to
     /// sequence number `upto`. The reply counts as a delivery confirmation if `accepts_leader` is
     /// set, and toward the quorum if `votes` is set.
-    pub(crate) fn on_following(&mut self, from: NodeId, upto: u64, (accepts_leader, votes): (bool, bool)) {
+    pub(crate) fn on_leader_check_response(
+        &mut self,
+        from: NodeId,
+        upto: u64,
+        (accepts_leader, votes): (bool, bool),
+    ) {
         if upto > self.last {
             return;
         }
@@ -287,7 +292,7 @@ impl UnloggedTracker {
     /// Handles a subscriber gateway's refusal to answer the publishes `numbers` on the leader's
     /// behalf. The leader will answer them itself, after asking all voters to confirm its
     /// leadership.
-    pub(crate) fn on_not_vouched(&mut self, from: GatewayId, numbers: &[u64]) {
+    pub(crate) fn on_delegation_declined(&mut self, from: GatewayId, numbers: &[u64]) {
         let in_flight = self.in_flight.get_mut(&from);
         for in_flight in
             in_flight.into_iter().flatten().filter(|in_flight| numbers.contains(&in_flight.number))
@@ -321,7 +326,7 @@ impl UnloggedTracker {
             while let Some(messages) = batches.next() {
                 let is_last = batches.peek().is_none();
                 let from = if is_last { std::mem::take(&mut from) } else { from.clone() };
-                let frame = Frame::PassPush { shard, term, wall: time, from, messages };
+                let frame = Frame::UnloggedPush { shard, term, wall: time, from, messages };
                 out.push(OutgoingFrame { to: *to, frame });
             }
         }
@@ -329,15 +334,18 @@ impl UnloggedTracker {
         let upto = self.last;
         if upto > self.asked || self.asks_all {
             for ((to, gateway), numbers) in self.delegate(group) {
-                out.push(OutgoingFrame { to, frame: Frame::Vouch { shard, term, upto, gateway, numbers } });
+                out.push(OutgoingFrame {
+                    to,
+                    frame: Frame::DelegateAnswer { shard, term, upto, gateway, numbers },
+                });
             }
             let asked = self.next_to_ask(group).into_iter();
-            out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::Follows { shard, term, upto } }));
+            out.extend(asked.map(|to| OutgoingFrame { to, frame: Frame::LeaderCheck { shard, term, upto } }));
         }
         while let Some((gateway, Answers { of: answers, provided })) = self.answers.pop_first() {
             out.push(OutgoingFrame {
                 to: gateway.node,
-                frame: Frame::Passed { shard, gateway, answers, provided },
+                frame: Frame::UnloggedAnswer { shard, gateway, answers, provided },
             });
         }
     }

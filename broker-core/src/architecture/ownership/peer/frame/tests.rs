@@ -58,38 +58,72 @@ fn frame_encodings_are_stable() {
         targets: Vec::new(),
     };
     let volatile = Frame::VolatileInTerm { shard: SHARD, term: 2, session, wall, message: message.clone() };
-    let query = Frame::AskSessionInTerm { term: 2, client_id: client_id(), claim: claim.clone() };
+    let query = Frame::SessionQueryInTerm { term: 2, client_id: client_id(), claim: claim.clone() };
     let new = [
         ("Request", request(attach_as("alice"))),
         ("Answer", Frame::Answer { shard: SHARD, gateway: GATEWAY, sequence: 7, verdict: answer }),
         ("Introduction", introduction(FeatureLevels::of(FeatureLevel::OWNED_SESSIONS, FeatureLevel::FIRST))),
-        ("Cluster", Frame::Cluster(Bytes::from_static(b"directory"))),
-        ("OutOfLevel", Frame::OutOfLevel(FeatureLevel::OWNED_SESSIONS)),
-        ("AskSessionAs", Frame::AskSessionAs { shard: SHARD, client_id: client_id(), claim }),
-        ("SessionIsTo", Frame::SessionIsTo { shard: SHARD, client_id: client_id(), user, last: None }),
-        ("Pass", Frame::Pass { shard: SHARD, gateway: GATEWAY, wall, answered: 4, first: 300, publishes }),
+        ("Cluster", Frame::EncodedDirectory(Bytes::from_static(b"directory"))),
+        ("OutOfLevel", Frame::UnsupportedLevel(FeatureLevel::OWNED_SESSIONS)),
+        ("AskSessionAs", Frame::UserSessionQuery { shard: SHARD, client_id: client_id(), claim }),
+        (
+            "SessionIsTo",
+            Frame::UserSessionResponse { shard: SHARD, client_id: client_id(), user, last: None },
+        ),
+        (
+            "Pass",
+            Frame::UnloggedPublish {
+                shard: SHARD,
+                gateway: GATEWAY,
+                wall,
+                answered: 4,
+                first: 300,
+                publishes,
+            },
+        ),
         (
             "Passed",
-            Frame::Passed {
+            Frame::UnloggedAnswer {
                 shard: SHARD,
                 gateway: GATEWAY,
                 answers: vec![(4, None), (5, Some(true))],
                 provided,
             },
         ),
-        ("PassPush", Frame::PassPush { shard: SHARD, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
-        ("Follows", Frame::Follows { shard: SHARD, term: 2, upto: 300 }),
+        ("PassPush", Frame::UnloggedPush { shard: SHARD, term: 2, wall, from: vec![(GATEWAY, 4)], messages }),
+        ("Follows", Frame::LeaderCheck { shard: SHARD, term: 2, upto: 300 }),
         (
             "Following",
-            Frame::Following { shard: SHARD, term: 2, upto: 300, accepts_leader: true, votes: false },
+            Frame::LeaderCheckResponse {
+                shard: SHARD,
+                term: 2,
+                upto: 300,
+                accepts_leader: true,
+                votes: false,
+            },
         ),
         (
             "HubPushAgain",
-            Frame::HubPushAgain { shard: SHARD, gateway: GATEWAY, wall, position, message, unlogged_id },
+            Frame::HubPushRetry { shard: SHARD, gateway: GATEWAY, wall, position, message, unlogged_id },
         ),
-        ("Vouch", Frame::Vouch { shard: SHARD, term: 2, upto: 300, gateway: GATEWAY, numbers: vec![4, 300] }),
-        ("NotVouched", Frame::NotVouched { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] }),
-        ("StillLeads", Frame::StillLeads { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true }),
+        (
+            "Vouch",
+            Frame::DelegateAnswer {
+                shard: SHARD,
+                term: 2,
+                upto: 300,
+                gateway: GATEWAY,
+                numbers: vec![4, 300],
+            },
+        ),
+        (
+            "NotVouched",
+            Frame::DelegationDeclined { shard: SHARD, term: 2, gateway: GATEWAY, numbers: vec![4, 300] },
+        ),
+        (
+            "StillLeads",
+            Frame::CoalescedHeartbeat { shards: [ShardId(0), SHARD].into_iter().collect(), meta: true },
+        ),
         ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Founded(300)))),
         ("Identity", Frame::Identity(Some(crate::membership::identity::ClusterId::Upgraded(300)))),
         ("Change", Frame::Change { request: 902, change: Change::Replicas(5) }),

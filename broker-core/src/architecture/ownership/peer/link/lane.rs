@@ -29,48 +29,50 @@ impl Frame {
             | Frame::VolatileInTerm { shard, .. }
             | Frame::Returned { shard, .. }
             | Frame::Recalled { shard, .. }
-            | Frame::Holds { shard, .. }
-            | Frame::AskSession { shard, .. }
-            | Frame::AskSessionAs { shard, .. }
-            | Frame::Pass { shard, .. }
-            | Frame::Following { shard, .. }
-            | Frame::NotVouched { shard, .. }
+            | Frame::OpenConnections { shard, .. }
+            | Frame::SessionQuery { shard, .. }
+            | Frame::UserSessionQuery { shard, .. }
+            | Frame::UnloggedPublish { shard, .. }
+            | Frame::LeaderCheckResponse { shard, .. }
+            | Frame::DelegationDeclined { shard, .. }
             | Frame::Forward { to: shard, .. } => Lane::ToLeader(*shard),
-            Frame::AskSessionInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
+            Frame::SessionQueryInTerm { client_id, .. } => Lane::ToLeader(placement.session_shard(client_id)),
             Frame::Yielded { session } => Lane::ToLeader(session.incarnation.shard()),
             Frame::Change { .. } | Frame::Settled { .. } => Lane::ToLeader(META),
-            // `Leads` must follow the sender's pushes of earlier terms, which the gateway drops.
-            Frame::Leads { shard, .. }
+            // `LeaderAnnouncement` must follow the sender's pushes of earlier terms, which the gateway drops.
+            Frame::LeaderAnnouncement { shard, .. }
             | Frame::Answer { shard, .. }
             | Frame::FeedStart { shard, .. }
             | Frame::FeedFlushed { shard, .. }
             | Frame::Push { shard, .. }
             | Frame::HubPush { shard, .. }
-            | Frame::HubPushAgain { shard, .. }
+            | Frame::HubPushRetry { shard, .. }
             | Frame::VolatilePush { shard, .. }
             | Frame::VolatilePushFrom { shard, .. }
             | Frame::Recall { shard, .. }
-            | Frame::SessionIs { shard, .. }
-            | Frame::SessionIsTo { shard, .. }
-            | Frame::Passed { shard, .. }
-            | Frame::PassPush { shard, .. }
-            | Frame::Follows { shard, .. }
-            | Frame::Vouch { shard, .. }
+            | Frame::SessionResponse { shard, .. }
+            | Frame::UserSessionResponse { shard, .. }
+            | Frame::UnloggedAnswer { shard, .. }
+            | Frame::UnloggedPush { shard, .. }
+            | Frame::LeaderCheck { shard, .. }
+            | Frame::DelegateAnswer { shard, .. }
             | Frame::Confirmed { to: shard, .. } => Lane::FromLeader(*shard),
             Frame::PushBatch(batch) => Lane::FromLeader(batch.shard()),
             Frame::Evicted { session } | Frame::Yield { session } => {
                 Lane::FromLeader(session.incarnation.shard())
             }
-            Frame::Directory(_) | Frame::Cluster(_) | Frame::Changed { .. } => Lane::FromLeader(META),
-            Frame::StillLeads { .. }
+            Frame::Directory(_) | Frame::EncodedDirectory(_) | Frame::Changed { .. } => {
+                Lane::FromLeader(META)
+            }
+            Frame::CoalescedHeartbeat { .. }
             | Frame::Renew { .. }
             | Frame::Renewed { .. }
             | Frame::Status(_)
             | Frame::Disk(_)
             | Frame::DiskLatency(_)
             | Frame::Introduction(..)
-            | Frame::Stranger(_)
-            | Frame::OutOfLevel(_)
+            | Frame::HandshakeRejected(_)
+            | Frame::UnsupportedLevel(_)
             | Frame::Identity(_)
             | Frame::ShardKey(_)
             | Frame::Batch(_)

@@ -107,7 +107,7 @@ impl Ownership {
             LinkFrame::Slow(is_slow) => self.slow_members.on_report(from, is_slow),
             LinkFrame::AckRequest(offset) => out(LinkFrame::Ack(offset).encode()),
             LinkFrame::Ack(offset) => {
-                // The last status may have overtaken a `Leads` frame that leaves the queue now.
+                // The last status may have overtaken a `LeaderAnnouncement` frame that leaves the queue now.
                 if link.sender.has_backlog() {
                     self.statuses.resend();
                 }
