@@ -20,13 +20,55 @@ impl FeatureLevel {
     /// Sessions are owned by the user who created them, and every stored or transmitted type has
     /// its own format version.
     pub const OWNED_SESSIONS: FeatureLevel = FeatureLevel(2);
-    /// The replica count can change, shards know the read rules of shared subscribers, and members
-    /// exchange their cluster identity, disk space and status. Also adds message segments, replicated
-    /// settings, the shard key and bridges.
+    // The numbered levels are for tables of format versions. Code that gates a capability names it.
+    const SECOND: FeatureLevel = FeatureLevel::OWNED_SESSIONS;
     pub(crate) const THIRD: FeatureLevel = FeatureLevel(3);
-    /// Hub queues never drop a message, long queues are released in steps, a session can be full
-    /// across shards, and members exchange their disk latency.
     pub(crate) const FOURTH: FeatureLevel = FeatureLevel(4);
+
+    /// The WAL records the offset between the wall clock and shard time.
+    pub(crate) const CLOCK_OFFSETS: FeatureLevel = FeatureLevel::SECOND;
+    /// One frame carries the heartbeats of all idle groups.
+    pub(crate) const COALESCED_HEARTBEATS: FeatureLevel = FeatureLevel::SECOND;
+    /// A gateway can ask for a QoS 2 packet identifier without releasing it.
+    pub(crate) const PACKET_ID_QUERIES: FeatureLevel = FeatureLevel::SECOND;
+    /// QoS 1 and 2 publishes for clean sessions bypass the Raft log.
+    pub(crate) const UNLOGGED_PUBLISHES: FeatureLevel = FeatureLevel::SECOND;
+
+    /// Replicated settings, exports and an administrator's operations on shards.
+    pub(crate) const ADMINISTRATION: FeatureLevel = FeatureLevel::THIRD;
+    /// Members compare their cluster ID and shard key, and fence a member that has lost its data.
+    pub(crate) const CLUSTER_IDENTITY: FeatureLevel = FeatureLevel::THIRD;
+    /// Members report their disk space, and a full follower may drop appends.
+    pub(crate) const DISK_STATUS: FeatureLevel = FeatureLevel::THIRD;
+    /// A frame can carry several frames, or several pushes that share their messages.
+    pub(crate) const FRAME_BATCHES: FeatureLevel = FeatureLevel::THIRD;
+    /// A migrated session keeps all its subscriptions, and restarts its expiry.
+    pub(crate) const LOSSLESS_MIGRATION: FeatureLevel = FeatureLevel::THIRD;
+    /// The replica count and a member's address can change.
+    pub(crate) const MEMBER_CHANGES: FeatureLevel = FeatureLevel::THIRD;
+    /// Members report their links and the groups that they lead.
+    pub(crate) const MEMBER_STATUS: FeatureLevel = FeatureLevel::THIRD;
+    /// Long queues are stored in message segments.
+    pub(crate) const MESSAGE_SEGMENTS: FeatureLevel = FeatureLevel::THIRD;
+    /// One entry carries the delivery progress of several sessions.
+    pub(crate) const PROGRESS_BATCHES: FeatureLevel = FeatureLevel::THIRD;
+    /// QoS 0 frames name the leader's term and the publisher's connection.
+    pub(crate) const QOS0_FENCING: FeatureLevel = FeatureLevel::THIRD;
+    /// Shards know the read rules of shared subscribers, which can decline a message.
+    pub(crate) const READ_RULES: FeatureLevel = FeatureLevel::THIRD;
+    /// No Local also applies to the retained messages of a subscription.
+    pub(crate) const RETAINED_NO_LOCAL: FeatureLevel = FeatureLevel::THIRD;
+    /// A session query names the leader's term.
+    pub(crate) const SESSION_QUERY_TERMS: FeatureLevel = FeatureLevel::THIRD;
+
+    /// Leadership moves away from the ends of a broken link.
+    pub(crate) const BROKEN_LINKS: FeatureLevel = FeatureLevel::FOURTH;
+    /// Members report their disk latency.
+    pub(crate) const DISK_LATENCY: FeatureLevel = FeatureLevel::FOURTH;
+    /// Hub queues apply backpressure instead of dropping messages.
+    pub(crate) const LOSSLESS_HUB_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
+    /// The long queue of an ended session is released in steps.
+    pub(crate) const RETIRED_QUEUES: FeatureLevel = FeatureLevel::FOURTH;
     /// A late retained will does not replace a newer retained message.
     pub(crate) const LATE_WILLS: FeatureLevel = FeatureLevel::FOURTH;
     /// A shared subscription has a queue of its own, from which its members take messages.

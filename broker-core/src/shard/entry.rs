@@ -235,20 +235,19 @@ impl Op {
             Op::Peer(op) => op.level(),
             Op::Will(_) => FeatureLevel::LATE_WILLS,
             Op::Progress { steps, .. } if steps.iter().any(|(_, step)| *step == DeliveryStep::Declined) => {
-                FeatureLevel::THIRD
+                FeatureLevel::READ_RULES
             }
             Op::Backlog(op) if matches!(**op, BacklogOp::SetFullSessions(_)) => FeatureLevel::DISK_BUDGET,
             Op::Backlog(op) if **op == BacklogOp::ForgoGroupQueues => FeatureLevel::GROUP_QUEUES,
             Op::Backlog(op) if matches!(**op, BacklogOp::DropExpired(_)) => FeatureLevel::EAGER_EXPIRY,
-            Op::SetReadRules { .. } | Op::Admin(_) | Op::Backlog(_) | Op::ProgressBatch(_) => {
-                FeatureLevel::THIRD
-            }
-            Op::AttachAs { .. }
-            | Op::Own { .. }
-            | Op::Clock(_)
-            | Op::Adopt { .. }
-            | Op::PublishAgain { .. }
-            | Op::AskTaken { .. } => FeatureLevel::OWNED_SESSIONS,
+            Op::Backlog(_) => FeatureLevel::MESSAGE_SEGMENTS,
+            Op::SetReadRules { .. } => FeatureLevel::READ_RULES,
+            Op::Admin(_) => FeatureLevel::ADMINISTRATION,
+            Op::ProgressBatch(_) => FeatureLevel::PROGRESS_BATCHES,
+            Op::AttachAs { .. } | Op::Own { .. } | Op::Adopt { .. } => FeatureLevel::OWNED_SESSIONS,
+            Op::Clock(_) => FeatureLevel::CLOCK_OFFSETS,
+            Op::PublishAgain { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
+            Op::AskTaken { .. } => FeatureLevel::PACKET_ID_QUERIES,
             Op::Boot(_)
             | Op::Tick
             | Op::Attach(_)
@@ -410,7 +409,7 @@ impl DeliveryStep {
         level: FeatureLevel,
         mut steps: Vec<(Position, DeliveryStep)>,
     ) -> Vec<(Position, DeliveryStep)> {
-        if level < FeatureLevel::THIRD {
+        if level < FeatureLevel::READ_RULES {
             let declined = steps.iter_mut().filter(|(_, step)| *step == DeliveryStep::Declined);
             declined.for_each(|(_, step)| *step = DeliveryStep::Done);
         }

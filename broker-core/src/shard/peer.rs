@@ -111,7 +111,7 @@ impl PeerOp {
     /// The feature level required to apply this operation.
     pub(crate) fn level(&self) -> FeatureLevel {
         match self {
-            PeerOp::ReadRules { .. } => FeatureLevel::THIRD,
+            PeerOp::ReadRules { .. } => FeatureLevel::READ_RULES,
             PeerOp::PublishDue { .. } => FeatureLevel::LATE_WILLS,
             PeerOp::Bind { .. }
             | PeerOp::Unbind { .. }

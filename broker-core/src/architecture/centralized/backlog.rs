@@ -52,7 +52,7 @@ impl Centralized {
         }
         files.report_missing();
         let leadership = (SHARD, Term::default());
-        if self.max_level >= FeatureLevel::THIRD
+        if self.max_level >= FeatureLevel::MESSAGE_SEGMENTS
             && let Some(policy) = files.next_policy(leadership, segments, free_bytes)
         {
             files.on_policy_proposed(leadership, policy);

@@ -164,7 +164,7 @@ impl Centralized {
     /// with the new offset between them.
     pub fn set_wall(&mut self, wall: WallTime, gateway: &Gateway) {
         let offset = ClockOffset::between(wall, gateway.wall());
-        if self.max_level >= FeatureLevel::OWNED_SESSIONS && offset.is_step_from(self.clock) {
+        if self.max_level >= FeatureLevel::CLOCK_OFFSETS && offset.is_step_from(self.clock) {
             self.clock = offset;
             self.propose(gateway, Op::Clock(offset), Ticket::Silent, true);
         }
@@ -235,7 +235,7 @@ impl Centralized {
             }
             Intent::ReadRules { session, permissions, is_joining, .. } => {
                 let is_member = || is_joining || self.state.is_group_member(session.incarnation);
-                if self.max_level >= FeatureLevel::THIRD && is_member() {
+                if self.max_level >= FeatureLevel::READ_RULES && is_member() {
                     let op = Op::SetReadRules { session, rules: ReadRules::of(&permissions), is_joining };
                     self.propose(gateway, op, Ticket::Silent, true);
                 }

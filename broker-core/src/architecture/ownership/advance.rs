@@ -110,7 +110,8 @@ impl Ownership {
         let (max_level, node, peer_levels) = (self.max_level, self.node, &self.peer_levels);
         let common_level =
             |directory: &Directory| Ownership::common_level(max_level, node, peer_levels, directory);
-        meta.identity.candidate = (max_level >= FeatureLevel::THIRD).then_some(self.identity_candidate);
+        meta.identity.candidate =
+            (max_level >= FeatureLevel::CLUSTER_IDENTITY).then_some(self.identity_candidate);
         let directory =
             meta.advance(common_level, &self.linked, &self.disks.full_members(node), gateway, out);
         let needs_advance = meta.group.needs_advance();

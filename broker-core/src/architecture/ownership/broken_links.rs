@@ -68,6 +68,6 @@ impl Ownership {
     }
 
     fn avoids_broken_links(&self) -> bool {
-        self.directory.level() >= FeatureLevel::FOURTH
+        self.directory.level() >= FeatureLevel::BROKEN_LINKS
     }
 }

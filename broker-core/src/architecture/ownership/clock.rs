@@ -29,7 +29,7 @@ impl Ownership {
         });
         let clocks: Vec<_> = clocks.collect();
         // Feature level 1 has no offset records, and a member must remain able to downgrade.
-        if stepped && self.directory.level() >= FeatureLevel::OWNED_SESSIONS {
+        if stepped && self.directory.level() >= FeatureLevel::CLOCK_OFFSETS {
             self.log.set_clocks(clocks.into_iter().collect_btree());
         }
     }

@@ -125,7 +125,7 @@ impl Ownership {
         let is_full = self.disk_quota.is_short();
         let age = self.log.unsynced_age(now);
         let latency = if is_full { Duration::ZERO } else { age.max(self.disk_stalls.last_write) };
-        let has_reports = self.directory.level() >= FeatureLevel::FOURTH;
+        let has_reports = self.directory.level() >= FeatureLevel::DISK_LATENCY;
         let reference = self.disk_stalls.reference(if has_reports { self.up.len() } else { 0 });
         if self.disk_stalls.observe(ticks, latency, reference) {
             gateway.event(if self.disk_stalls.is_stalled {

@@ -62,7 +62,7 @@ impl Statuses {
 impl Ownership {
     /// Sends this node's status to all peers, if it has changed. Called with each heartbeat.
     pub(super) fn share_status(&mut self, out: &mut Vec<OutgoingFrame>) {
-        if self.directory.level() < FeatureLevel::THIRD {
+        if self.directory.level() < FeatureLevel::MEMBER_STATUS {
             return;
         }
         let led =

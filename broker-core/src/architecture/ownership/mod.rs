@@ -280,7 +280,7 @@ impl Ownership {
             self.discard_stale_appends();
             self.extend_snapshot_deadlines(now);
             let level = self.directory.level();
-            let coalesces = elapsed.beats && level >= FeatureLevel::OWNED_SESSIONS;
+            let coalesces = elapsed.beats && level >= FeatureLevel::COALESCED_HEARTBEATS;
             let mut heartbeats = Heartbeats::new(coalesces.then_some(&self.linked));
             let mut is_idle =
                 self.replicas.on_tick((&self.log, &self.contacts), elapsed, level, &mut heartbeats, gateway);

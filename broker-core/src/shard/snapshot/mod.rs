@@ -44,11 +44,11 @@ use std::rc::Rc;
 pub(super) const VERSIONS: Versions = Versions(&[
     (3, FeatureLevel::FIRST),
     (10, FeatureLevel::OWNED_SESSIONS),
-    (WITH_UNLOGGED_IDS, FeatureLevel::OWNED_SESSIONS),
-    (WITH_READ_RULES, FeatureLevel::THIRD),
-    (WITH_ADMIN, FeatureLevel::THIRD),
-    (WITH_BACKLOG, FeatureLevel::THIRD),
-    (WITH_RETIRED, FeatureLevel::FOURTH),
+    (WITH_UNLOGGED_IDS, FeatureLevel::UNLOGGED_PUBLISHES),
+    (WITH_READ_RULES, FeatureLevel::READ_RULES),
+    (WITH_ADMIN, FeatureLevel::ADMINISTRATION),
+    (WITH_BACKLOG, FeatureLevel::MESSAGE_SEGMENTS),
+    (WITH_RETIRED, FeatureLevel::RETIRED_QUEUES),
 ]);
 
 /// The format version of a snapshot that includes [`SnapshotExtension::unlogged_ids`].

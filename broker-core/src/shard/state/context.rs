@@ -26,7 +26,7 @@ impl ShardContext {
     /// The limits of a hub queue. Below level 4 it had those of one session, and such a log must replay to
     /// the same state.
     pub(super) fn hub_limits(&self) -> Option<&QueueLimits> {
-        (self.level < FeatureLevel::FOURTH).then_some(&self.limits)
+        (self.level < FeatureLevel::LOSSLESS_HUB_QUEUES).then_some(&self.limits)
     }
 
     /// Whether this is the home shard of `session`.

@@ -51,8 +51,8 @@ impl ShardState {
         let ShardState { context, sessions, .. } = self;
         let Topics { messages, participants, publishers, shared, hubs, retained, retired } = &self.topics;
         let has_unlogged_ids = !hubs.unlogged_ids().is_empty();
-        let has_read_rules = level >= FeatureLevel::THIRD;
-        let version = if level >= FeatureLevel::FOURTH {
+        let has_read_rules = level >= FeatureLevel::READ_RULES;
+        let version = if level >= FeatureLevel::RETIRED_QUEUES {
             WITH_RETIRED
         } else if messages.seals() {
             WITH_BACKLOG

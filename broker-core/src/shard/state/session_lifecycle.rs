@@ -249,7 +249,7 @@ impl SessionLifecycle<'_> {
         let session = existing.unwrap_or_else(|| self.create_disconnected(client_id, user, expiry_s));
         let Some(record) = self.sessions.get_mut(session) else { return Verdict::Fenced };
         // An interrupted migration leaves a copy behind, whose expiry predates the client's last connection.
-        if level >= FeatureLevel::THIRD {
+        if level >= FeatureLevel::LOSSLESS_MIGRATION {
             let context = &mut *self.router.context;
             record.extend_expiry(context.time + CONNECT_GRACE, expiry_s, &mut context.deadlines);
         }
@@ -265,7 +265,7 @@ impl SessionLifecycle<'_> {
             let is_new =
                 self.sessions.get(session).is_some_and(|record| !record.subscriptions.contains_key(filter));
             // Below level 3 the limit applied, and such a log must replay to the same state.
-            if is_new && (level >= FeatureLevel::THIRD || self.has_room_for(session, filter)) {
+            if is_new && (level >= FeatureLevel::LOSSLESS_MIGRATION || self.has_room_for(session, filter)) {
                 self.add_subscription(session, filter, *subscription);
             }
         }

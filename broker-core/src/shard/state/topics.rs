@@ -159,7 +159,7 @@ impl Topics {
         if retained_tag.is_some() {
             let (hub, offsets) = (&self.hubs.by_gateway()[&gateway], self.retained.matching(filter));
             let retained = offsets.len() as u64;
-            if context.level >= FeatureLevel::FOURTH && !hub.admits_retained(retained) {
+            if context.level >= FeatureLevel::LOSSLESS_HUB_QUEUES && !hub.admits_retained(retained) {
                 return Verdict::HubBusy { tail: hub.tail(), retained };
             }
             for offset in offsets {
@@ -280,7 +280,7 @@ impl Topics {
             }
             // No Local. Below level 3 it did not apply here, and such a log must replay to the same
             // state. [MQTT-3.8.3-3]
-            if context.level >= FeatureLevel::THIRD
+            if context.level >= FeatureLevel::RETAINED_NO_LOCAL
                 && self.participants.excludes(session, &subscription, &message)
             {
                 continue;
@@ -329,7 +329,7 @@ impl Topics {
             self.dispatcher(&context.limits, effects).on_session_end(session, &mut participant);
         }
         let must_reassign = !has_queues && participant.queue.slots().has_shared();
-        if context.level >= FeatureLevel::FOURTH
+        if context.level >= FeatureLevel::RETIRED_QUEUES
             && RetiredQueues::accepts(&participant.queue)
             && !must_reassign
         {

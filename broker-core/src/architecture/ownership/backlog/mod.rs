@@ -82,7 +82,7 @@ impl Ownership {
     /// Lifts the queue limits of a shard while a majority of its replicas has space. The leader's own disk
     /// has no special weight: if it fills up, another member takes over.
     fn propose_policies(&mut self, gateway: &Gateway) -> bool {
-        if self.directory.level() < FeatureLevel::THIRD {
+        if self.directory.level() < FeatureLevel::MESSAGE_SEGMENTS {
             return false;
         }
         let changes = self.replicas.iter().filter_map(|(shard, replica)| {

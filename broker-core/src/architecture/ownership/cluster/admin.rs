@@ -62,7 +62,7 @@ impl AdminBackend for Ownership {
     fn submit(&mut self, number: u64, request: Request, gateway: &mut Gateway) -> Result<(), AdminError> {
         let level = match &request {
             Request::Shard(_, op) => op.level(),
-            Request::Settings(_) | Request::Export(_) => FeatureLevel::THIRD,
+            Request::Settings(_) | Request::Export(_) => FeatureLevel::ADMINISTRATION,
         };
         if self.fenced_by.is_some() {
             return Err(AdminError::Unavailable);

@@ -64,7 +64,7 @@ impl IdentityLog {
     pub(crate) fn tag(&self, op: &MetaOp) -> Option<(NodeId, u64)> {
         let may_decide = match op {
             MetaOp::Lead => !self.is_past_first_entry,
-            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::THIRD),
+            op => matches!(op, MetaOp::Raise { level, .. } if *level >= FeatureLevel::CLUSTER_IDENTITY),
         };
         self.candidate.filter(|_| may_decide).map(|number| (IDENTITY_SLOT, number))
     }
@@ -82,7 +82,7 @@ impl IdentityLog {
         let Some((IDENTITY_SLOT, number)) = tag else { return };
         if is_first {
             self.decided = Some(ClusterId::Founded(number));
-        } else if levels.0 < FeatureLevel::THIRD && levels.1 >= FeatureLevel::THIRD {
+        } else if levels.0 < FeatureLevel::CLUSTER_IDENTITY && levels.1 >= FeatureLevel::CLUSTER_IDENTITY {
             self.decided.get_or_insert(ClusterId::Upgraded(number));
         }
     }
@@ -99,8 +99,8 @@ impl Ownership {
 
     /// Whether both this node and `peer` understand [`Frame::Identity`].
     pub(in crate::architecture::ownership) fn exchanges_identity_with(&self, peer: NodeId) -> bool {
-        self.max_level >= FeatureLevel::THIRD
-            && self.peer_levels.get(&peer).is_some_and(|level| *level >= FeatureLevel::THIRD)
+        self.max_level >= FeatureLevel::CLUSTER_IDENTITY
+            && self.peer_levels.get(&peer).is_some_and(|level| *level >= FeatureLevel::CLUSTER_IDENTITY)
     }
 
     /// Stores the cluster's identity if this node has none yet, and sends it to all linked members.
@@ -109,7 +109,7 @@ impl Ownership {
         id: ClusterId,
         out: &mut Vec<OutgoingFrame>,
     ) {
-        if self.max_level < FeatureLevel::THIRD || self.log.affiliation().is_some() {
+        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.log.affiliation().is_some() {
             return;
         }
         self.log.set_affiliation(Affiliation::Member(id));
@@ -143,7 +143,7 @@ impl Ownership {
     /// reported that this node once had other data. Without fencing, this node and other empty
     /// members could found a second cluster.
     pub(in crate::architecture::ownership) fn fence_if_empty(&mut self, by: NodeId, gateway: &mut Gateway) {
-        if self.max_level < FeatureLevel::THIRD || self.fenced_by.is_some() || !self.is_empty() {
+        if self.max_level < FeatureLevel::CLUSTER_IDENTITY || self.fenced_by.is_some() || !self.is_empty() {
             return;
         }
         self.fenced_by = Some(by);
@@ -159,7 +159,7 @@ impl Ownership {
     /// its data.
     pub(in crate::architecture::ownership) fn suspends_elections(&self, now: Instant) -> bool {
         let is_missing = |node: &NodeId| *node != self.node && !self.founding.introduced.contains(node);
-        let is_in_grace = self.max_level >= FeatureLevel::THIRD
+        let is_in_grace = self.max_level >= FeatureLevel::CLUSTER_IDENTITY
             && now < self.founding.until
             && self.directory.members().keys().any(is_missing)
             && self.is_empty();

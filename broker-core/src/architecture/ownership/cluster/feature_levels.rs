@@ -80,7 +80,7 @@ impl Ownership {
                     self.shard_client.record_owner(session, user, gateway.now());
                 }
             }
-            if began < FeatureLevel::THIRD && level >= FeatureLevel::THIRD {
+            if began < FeatureLevel::READ_RULES && level >= FeatureLevel::READ_RULES {
                 gateway.report_all_read_rules();
             }
         }

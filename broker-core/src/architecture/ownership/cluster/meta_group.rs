@@ -139,7 +139,7 @@ impl MetaReplica {
 
     /// Proposes a change of the settings, if this replica serves as the leader.
     pub(crate) fn on_settings_change(&mut self, id: ChangeId, change: SettingsChange) {
-        if self.serving_since().is_some() && self.directory.level() >= FeatureLevel::THIRD {
+        if self.serving_since().is_some() && self.directory.level() >= FeatureLevel::ADMINISTRATION {
             self.propose(MetaOp::Settings { id, change }, None);
         }
     }

@@ -136,7 +136,7 @@ impl Ownership {
                 assigned.replicas.iter().filter(|node| stores(**node)).count() > assigned.replicas.len() / 2
             }
         };
-        self.directory.level() < FeatureLevel::THIRD || !has_quorum
+        self.directory.level() < FeatureLevel::DISK_STATUS || !has_quorum
     }
 
     /// Tells the other replicas of `shard` not to count on this one, until it stores entries again.

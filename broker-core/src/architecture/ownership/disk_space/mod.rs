@@ -148,7 +148,7 @@ impl Ownership {
         own.stalled.retain(|shard, _| {
             self.replicas.get(*shard).is_some_and(|replica| replica.serving_since().is_none())
         });
-        if self.directory.level() < FeatureLevel::THIRD || (*own == AMPLE && sent.is_empty()) {
+        if self.directory.level() < FeatureLevel::DISK_STATUS || (*own == AMPLE && sent.is_empty()) {
             return;
         }
         let mut out = Vec::new();

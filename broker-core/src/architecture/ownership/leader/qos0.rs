@@ -135,7 +135,7 @@ impl ShardLeader {
 fn with_publisher(frame: Frame, publisher: Attachment, state: &ShardState) -> Frame {
     match frame {
         Frame::VolatilePush { shard, place, wall, message, live, targets }
-            if state.level() >= FeatureLevel::THIRD =>
+            if state.level() >= FeatureLevel::QOS0_FENCING =>
         {
             Frame::VolatilePushFrom { publisher, shard, place, wall, message, live, targets }
         }

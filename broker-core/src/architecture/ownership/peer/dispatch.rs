@@ -50,7 +50,7 @@ impl Ownership {
     /// peers are encoded by reference instead of being moved out of the buffer.
     fn send_each(&mut self, frames: &mut Vec<OutgoingFrame>, gateway: &mut Gateway) {
         let mut has_loopback = false;
-        let supports_batches = self.directory.level() >= FeatureLevel::THIRD;
+        let supports_batches = self.directory.level() >= FeatureLevel::FRAME_BATCHES;
         let merges_pushes = supports_batches
             && frames.iter().filter(|one| matches!(one.frame, Frame::Push { .. })).nth(1).is_some();
         let mut by_peer: BTreeMap<NodeId, Vec<&Frame>> = BTreeMap::new();

@@ -383,40 +383,37 @@ impl Frame {
             Frame::Changed {
                 result: Err(Refusal::ReplicaCount(_) | Refusal::FixedAddresses | Refusal::AddressTaken(_)),
                 ..
-            } => FeatureLevel::THIRD,
+            } => FeatureLevel::MEMBER_CHANGES,
             Frame::Forward { op, .. } => op.level(),
             Frame::Answer { verdict: Verdict::NotOwner { .. }, .. }
             | Frame::EncodedDirectory(_)
             | Frame::UnsupportedLevel(_)
             | Frame::UserSessionQuery { .. }
-            | Frame::UserSessionResponse { .. }
-            | Frame::UnloggedPublish { .. }
+            | Frame::UserSessionResponse { .. } => FeatureLevel::OWNED_SESSIONS,
+            Frame::UnloggedPublish { .. }
             | Frame::UnloggedAnswer { .. }
             | Frame::UnloggedPush { .. }
             | Frame::LeaderCheck { .. }
             | Frame::LeaderCheckResponse { .. }
             | Frame::HubPushRetry { .. }
             | Frame::DelegateAnswer { .. }
-            | Frame::DelegationDeclined { .. }
-            | Frame::CoalescedHeartbeat { .. } => FeatureLevel::OWNED_SESSIONS,
-            Frame::Identity(_)
-            | Frame::Answer {
-                verdict: Verdict::Admin(_) | Verdict::QueueFull | Verdict::PartlyFenced(_),
-                ..
+            | Frame::DelegationDeclined { .. } => FeatureLevel::UNLOGGED_PUBLISHES,
+            Frame::CoalescedHeartbeat { .. } => FeatureLevel::COALESCED_HEARTBEATS,
+            Frame::Identity(_) | Frame::ShardKey(_) => FeatureLevel::CLUSTER_IDENTITY,
+            Frame::Admin(_) | Frame::Answer { verdict: Verdict::Admin(_), .. } => {
+                FeatureLevel::ADMINISTRATION
             }
-            | Frame::Admin(_)
-            | Frame::Segment(_)
-            | Frame::Batch(_)
-            | Frame::PushBatch(_)
-            | Frame::ShardKey(_)
-            | Frame::Disk(_)
-            | Frame::Status(_)
-            | Frame::VolatilePushFrom { .. }
-            | Frame::VolatileInTerm { .. }
-            | Frame::SessionQueryInTerm { .. } => FeatureLevel::THIRD,
-            Frame::DiskLatency(_) | Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => {
-                FeatureLevel::FOURTH
+            Frame::Segment(_) | Frame::Answer { verdict: Verdict::QueueFull, .. } => {
+                FeatureLevel::MESSAGE_SEGMENTS
             }
+            Frame::Answer { verdict: Verdict::PartlyFenced(_), .. } => FeatureLevel::PROGRESS_BATCHES,
+            Frame::Batch(_) | Frame::PushBatch(_) => FeatureLevel::FRAME_BATCHES,
+            Frame::Disk(_) => FeatureLevel::DISK_STATUS,
+            Frame::Status(_) => FeatureLevel::MEMBER_STATUS,
+            Frame::VolatilePushFrom { .. } | Frame::VolatileInTerm { .. } => FeatureLevel::QOS0_FENCING,
+            Frame::SessionQueryInTerm { .. } => FeatureLevel::SESSION_QUERY_TERMS,
+            Frame::DiskLatency(_) => FeatureLevel::DISK_LATENCY,
+            Frame::Answer { verdict: Verdict::HubBusy { .. }, .. } => FeatureLevel::LOSSLESS_HUB_QUEUES,
             Frame::FlushFeed { .. } | Frame::FeedFlushed { .. } => FeatureLevel::FEED_FLUSH,
             Frame::Link(_) => FeatureLevel::LINK_LANES,
             _ => FeatureLevel::FIRST,

@@ -74,7 +74,7 @@ impl ShardClient {
             let client_id = client_id.clone();
             let frame = if self.level < FeatureLevel::OWNED_SESSIONS {
                 Frame::SessionQuery { shard, client_id }
-            } else if self.level < FeatureLevel::THIRD {
+            } else if self.level < FeatureLevel::SESSION_QUERY_TERMS {
                 Frame::UserSessionQuery { shard, client_id, claim: claim.clone() }
             } else {
                 Frame::SessionQueryInTerm { term, client_id, claim: claim.clone() }

@@ -22,7 +22,7 @@ impl ShardClient {
     ) {
         let steps = DeliveryStep::at_level(self.level, steps);
         if receipt.is_none()
-            && self.level >= FeatureLevel::THIRD
+            && self.level >= FeatureLevel::PROGRESS_BATCHES
             && let Some((op, ticket)) = self.stream(shard).requests.last_never_sent()
         {
             if let (Op::Progress { session, steps }, OnAnswer::Progress { receipt: None, .. }) =

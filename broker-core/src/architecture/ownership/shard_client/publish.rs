@@ -57,7 +57,7 @@ impl ShardClient {
             if !message.retain && !client.unanswered_qos0.contains_key(&shard) {
                 let wall = gateway.wall();
                 if let (Some(to), term) = self.stream(shard).requests.leadership() {
-                    let frame = match self.level >= FeatureLevel::THIRD {
+                    let frame = match self.level >= FeatureLevel::QOS0_FENCING {
                         true => Frame::VolatileInTerm { shard, term, session, wall, message },
                         false => Frame::Volatile { shard, session, wall, message },
                     };
@@ -149,7 +149,7 @@ impl ShardClient {
         marker!(Qos2RefusalChecking);
         // Feature level 1 has no read-only query for a packet identifier. There, release the
         // identifier instead: the answer also tells whether the shard had stored it.
-        let asks = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let asks = self.level >= FeatureLevel::PACKET_ID_QUERIES;
         for shard in shards {
             let op = if asks { Op::AskTaken { session, id } } else { Op::Release { session, id } };
             self.request(shard, op, OnAnswer::Refusal { conn, session, ack_slot }, gateway.now());

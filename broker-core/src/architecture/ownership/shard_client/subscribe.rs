@@ -31,7 +31,7 @@ impl ShardClient {
         // now.
         let may_be_member =
             is_joining || self.placement.all().any(|shard| gateway.has_shard_queue(conn, shard));
-        if self.level >= FeatureLevel::THIRD && may_be_member {
+        if self.level >= FeatureLevel::READ_RULES && may_be_member {
             let op = Op::SetReadRules { session, rules: ReadRules::of(permissions), is_joining };
             self.request(session.incarnation.shard(), op, OnAnswer::Silent, gateway.now());
         }

@@ -33,7 +33,7 @@ impl ShardClient {
     /// unlogged path only after its earlier publishes are answered.
     pub(super) fn send_next(&mut self, conn: ConnId, shard: ShardId, now: Instant) -> bool {
         let leadership = self.stream(shard).requests.leadership();
-        let supports_unlogged = self.level >= FeatureLevel::OWNED_SESSIONS;
+        let supports_unlogged = self.level >= FeatureLevel::UNLOGGED_PUBLISHES;
         let Some(client) = self.clients.get_mut(&conn) else { return false };
         let path = client.path(shard);
         let may_skip_log = supports_unlogged && path.may_skip_log(leadership, now);
